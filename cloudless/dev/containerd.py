@@ -57,6 +57,10 @@ disabled_plugins = [{disabled}]
 [debug]
   level = "warn"
 
+# After the default of 5 s, a busy machine keeps a dead shim's bundle, and its container can never start again.
+[timeouts]
+  "io.containerd.timeout.shim.cleanup" = "60s"
+
 [plugins."io.containerd.metadata.v1.bolt"]
   content_sharing_policy = "{sharing}"
 """

@@ -32,6 +32,11 @@ _PAUSES_MS: Final = (500, 2000, 5000, 15_000)
 _AXE: Final = Path(__file__).parents[2] / "console" / "node_modules" / "axe-core" / "axe.min.js"
 # Playwright's own flags turn off background networking. With this rule, no name resolves either.
 _FLAGS: Final = ("--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--disable-gpu")
+# After `emulate_media`, Chromium now and then keeps the other theme's colours for links.
+_RESTYLE: Final = """for (const disabled of [true, false]) {
+  for (const sheet of document.styleSheets) sheet.disabled = disabled;
+  for (const link of document.links) getComputedStyle(link).color;
+}"""
 _REPORT_VIOLATIONS: Final = """addEventListener("securitypolicyviolation", (event) =>
   console.error(`CSP violation: ${event.violatedDirective} ${event.blockedURI} in ${event.sourceFile}`))"""
 
@@ -160,7 +165,13 @@ def overflows(page: Page) -> bool:
 
 def axe_violations(page: Page) -> list[str]:
     """The serious and critical ones, each with its first elements."""
-    return _lasting(page, lambda: _run_axe(page))
+
+    def find() -> list[str]:
+        if found := _run_axe(page):
+            page.evaluate(_RESTYLE)
+        return found
+
+    return _lasting(page, find)
 
 
 def _run_axe(page: Page) -> list[str]:
@@ -171,6 +182,7 @@ def _run_axe(page: Page) -> list[str]:
     found = page.evaluate("axe.run({resultTypes: ['violations'], preload: false}).then((result) => result.violations)")
     return [
         f"{each['id']}: {each['help']}: {json.dumps([node['html'][:160] for node in each['nodes'][:3]])}"
+        f" {each['nodes'][0].get('failureSummary', '')}"
         for each in found
         if each["impact"] in ("serious", "critical")
     ]
