@@ -64,19 +64,24 @@ class RouteMetrics:
         return Tally({column: earlier[column] + current[column] for column in _COUNTERS})
 
     def collect(self) -> Iterator[Metric]:
-        name = "cloudless_ingress"
         requests = CounterMetricFamily(
-            f"{name}_requests", "Requests by route and class of status.", labels=(*_LABELS, "code")
+            "cloudless_ingress_requests_total", "Requests by route and class of status.", labels=(*_LABELS, "code")
         )
-        received = CounterMetricFamily(f"{name}_request_bytes", "Bytes of requests, by route.", labels=_LABELS)
-        sent = CounterMetricFamily(f"{name}_response_bytes", "Bytes of responses, by route.", labels=_LABELS)
+        received = CounterMetricFamily(
+            "cloudless_ingress_request_bytes_total", "Bytes of requests, by route.", labels=_LABELS
+        )
+        sent = CounterMetricFamily(
+            "cloudless_ingress_response_bytes_total", "Bytes of responses, by route.", labels=_LABELS
+        )
         latency = GaugeMetricFamily(
-            f"{name}_response_seconds",
+            "cloudless_ingress_response_seconds",
             "Mean time to the response headers of a route's last 1024 requests.",
             labels=_LABELS,
         )
-        active = GaugeMetricFamily(f"{name}_active_requests", "Requests in progress, by route.", labels=_LABELS)
-        endpoints = GaugeMetricFamily(f"{name}_endpoints", "Replicas that a route uses.", labels=_LABELS)
+        active = GaugeMetricFamily(
+            "cloudless_ingress_active_requests", "Requests in progress, by route.", labels=_LABELS
+        )
+        endpoints = GaugeMetricFamily("cloudless_ingress_endpoints", "Replicas that a route uses.", labels=_LABELS)
         for key in dict.fromkeys(self._labels.values()):
             if key != _NO_ROUTE:
                 totals, now = self._totals(key), self._current.get(key, Tally())
@@ -89,4 +94,6 @@ class RouteMetrics:
                 endpoints.add_metric(key, now["act"])
         yield from (requests, received, sent, latency, active, endpoints)
         unrouted = self._totals(_NO_ROUTE)["hrsp_4xx"]
-        yield CounterMetricFamily(f"{name}_unrouted_requests", "Requests that matched no route.", value=unrouted)
+        yield CounterMetricFamily(
+            "cloudless_ingress_unrouted_requests_total", "Requests that matched no route.", value=unrouted
+        )
