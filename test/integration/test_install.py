@@ -150,6 +150,7 @@ def test_a_device_is_installed_works_is_upgraded_and_is_as_before(machine: Machi
     machine.run("systemctl", "stop", "cloudless-agent")
     assert pids(machine) == before
     machine.run(INSTALL, "--role", "agent", "--name", "pi-1")
+    machine.run("sh", "-c", UNTIL_SERVING, timeout_s=120)
     machine.run("cloudlessctl", "wait", "node/pi-1", "--for", "ready")
     assert pids(machine) == before
     # The new programs, and those that the plain process was started with.
@@ -160,6 +161,7 @@ def test_a_device_is_installed_works_is_upgraded_and_is_as_before(machine: Machi
     assert broken.returncode == 1
     assert "a broken version" in broken.stderr
     assert "The previous version is running again" in broken.stderr
+    machine.run("sh", "-c", UNTIL_SERVING, timeout_s=120)
     machine.run("cloudlessctl", "wait", "node/pi-1", "--for", "ready")
     assert pids(machine) == before
 
@@ -177,6 +179,8 @@ def test_a_device_is_installed_works_is_upgraded_and_is_as_before(machine: Machi
     assert look(machine) - untouched == set()
 
 
+# The installer also restarts the coordinator, which listens a moment after systemd has started it.
+UNTIL_SERVING = "until cloudlessctl get nodes; do sleep 0.5; done"
 ELSEWHERE = """
 systemd-run --quiet --unit=elsewhere /usr/local/bin/cloudless-coordinator --data-dir /tmp/elsewhere --metrics-listen= \
   --identity-trust-domain home.example --listen-api 127.0.0.1:7443 --listen-enroll 127.0.0.1:7442 \
