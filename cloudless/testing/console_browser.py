@@ -32,7 +32,7 @@ _PAUSES_MS: Final = (500, 2000, 5000, 15_000)
 _AXE: Final = Path(__file__).parents[2] / "console" / "node_modules" / "axe-core" / "axe.min.js"
 # Playwright's own flags turn off background networking. With this rule, no name resolves either.
 _FLAGS: Final = ("--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--disable-gpu")
-# After `emulate_media`, Chromium now and then keeps the other theme's colours for links.
+# In case links kept the other theme's colours after `emulate_media`. A real violation outlasts this.
 _RESTYLE: Final = """for (const disabled of [true, false]) {
   for (const sheet of document.styleSheets) sheet.disabled = disabled;
   for (const link of document.links) getComputedStyle(link).color;

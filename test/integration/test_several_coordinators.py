@@ -247,7 +247,7 @@ def _client(cluster: Cluster, **options: Any) -> Client:
         addresses,
         credentials=admin,
         clock=SystemClock(),
-        timeout_ms=40_000,
+        timeout_ms=10_000,
         new_request_id=lambda: f"write-{next(ids)}",
         **options,
     )
@@ -284,7 +284,7 @@ async def test_writes_go_on_when_the_leader_falls(cluster: Cluster) -> None:
     await eventually(lambda: len(written) >= fallen_at + 10, what="ten more writes", timeout_s=60)
     stop.set()
     await writing
-    assert longest_s < 39.5  # no write waited out its timeout; the latency is measured on real processes
+    assert longest_s < 9.5  # no write waited out a timeout of 10 s; the latency is measured on real processes
     request = control_pb2.ListWorkloadsRequest()
     listed, _ = await asyncio.to_thread(client.pages, "Workload", "ListWorkloads", request, "workloads")
     assert sorted(w.metadata.name for w in listed) == sorted(written)
