@@ -104,13 +104,18 @@ async def run_exec(runtime, sandbox, command, *, stdin=None, **changes):
     """(exit code, stdout, stderr) of an exec."""
     request = ExecRequest(sandbox.replica_id, "main", command, stdin=stdin is not None, **changes)
     session = await runtime.exec(request)
-    try:
+
+    async def feed():
         if stdin is not None:
             await session.write_stdin(stdin)
             await session.close_stdin()
+
+    try:
         streams = {False: b"", True: b""}
-        async for is_stderr, data in session.output():
-            streams[is_stderr] += data
+        async with asyncio.TaskGroup() as group:  # a program whose output is not read stops reading its input
+            group.create_task(feed())
+            async for is_stderr, data in session.output():
+                streams[is_stderr] += data
         return await session.wait(), streams[False], streams[True]
     finally:
         await session.close()
@@ -396,7 +401,7 @@ async def test_exec_has_separate_streams_and_an_exit_code(device, runtime):
 
 async def test_exec_echoes_stdin_to_its_end(device, runtime):
     sandbox, _ = await running(device, runtime)
-    data = os.urandom(300_000)
+    data = os.urandom(3_000_000)  # more than all pipes on the way can hold
     assert await run_exec(runtime, sandbox, device.command(EchoStdin()), stdin=data) == (0, data, b"")
 
 

@@ -113,7 +113,7 @@ class ContainerdExec:
     async def close_stdin(self) -> None:
         if self._stdin is None:
             return
-        self._stdin.finish()
+        await self._stdin.finish()
         request = tasks_pb2.CloseIORequest(container_id=self._container_id, exec_id=self._id, stdin=True)
         with contextlib.suppress(NotFound):
             await self._client.call(self._client.tasks.CloseIO, request)
@@ -226,6 +226,8 @@ class ContainerdExec:
                 if self._closing:  # when nobody could be told to kill it
                     with contextlib.suppress(CloudlessError):
                         await self._kill()
+        if self._stdin is not None:
+            self._stdin.stop_waiting()
         with contextlib.suppress(CloudlessError):
             await self._delete()
         return code

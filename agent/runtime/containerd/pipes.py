@@ -9,10 +9,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import select
 import shutil
 from pathlib import Path
 
 _CHUNK = 1 << 16
+_READER_POLL_S = 0.005
 
 
 class FifoReader:
@@ -50,13 +52,18 @@ class FifoReader:
 
 
 class FifoWriter:
-    """The agent's end of a process's stdin."""
+    """The agent's end of a process's stdin.
+
+    The shim opens its end in the background, at times after it has reported the start. Until then a write would fail,
+    and a close would leave the shim waiting for a writer for ever, so both wait for it.
+    """
 
     def __init__(self, path: Path) -> None:
         os.mkfifo(path, 0o600)
         self._path = path
         self._dummy = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
         self._writer = os.open(path, os.O_WRONLY | os.O_NONBLOCK | os.O_CLOEXEC)
+        self._expects_reader = True
 
     def release(self) -> None:
         if self._dummy >= 0:
@@ -65,6 +72,7 @@ class FifoWriter:
 
     async def write(self, data: bytes) -> None:
         """Returns once the pipe has taken everything. Raises BrokenPipeError if nobody reads any more."""
+        await self._first_reader()
         view = memoryview(data)
         while view and self._writer >= 0:
             try:
@@ -72,8 +80,26 @@ class FifoWriter:
             except BlockingIOError:
                 await _ready(self._writer, writing=True)
 
-    def finish(self) -> None:
+    async def finish(self) -> None:
         """No more will be written. Repeatable."""
+        await self._first_reader()
+        self._close_writer()
+
+    def stop_waiting(self) -> None:
+        """The process has ended, so no reader will come."""
+        self._expects_reader = False
+
+    async def _first_reader(self) -> None:
+        # The kernel has no event for a new reader; it reports POLLERR while there is none.
+        while self._expects_reader and self._writer >= 0:
+            poll = select.poll()
+            poll.register(self._writer, select.POLLERR)
+            if poll.poll(0):
+                await asyncio.sleep(_READER_POLL_S)
+            else:
+                self._expects_reader = False
+
+    def _close_writer(self) -> None:
         if self._writer >= 0:
             asyncio.get_running_loop().remove_writer(self._writer)
             os.close(self._writer)
@@ -82,7 +108,7 @@ class FifoWriter:
     def close(self) -> None:
         """Repeatable."""
         self.release()
-        self.finish()
+        self._close_writer()
         self._path.unlink(missing_ok=True)
 
 
