@@ -57,7 +57,7 @@ disabled_plugins = [{disabled}]
 [debug]
   level = "warn"
 
-# After the default of 5 s, a busy machine keeps a dead shim's bundle, and its container can never start again.
+# After the default of 5 s, a busy machine keeps a dead shim's bundle and its mount.
 [timeouts]
   "io.containerd.timeout.shim.cleanup" = "60s"
 

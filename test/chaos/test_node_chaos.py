@@ -113,8 +113,11 @@ class Devices:
         return self.rng.choice(sorted({replica.node_id for replica in self.ready("hasty")}))
 
     def shims(self, name: str) -> list[ProcessId]:
-        """The processes that hold the device's containers."""
-        return with_arguments(lambda words: "containerd-shim" in words[0] and f"{TAG}-{name}" in words)
+        """The processes that hold the device's containers. containerd runs the same program with `delete` to clean
+        up after a dead shim."""
+        return with_arguments(
+            lambda words: "containerd-shim" in words[0] and f"{TAG}-{name}" in words and "delete" not in words
+        )
 
     def kill_containers(self, name: str) -> None:
         """All of them. One that containerd is just starting gets the time to be there: killed in the middle it leaves

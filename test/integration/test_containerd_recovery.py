@@ -217,6 +217,29 @@ async def test_a_killed_shim_ends_its_container_and_the_next_attempt_runs(runtim
     assert not socket.exists()
 
 
+async def test_the_next_attempt_runs_when_containerd_failed_to_clean_up_after_a_shim(machine, runtime):
+    view = await launch(runtime, make())
+    shim = int(Path(f"/proc/{view.pid}/stat").read_text().rpartition(")")[2].split()[1])
+    bundle = Path(f"/proc/{shim}/cwd").resolve()
+    await runtime.close()
+    runtime_file = bundle / "runtime"  # the clean-up fails while it cannot read this
+    runtime_file.rename(bundle / "aside")
+    runtime_file.mkdir()
+    os.kill(shim, signal.SIGKILL)
+
+    async def given_up():
+        return "failed to clean up after shim disconnected" in machine.daemon.log.read_text()
+
+    await until(given_up)
+    runtime_file.rmdir()
+    (bundle / "aside").rename(runtime_file)
+    await runtime.start()
+    await state_is(runtime, ContainerState.EXITED)
+    again = await launch(runtime, make(), attempt=1)
+    assert again.state is ContainerState.RUNNING
+    await until(lambda: gone(view.pid))
+
+
 async def test_a_new_agent_adopts_everything_from_containerd_alone(place, runtime, unused_tcp_port):
     port = ContainerPort("http", 80, Protocol.TCP, unused_tcp_port)
     sandbox = make("r1", ports=(port,))

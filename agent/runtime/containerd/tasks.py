@@ -17,10 +17,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+import structlog
 from google.protobuf import any_pb2
 from opentelemetry import trace
 
-from cloudless.agent.runtime.containerd import shim_pins, stdio
+from cloudless.agent.runtime.containerd import bundles, shim_pins, stdio
 from cloudless.agent.runtime.containerd.api import (
     containers_pb2,
     process_pb2,
@@ -46,6 +47,7 @@ from cloudless.errors import (
 )
 from cloudless.observe import tracing
 
+log = structlog.get_logger(__name__)
 tracer = trace.get_tracer("cloudless.agent.runtime")
 
 SPEC_TYPE = "types.containerd.io/opencontainers/runtime-spec/1/Spec"
@@ -247,13 +249,22 @@ class Tasks:
         return _labelled(mounts, plan.spec["linux"].get("mountLabel", ""))
 
     async def _create(self, request: tasks_pb2.CreateTaskRequest) -> None:
-        for _ in range(_CLEANUP_ROUNDS):
+        for rounds_left in reversed(range(_CLEANUP_ROUNDS + 1)):
             try:
                 await self._client.call(self._client.tasks.Create, request, timeout=TASK_TIMEOUT_S)
             except AlreadyExists:  # containerd is not done yet with what a killed shim left
                 with contextlib.suppress(CloudlessError):
                     await self.delete_task(request.container_id)
                 await asyncio.sleep(_CLEANUP_ROUND_S)
+            except Internal as error:
+                namespace, container_id = self._client.namespace, request.container_id
+                if (bundle := bundles.stale(error.message, namespace=namespace, container_id=container_id)) is None:
+                    raise
+                if rounds_left == 1:
+                    await asyncio.to_thread(bundles.remove, bundle, address=self._client.address)
+                    log.warning("container.stale_bundle_removed", container=container_id)
+                else:  # containerd may still be undoing a start that a killed agent had asked for
+                    await asyncio.sleep(_CLEANUP_ROUND_S)
             else:
                 return
         raise Unavailable(f"containerd is still cleaning up {request.container_id}", reason="TaskEnding")
