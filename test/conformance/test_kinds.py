@@ -10,6 +10,7 @@ import importlib
 import json
 from collections.abc import AsyncIterator
 from contextlib import closing
+from copy import deepcopy
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -26,7 +27,6 @@ from cloudless.api.v1 import log_pb2
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.fsm import snapshot
-from cloudless.coordinator.resources.run.records import VERSIONS
 from cloudless.coordinator.rpc.method import READ, WRITE
 from cloudless.core import replacing
 from cloudless.core.model import Role
@@ -93,7 +93,11 @@ class Subject:
         return make(path, type(request).SerializeToString, response.FromString)(request, timeout=60)
 
     def record(self, response: Any) -> Any:
-        return getattr(response, self.kind.singular)
+        """Without its status, which controllers change at any time."""
+        record = deepcopy(getattr(response, self.kind.singular))
+        if "status" in record.DESCRIPTOR.fields_by_name:
+            record.ClearField("status")
+        return record
 
     def stored(self, coordinator: RunningCoordinator) -> Any:
         return coordinator.state.table(self.table.record).get(self.key)
@@ -177,7 +181,7 @@ async def test_watch(subject: Subject, coordinator: RunningCoordinator, channel:
     stream = None
     if s.kind.name not in WITHOUT_WATCH_RPC:
         stream = s.call(channel, s.request("Watch", namespace=s.namespace))
-        assert s.record(await stream.read()).metadata.name == s.name
+        assert (seen := s.record(await stream.read())).metadata.name == s.name
         assert (await stream.read()).synced
     with closing(coordinator.store.watch(coordinator.store.snapshot.index)) as batches:
         updated = s.record(await s.call(channel, s.put(s.second)))
@@ -185,11 +189,18 @@ async def test_watch(subject: Subject, coordinator: RunningCoordinator, channel:
         changes: list[Change] = []
         async with asyncio.timeout(60):
             while len(changes) < 2:
-                changes += [each for each in (await anext(batches)).changes if each.kind != VERSIONS.kind]
+                changes += [each for each in (await anext(batches)).changes if each.kind == s.kind.singular]
     assert changes == [Change(s.kind.singular, s.name, s.namespace, deleted) for deleted in (False, True)]
     if stream is not None:
-        assert s.record(await stream.read()) == updated
-        assert (await stream.read()).deleted_name == s.name
+
+        async def next_change(known: Any) -> Any:
+            """Passes over the events that report only a new status."""
+            while s.record(event := await stream.read()) == known:
+                pass
+            return event
+
+        assert s.record(await next_change(seen)) == updated
+        assert (await next_change(updated)).deleted_name == s.name
         stream.cancel()
 
 
@@ -236,14 +247,14 @@ async def test_http(subject: Subject, coordinator: RunningCoordinator) -> None:
                 return await response.json()
 
         put = await send("PUT", one, json=MessageToDict(s.put(s.first)))
-        record = put[s.kind.singular]
+        record = _without_status(put[s.kind.singular])
         assert (put["changed"], record["metadata"]["name"]) == ("created", s.name)
         assert s.stored(coordinator) is not None
-        assert (await send("GET", one))[s.kind.singular] == record
-        assert record in (await send("GET", collection))[s.kind.plural]
+        assert _without_status((await send("GET", one))[s.kind.singular]) == record
+        assert record in map(_without_status, (await send("GET", collection))[s.kind.plural])
         if s.kind.name not in WITHOUT_WATCH_RPC:
             async with client.get(f"{collection}:watch") as stream:
-                assert json.loads(await stream.content.readline())[s.kind.singular] == record
+                assert _without_status(json.loads(await stream.content.readline())[s.kind.singular]) == record
         await send("DELETE", one)
         assert (await send("GET", one, 404))["error"]["code"] == "not_found"
 
@@ -273,6 +284,10 @@ async def test_cli(subject: Subject, coordinator: RunningCoordinator, tmp_path: 
     assert await ctl("delete", singular, s.name) == f"{singular}/{s.name} deleted\n"
     assert s.stored(coordinator) is None
     await ctl("get", singular, s.name, code=3)
+
+
+def _without_status(record: dict[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in record.items() if name != "status"}
 
 
 def _with_metadata(document: Any, **changes: Any) -> Any:
