@@ -72,6 +72,8 @@ class Outside:
         self._own = own
         self._learnt = learnt
         self._servers: dict[Endpoint, _Server] = {}
+        self._found_from: tuple[tuple[str, ...], ...] = ((), ())  # the addresses that `_servers` was made of
+        self._must_join = False
         self._asked: dict[bytes, asyncio.Future[stun.Message]] = {}
         self._joining: dict[Endpoint, asyncio.Task[Endpoint | None]] = {}
         self._moved = asyncio.Event()
@@ -104,6 +106,9 @@ class Outside:
     async def ask(self) -> None:
         """Asks every server now."""
         await self._find_servers()
+        if self._must_join:
+            self._must_join = False
+            self.join()
         servers = [(endpoint, server) for endpoint, server in self._servers.items() if server.tells]
         answers = await asyncio.gather(*(self._ask(*server) for server in servers))
         for (_, server), answer in zip(servers, answers, strict=True):
@@ -134,11 +139,14 @@ class Outside:
     @property
     def has_relays(self) -> bool:
         """Whether there may be one that can be used in a moment."""
-        return any(server.relays for server in self._servers.values())
+        return self._must_join or any(server.relays for server in self._servers.values())
 
     def join(self) -> None:
         """Has the relays know this node, so that it can be reached through them and can use them. Returns at once. They
         may have forgotten it, or know it at an address that it has no more: so this is done anew each time."""
+        if self._addresses_of_servers() != self._found_from:  # the next regular discovery may be minutes away
+            self._must_join = True
+            self._moved.set()
         for endpoint, server in self._servers.items():
             if server.relays and endpoint not in self._joining:
                 task = asyncio.get_running_loop().create_task(self._ask(endpoint, server, prove=True))
@@ -168,15 +176,19 @@ class Outside:
             asked.set_result(answer)
         return None
 
+    def _addresses_of_servers(self) -> tuple[tuple[str, ...], ...]:
+        return tuple(self._coordinators()), tuple(self._relays())
+
     async def _find_servers(self) -> None:
         found: dict[Endpoint, _Server] = {}
-        kinds = ((True, True, self._coordinators()), (False, True, self._more), (True, False, self._relays()))
+        coordinators, nodes = given = self._addresses_of_servers()
+        kinds = ((True, True, coordinators), (False, True, self._more), (True, False, nodes))
         for relays, tells, addresses in kinds:
             for address in addresses:
                 for endpoint in await _resolved(address):
                     known = self._servers.get(endpoint)
                     found.setdefault(endpoint, known or _Server(relays=relays, tells=tells))
-        self._servers = found
+        self._servers, self._found_from = found, given
 
     async def _ask(self, endpoint: Endpoint, server: _Server, *, prove: bool = False) -> Endpoint | None:
         """Asks a server what it sees; None: it does not answer. With `prove`, it is shown who asks, which takes a

@@ -193,6 +193,29 @@ async def test_a_node_relays_between_others_and_has_sessions_of_its_own_meanwhil
         node.close()
 
 
+@pytest.mark.parametrize("kind", ["relays", "coordinators"])
+async def test_a_relay_that_is_new_since_the_last_discovery_is_used_at_once(tmp_path, kind):
+    fabric = Fabric(tmp_path / "ca")
+    between = MeshNode("c", fabric.member("node", "c"), relay_bytes=10**6)
+    addresses = []
+    one, two = (MeshNode(name, fabric.member("node", name), **{kind: addresses}) for name in "ab")
+    one.mesh._dialler.call = lambda node_id: two.mesh.meet("a")
+    everybody = [one, two, between]
+    asking = [asyncio.create_task(node.outside.run()) for node in (one, two)]
+    await asyncio.sleep(0.05)
+    addresses.append(f"127.0.0.1:{between.socket.port}")
+    for node in everybody:
+        node.mesh.update([each.peer() if each is between else hidden(each.peer()) for each in everybody])
+    try:
+        assert await one.sends(two)
+    finally:
+        for task in asking:
+            task.cancel()
+        await asyncio.gather(*asking, return_exceptions=True)
+        for node in everybody:
+            node.close()
+
+
 def hidden(peer):
     return dataclasses.replace(peer, endpoints=())
 
