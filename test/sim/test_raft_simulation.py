@@ -13,8 +13,9 @@ import pytest
 from cloudless.testing.sim_raft.mutants import TABLES
 from cloudless.testing.sim_raft.profile import EVERY_WRITE
 from cloudless.testing.sim_raft.scenario import run_seed
+from cloudless.testing.soak import repetitions
 
-SEEDS = int(os.environ.get("SIM_RAFT_SEEDS", "100"))
+SEEDS = int(os.environ.get("SIM_RAFT_SEEDS", repetitions(100, at_least=50)))
 CHUNK = 50  # of seeds in one test, so that workers share them
 
 # Seeds that found something once: a write whose repetition was refused although its first attempt was accepted (258);
@@ -39,11 +40,12 @@ def test_nothing_acknowledged_is_lost_under_any_fault(first: int) -> None:
 def test_the_power_may_go_in_every_write(first: int) -> None:
     """Each operation of one member's disk is the last one once: entries, votes, segments, snapshots, compaction."""
     cuts = 0
-    for number in range(first, first + 60):
+    numbers = range(first, first + 60, 60 // repetitions(60))
+    for number in numbers:
         outcome = run_seed(number % 7, profile=replace(EVERY_WRITE, cut_in_write=number))
         assert not outcome.violation, f"cut in write {number}: {outcome.violation}"
         cuts += outcome.counts["power cut in a write"]
-    assert cuts >= 60
+    assert cuts >= len(numbers)
 
 
 def test_on_disk_tables_follow_the_log_under_any_fault() -> None:

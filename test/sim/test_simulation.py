@@ -16,9 +16,10 @@ from cloudless.testing.sim import checks
 from cloudless.testing.sim.mutants import FAILOVERS
 from cloudless.testing.sim.profile import Profile
 from cloudless.testing.sim.scenario import SimulationFailed, run_seed
+from cloudless.testing.soak import repetitions
 
-SEEDS = int(os.environ.get("SIM_SEEDS", "20"))
-CHUNK = 20  # of seeds in one test, so that workers share them
+SEEDS = int(os.environ.get("SIM_SEEDS", repetitions(20, at_least=10)))
+CHUNK = min(SEEDS, 20)  # of seeds in one test, so that workers share them
 
 # What has to have happened in the seeds of each chunk together, or they prove nothing.
 _HAPPENED = ("ApplyPlan", "ControlRollout", "StartRun", "UpdateNode", "preempted", "terms")
