@@ -20,7 +20,8 @@ from typing import Final, TypeAlias
 import structlog
 
 from cloudless.agent import metrics
-from cloudless.agent.session.stream import LEADERLESS, Link, LinkServices, Stream
+from cloudless.agent.session.heartbeats import LEADERLESS
+from cloudless.agent.session.stream import Link, LinkServices, Stream
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.errors import CloudlessError
 

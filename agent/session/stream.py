@@ -1,9 +1,7 @@
 """Runs one stream to a coordinator, from Hello until it closes.
 
-Four tasks run concurrently: heartbeats (each with the node's usage and the last round-trip time), status reports (a
-full one after Welcome, then changes, one at a time and retried until acknowledged), device updates, and receiving. Only
-one message is sent at a time. A coordinator that acknowledges no heartbeat for a while is considered down. Before that,
-or when it knows no leader, it is suspect, and the session looks for another one.
+Several tasks run concurrently: heartbeats, status reports (a full one after Welcome, then changes, one at a time and
+retried until acknowledged), other updates, and receiving. Only one message is sent at a time.
 """
 
 from __future__ import annotations
@@ -16,8 +14,8 @@ from typing import Final, Protocol, TypeAlias
 
 import structlog
 
-from cloudless.agent import metrics
 from cloudless.agent.session.catalogue_position import CataloguePosition
+from cloudless.agent.session.heartbeats import Heartbeats
 from cloudless.agent.state.assignment_patches import ReceivedSets
 from cloudless.agent.state.config_maps import ReceivedConfigMaps
 from cloudless.agent.state.signed_assignments import REFUSED, Granted, Grants, Renewal
@@ -35,17 +33,6 @@ log = structlog.get_logger(__name__)
 
 Stream: TypeAlias = MessageStream[pb.ConnectRequest, pb.ConnectResponse]
 
-HEARTBEAT_INTERVAL_MS_MIN: Final = 100
-HEARTBEAT_INTERVAL_MS_DEFAULT: Final = 1_000
-# Silence after which a link is given up: so many heartbeats, and never less than this. TCP under heavy loss pauses
-# for seconds; a coordinator whose process ended is noticed at once, by the connection.
-_SILENT_HEARTBEATS: Final = 10
-_SILENCE_S_MIN: Final = 10.0
-# Less than the heartbeats that a coordinator misses before it gives a node up: by then, another one shall have it.
-_DOUBTFUL_HEARTBEATS: Final = 3
-_DOUBT_S_MIN: Final = 1.0
-# An election is over by then.
-_LEADERLESS_S: Final = 2.0
 _REPORT_RETRY_S: Final = 2.0
 _REPORT_RETRY_S_MAX: Final = 30.0
 # A report larger than this is sent in parts, far below the transport's limit.
@@ -53,8 +40,6 @@ _OBSERVATIONS_PER_REPORT: Final = 500
 _REPORT_BYTES_MAX: Final = 2**20  # a coordinator takes no message of more than 4 MiB
 _SKEW_TOLD_MS: Final = 5_000
 _NOTES_WAITING: Final = 16
-SILENT: Final = "silent"
-LEADERLESS: Final = "leaderless"
 
 
 class Node(Protocol):
@@ -136,16 +121,8 @@ class Link:
         self.coordinator_id = ""
         self.stream = stream
         self._services = services
-        self._on_doubt = on_doubt
-        self._leaderless_since_s: float | None = None
+        self._heartbeats = Heartbeats(services.clock, services.usage, on_doubt=on_doubt)
         self._sending = asyncio.Lock()
-        self._interval_s = HEARTBEAT_INTERVAL_MS_DEFAULT / 1000  # the coordinator's configured one
-        self._asked_s = 0.0  # the longer one that it asks for now, if any
-        self._stretch_s = 0.0  # how much later than after `_interval_s` the next heartbeat is due
-        self._hurry = asyncio.Event()  # a shorter interval was asked for
-        self._heard_s = 0.0
-        self._beats_sent: dict[int, float] = {}
-        self._rtt_us = 0
         self._acknowledged = asyncio.Event()
         self._report_sequence = 0
         self._acknowledged_sequence = 0
@@ -164,11 +141,7 @@ class Link:
     @property
     def doubt(self) -> str:
         """Why another coordinator may serve better: `silent`, `leaderless`; empty while there is no reason."""
-        now_s = self._now_s()
-        if now_s - self._heard_s > max(_DOUBT_S_MIN, _DOUBTFUL_HEARTBEATS * self._interval_s) + self._stretch_s:
-            return SILENT
-        since_s = self._leaderless_since_s
-        return LEADERLESS if since_s is not None and now_s - since_s > _LEADERLESS_S else ""
+        return self._heartbeats.doubt
 
     async def greet(self, *, only_with_leader: bool = False) -> None:
         """Hello and Welcome. Raises Unavailable when the coordinator answers anything else, and, where the session is
@@ -197,11 +170,7 @@ class Link:
             raise Unavailable("the coordinator did not accept this node's session", reason="NoWelcome")
         welcome = answer.welcome
         self.coordinator_id = welcome.coordinator_id
-        interval_ms = welcome.heartbeat_interval_ms or HEARTBEAT_INTERVAL_MS_DEFAULT
-        self._interval_s = max(HEARTBEAT_INTERVAL_MS_MIN, interval_ms) / 1000
-        self._learn_interval(welcome.next_heartbeat_ms)
-        self._heard_s = self._now_s()
-        self._learn_leader(leaderless=welcome.leaderless)
+        self._heartbeats.welcomed(welcome)
         skew_ms = services.clock.now_ms() - welcome.wall_clock_ms
         if abs(skew_ms) > _SKEW_TOLD_MS and welcome.wall_clock_ms:
             log.warning("session.clock_skew", skew_ms=skew_ms)
@@ -224,7 +193,7 @@ class Link:
     async def _serve(self) -> None:
         async with asyncio.TaskGroup() as group:
             helpers = [
-                group.create_task(self._beat()),
+                group.create_task(self._heartbeats.run(self._send)),
                 group.create_task(self._report()),
                 group.create_task(self._report_volumes()),
                 group.create_task(self._report_ingress()),
@@ -258,63 +227,9 @@ class Link:
         with contextlib.suppress(asyncio.QueueFull):
             self._notes.put_nowait(message)
 
-    def _learn_leader(self, *, leaderless: bool) -> None:
-        if not leaderless:
-            self._leaderless_since_s = None
-        elif self._leaderless_since_s is None:
-            self._leaderless_since_s = self._now_s()
-
-    def _learn_interval(self, next_heartbeat_ms: int) -> None:
-        """A longer one begins with the next heartbeat, which announces it: the coordinator judges by that."""
-        self._asked_s = next_heartbeat_ms / 1000
-        if self._next_stretch_s() < self._stretch_s:
-            self._hurry.set()
-
-    def _next_stretch_s(self) -> float:
-        return max(self._asked_s - self._interval_s, 0.0)
-
-    def _now_s(self) -> float:
-        return asyncio.get_running_loop().time()
-
     async def _send(self, message: pb.ConnectRequest) -> None:
         async with self._sending:
             await self.stream.send(message)
-
-    async def _beat(self) -> None:
-        sequence = 0
-        next_s = self._now_s()
-        while True:
-            silence_s = max(_SILENCE_S_MIN, _SILENT_HEARTBEATS * self._interval_s) + 2 * self._stretch_s
-            if self._now_s() - self._heard_s > silence_s:
-                raise Unavailable(f"no message from the coordinator for {silence_s:.0f} s", reason="CoordinatorSilent")
-            if self.doubt:
-                self._on_doubt()
-            sequence += 1
-            beat = pb.Heartbeat(sequence=sequence, wall_clock_ms=self._services.clock.now_ms())
-            self._stretch_s = self._next_stretch_s()
-            self._hurry.clear()
-            if self._stretch_s:
-                beat.next_ms = round(self._asked_s * 1000)
-            beat.usage.CopyFrom(to_proto(self._services.usage(), types_pb2.NodeUsage))
-            beat.usage.rtt_us = self._rtt_us
-            self._beats_sent[sequence] = self._now_s()
-            if len(self._beats_sent) > 64:
-                del self._beats_sent[min(self._beats_sent)]
-            # A stalled transport must not hold back the check above.
-            try:
-                async with asyncio.timeout(silence_s):
-                    await self._send(pb.ConnectRequest(heartbeat=beat))
-            except TimeoutError:
-                raise Unavailable("the stream no longer accepts messages", reason="CoordinatorSilent") from None
-            # Against a fixed schedule, so that sending does not stretch the interval; a suspend is not made up for.
-            next_s = max(next_s + self._interval_s + self._stretch_s, self._now_s())
-            if not self._stretch_s:
-                await asyncio.sleep(next_s - self._now_s())
-                continue
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout_at(next_s):
-                    await self._hurry.wait()
-                next_s = self._now_s()
 
     async def _report(self) -> None:
         node = self._services.node
@@ -455,18 +370,13 @@ class Link:
             message = await self.stream.receive()
             if message is None:
                 return
-            self._heard_s = self._now_s()
+            self._heartbeats.heard()
             match message.WhichOneof("message"):
                 case "heartbeat_ack":
-                    self._learn_leader(leaderless=message.heartbeat_ack.leaderless)
-                    self._learn_interval(message.heartbeat_ack.next_heartbeat_ms)
+                    self._heartbeats.acknowledged(message.heartbeat_ack)
                     self._services.learn_authority_step(message.heartbeat_ack.authority_step)
                     if (ack := message.heartbeat_ack).HasField("storage"):
                         self._services.learn_storage_role(ack.storage, ack.storage_gateway)
-                    sent_s = self._beats_sent.pop(message.heartbeat_ack.sequence, None)
-                    if sent_s is not None:
-                        self._rtt_us = max(1, int((self._heard_s - sent_s) * 1e6))
-                        metrics.SESSION_RTT.set(self._rtt_us / 1e6)
                 case "config_map_part":
                     self._config_maps.add(message.config_map_part)
                 case "signed_assignments":

@@ -1,0 +1,134 @@
+"""Sends a stream's heartbeats, and judges the coordinator by its answers.
+
+Each heartbeat carries the node's usage and the last round-trip time. A coordinator that stays silent for long is
+considered down. Before that, or when it knows no leader, it is suspect, and the session looks for another one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from cloudless.agent import metrics
+from cloudless.api.v1 import session_pb2 as pb
+from cloudless.api.v1 import types_pb2
+from cloudless.api.v1.convert import to_proto
+from cloudless.clock import Clock
+from cloudless.core.model import NodeUsage
+from cloudless.errors import Unavailable
+
+_INTERVAL_MS_MIN: Final = 100
+_INTERVAL_MS_DEFAULT: Final = 1_000
+# Silence after which a link is given up: so many heartbeats, and never less than this. TCP under heavy loss pauses
+# for seconds; a coordinator whose process ended is noticed at once, by the connection.
+_SILENT_HEARTBEATS: Final = 10
+_SILENCE_S_MIN: Final = 10.0
+# Less than the heartbeats that a coordinator misses before it gives a node up: by then, another one shall have it.
+_DOUBTFUL_HEARTBEATS: Final = 3
+_DOUBT_S_MIN: Final = 1.0
+# An election is over by then.
+_LEADERLESS_S: Final = 2.0
+SILENT: Final = "silent"
+LEADERLESS: Final = "leaderless"
+
+
+class Heartbeats:
+    """Event loop only. `on_doubt` is called with each heartbeat while `doubt` is not empty."""
+
+    def __init__(self, clock: Clock, usage: Callable[[], NodeUsage], *, on_doubt: Callable[[], None]) -> None:
+        self._clock = clock
+        self._usage = usage
+        self._on_doubt = on_doubt
+        self._leaderless_since_s: float | None = None
+        self._interval_s = _INTERVAL_MS_DEFAULT / 1000  # the coordinator's configured one
+        self._asked_s = 0.0  # the longer one that it asks for now, if any
+        self._stretch_s = 0.0  # how much later than after `_interval_s` the next heartbeat is due
+        self._hurry = asyncio.Event()  # a shorter interval was asked for
+        self._heard_s = 0.0
+        self._beats_sent: dict[int, float] = {}
+        self._rtt_us = 0
+
+    @property
+    def doubt(self) -> str:
+        """SILENT, LEADERLESS, or empty."""
+        now_s = _now_s()
+        if now_s - self._heard_s > max(_DOUBT_S_MIN, _DOUBTFUL_HEARTBEATS * self._interval_s) + self._stretch_s:
+            return SILENT
+        since_s = self._leaderless_since_s
+        return LEADERLESS if since_s is not None and now_s - since_s > _LEADERLESS_S else ""
+
+    def welcomed(self, welcome: pb.Welcome) -> None:
+        self._interval_s = max(_INTERVAL_MS_MIN, welcome.heartbeat_interval_ms or _INTERVAL_MS_DEFAULT) / 1000
+        self._learn_interval(welcome.next_heartbeat_ms)
+        self.heard()
+        self._learn_leader(leaderless=welcome.leaderless)
+
+    def heard(self) -> None:
+        """Any message from the coordinator shows that it is alive."""
+        self._heard_s = _now_s()
+
+    def acknowledged(self, ack: pb.HeartbeatAck) -> None:
+        self._learn_leader(leaderless=ack.leaderless)
+        self._learn_interval(ack.next_heartbeat_ms)
+        sent_s = self._beats_sent.pop(ack.sequence, None)
+        if sent_s is not None:
+            self._rtt_us = max(1, int((self._heard_s - sent_s) * 1e6))
+            metrics.SESSION_RTT.set(self._rtt_us / 1e6)
+
+    async def run(self, send: Callable[[pb.ConnectRequest], Awaitable[None]]) -> None:
+        """Ends by cancellation. Raises Unavailable (CoordinatorSilent)."""
+        sequence = 0
+        next_s = _now_s()
+        while True:
+            silence_s = max(_SILENCE_S_MIN, _SILENT_HEARTBEATS * self._interval_s) + 2 * self._stretch_s
+            if _now_s() - self._heard_s > silence_s:
+                raise Unavailable(f"no message from the coordinator for {silence_s:.0f} s", reason="CoordinatorSilent")
+            if self.doubt:
+                self._on_doubt()
+            sequence += 1
+            beat = pb.Heartbeat(sequence=sequence, wall_clock_ms=self._clock.now_ms())
+            self._stretch_s = self._next_stretch_s()
+            self._hurry.clear()
+            if self._stretch_s:
+                beat.next_ms = round(self._asked_s * 1000)
+            beat.usage.CopyFrom(to_proto(self._usage(), types_pb2.NodeUsage))
+            beat.usage.rtt_us = self._rtt_us
+            self._beats_sent[sequence] = _now_s()
+            if len(self._beats_sent) > 64:
+                del self._beats_sent[min(self._beats_sent)]
+            # A stalled transport must not hold back the check above.
+            try:
+                async with asyncio.timeout(silence_s):
+                    await send(pb.ConnectRequest(heartbeat=beat))
+            except TimeoutError:
+                raise Unavailable("the stream no longer accepts messages", reason="CoordinatorSilent") from None
+            # Against a fixed schedule, so that sending does not stretch the interval; a suspend is not made up for.
+            next_s = max(next_s + self._interval_s + self._stretch_s, _now_s())
+            if not self._stretch_s:
+                await asyncio.sleep(next_s - _now_s())
+                continue
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout_at(next_s):
+                    await self._hurry.wait()
+                next_s = _now_s()
+
+    def _learn_leader(self, *, leaderless: bool) -> None:
+        if not leaderless:
+            self._leaderless_since_s = None
+        elif self._leaderless_since_s is None:
+            self._leaderless_since_s = _now_s()
+
+    def _learn_interval(self, next_heartbeat_ms: int) -> None:
+        """A longer one begins with the next heartbeat, which announces it: the coordinator judges by that."""
+        self._asked_s = next_heartbeat_ms / 1000
+        if self._next_stretch_s() < self._stretch_s:
+            self._hurry.set()
+
+    def _next_stretch_s(self) -> float:
+        return max(self._asked_s - self._interval_s, 0.0)
+
+
+def _now_s() -> float:
+    return asyncio.get_running_loop().time()
