@@ -38,7 +38,8 @@ def test_nothing_acknowledged_is_lost_under_any_fault(first: int) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("first", range(1, 241, 60))
 def test_the_power_may_go_in_every_write(first: int) -> None:
-    """Each operation of one member's disk is the last one once: entries, votes, segments, snapshots, compaction."""
+    """Each operation of one member's disk is the last one once: entries, votes, segments, snapshots, compaction.
+    Without SOAK=1, every fifth operation is."""
     cuts = 0
     numbers = range(first, first + 60, 60 // repetitions(60))
     for number in numbers:
