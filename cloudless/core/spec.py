@@ -11,9 +11,11 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Mapping
 from enum import StrEnum
+from typing import Annotated
 
 from cloudless.core.fields import KEY, KIND, quantity
 from cloudless.core.quick import quick_frozen
+from cloudless.core.since import Since
 
 
 class WorkloadType(StrEnum):
@@ -79,7 +81,7 @@ class ResourceAmounts:
 class Resources:
     requests: ResourceAmounts = ResourceAmounts()
     limits: ResourceAmounts = ResourceAmounts()
-    unlimited: bool = False
+    unlimited: Annotated[bool, Since(14)] = False
 
 
 @quick_frozen
@@ -88,7 +90,7 @@ class SecretKeyReference:
 
     name: str = ""
     key: str = ""
-    optional: bool = False
+    optional: Annotated[bool, Since(14)] = False
 
 
 @quick_frozen
@@ -119,9 +121,9 @@ class ResourceFieldReference:
 @quick_frozen
 class ValueSource:
     secret_key_ref: SecretKeyReference | None = None
-    config_map_key_ref: ConfigMapKeyReference | None = None
-    field_ref: FieldReference | None = None
-    resource_field_ref: ResourceFieldReference | None = None
+    config_map_key_ref: Annotated[ConfigMapKeyReference | None, Since(14)] = None
+    field_ref: Annotated[FieldReference | None, Since(14)] = None
+    resource_field_ref: Annotated[ResourceFieldReference | None, Since(14)] = None
 
 
 @quick_frozen
@@ -264,10 +266,10 @@ class SecurityContext:
     se_linux_options: SELinuxOptions | None = None
     sysctls: tuple[Sysctl, ...] = ()
     host_users: bool | None = None
-    user: str = ""
-    group: str = ""
-    supplemental_groups: tuple[str, ...] = ()
-    fs_group: int | None = None
+    user: Annotated[str, Since(14)] = ""
+    group: Annotated[str, Since(14)] = ""
+    supplemental_groups: Annotated[tuple[str, ...], Since(14)] = ()
+    fs_group: Annotated[int | None, Since(14)] = None
 
 
 class Substitution(StrEnum):
@@ -286,16 +288,16 @@ class VolumeMount:
     name: str = ""
     mount_path: str = ""
     read_only: bool = False
-    sub_path: str = ""
-    sub_path_expr: str = ""
+    sub_path: Annotated[str, Since(14)] = ""
+    sub_path_expr: Annotated[str, Since(14)] = ""
 
 
 @quick_frozen
 class EphemeralVolume:
     size_limit_bytes: int = quantity("bytes", key="sizeLimit")
     from_image: bool = False  # starts as a copy of the image's directory at its mount path
-    memory: bool = False
-    mode: int = quantity("mode", key="mode")
+    memory: Annotated[bool, Since(14)] = False
+    mode: Annotated[int, Since(14)] = quantity("mode", key="mode")
 
 
 @quick_frozen
@@ -312,7 +314,7 @@ class ConfigVolume:
     """Files by name, as the manifest has them. Containers only read them."""
 
     files: Mapping[str, str] = dataclasses.field(default_factory=dict)
-    default_mode: int = quantity("mode", key="defaultMode")
+    default_mode: Annotated[int, Since(14)] = quantity("mode", key="defaultMode")
 
 
 @quick_frozen
@@ -320,9 +322,9 @@ class SecretVolume:
     """A file for each key of a secret of the workload's namespace. Containers only read them."""
 
     name: str = ""
-    items: tuple[FileItem, ...] = ()
-    default_mode: int = quantity("mode", key="defaultMode")
-    optional: bool = False
+    items: Annotated[tuple[FileItem, ...], Since(14)] = ()
+    default_mode: Annotated[int, Since(14)] = quantity("mode", key="defaultMode")
+    optional: Annotated[bool, Since(14)] = False
 
 
 @quick_frozen
@@ -389,10 +391,10 @@ class Volume:
     ephemeral: EphemeralVolume | None = None
     config: ConfigVolume | None = None
     secret: SecretVolume | None = None
-    persistent: PersistentVolumeSource | None = None
-    config_map: ConfigMapVolume | None = None
-    projected: ProjectedVolume | None = None
-    host_path: HostPathVolume | None = None
+    persistent: Annotated[PersistentVolumeSource | None, Since(14)] = None
+    config_map: Annotated[ConfigMapVolume | None, Since(14)] = None
+    projected: Annotated[ProjectedVolume | None, Since(14)] = None
+    host_path: Annotated[HostPathVolume | None, Since(14)] = None
 
 
 @quick_frozen
@@ -437,17 +439,17 @@ class Container:
     module: str = ""
     volume_mounts: tuple[VolumeMount, ...] = ()
     init: bool = False  # applies to an image; a process or a module is never process 1
-    env_from: tuple[EnvSource, ...] = ()
-    substitution: Substitution | None = None
-    health_check: HealthCheck | None = None
-    post_start: tuple[Hook, ...] = ()
-    stop_signal: str = ""
-    stdin: bool = False
-    tty: bool = False
-    ulimits: tuple[Ulimit, ...] = ()
-    devices: tuple[Device, ...] = ()
-    sidecar: bool = False
-    pre_stop: tuple[Hook, ...] = ()
+    env_from: Annotated[tuple[EnvSource, ...], Since(14)] = ()
+    substitution: Annotated[Substitution | None, Since(14)] = None
+    health_check: Annotated[HealthCheck | None, Since(14)] = None
+    post_start: Annotated[tuple[Hook, ...], Since(14)] = ()
+    stop_signal: Annotated[str, Since(14)] = ""
+    stdin: Annotated[bool, Since(14)] = False
+    tty: Annotated[bool, Since(14)] = False
+    ulimits: Annotated[tuple[Ulimit, ...], Since(14)] = ()
+    devices: Annotated[tuple[Device, ...], Since(14)] = ()
+    sidecar: Annotated[bool, Since(14)] = False
+    pre_stop: Annotated[tuple[Hook, ...], Since(14)] = ()
 
 
 @quick_frozen
@@ -494,7 +496,7 @@ class Affinity:
     topology_key: str = ""
     required: bool = False
     weight: int = 0
-    match_expressions: tuple[LabelRequirement, ...] = ()
+    match_expressions: Annotated[tuple[LabelRequirement, ...], Since(14)] = ()
 
 
 @quick_frozen
@@ -504,7 +506,7 @@ class AntiAffinity:
     required: bool = False
     match_labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
     weight: int = 0
-    match_expressions: tuple[LabelRequirement, ...] = ()
+    match_expressions: Annotated[tuple[LabelRequirement, ...], Since(14)] = ()
 
 
 @quick_frozen
@@ -525,7 +527,7 @@ class Placement:
     spread: tuple[SpreadConstraint, ...] = ()
     affinity: tuple[Affinity, ...] = ()
     require_limits: bool = False
-    node_affinity: tuple[NodeAffinity, ...] = ()
+    node_affinity: Annotated[tuple[NodeAffinity, ...], Since(14)] = ()
 
 
 @quick_frozen
@@ -545,7 +547,7 @@ class RestartPolicy:
     policy: RestartPolicyKind | None = None
     max_retries: int = 0
     backoff: Backoff = Backoff()
-    keep_finished: bool = False
+    keep_finished: Annotated[bool, Since(14)] = False
 
 
 MANUAL: int = -1  # the pause of a canary step that lasts until it is promoted
@@ -574,7 +576,7 @@ class Rollout:
     progress_deadline_ms: int = quantity("duration", key="progressDeadline")
     auto_rollback: bool = False
     canary: Canary | None = None
-    restart_on_secret_change: bool = False
+    restart_on_secret_change: Annotated[bool, Since(15)] = False
 
 
 AUTO: int = -1  # the `offline_grace_ms` that follows the record of the node
@@ -730,19 +732,19 @@ class WorkloadSpec:
     image_pull_secrets: tuple[SecretReference, ...] = ()
     egress: Egress | None = None  # None: anywhere
     shm_size_bytes: int = quantity("bytes", key="shmSize")  # 0: 64 MiB
-    init_containers: tuple[Container, ...] = ()
-    ordinals: Ordinals | None = None
-    depends_on: tuple[Dependency, ...] = ()
-    replica_labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
-    replica_annotations: Mapping[str, str] = dataclasses.field(default_factory=dict)
-    hostname: str = ""
-    subdomain: str = ""
-    domainname: str = ""
-    host_aliases: tuple[HostAlias, ...] = ()
-    dns: DnsConfig | None = None
-    service_account: str = ""
-    bucket: BucketUse | None = None
-    step: StepAttempt | None = None
+    init_containers: Annotated[tuple[Container, ...], Since(14)] = ()
+    ordinals: Annotated[Ordinals | None, Since(14)] = None
+    depends_on: Annotated[tuple[Dependency, ...], Since(14)] = ()
+    replica_labels: Annotated[Mapping[str, str], Since(14)] = dataclasses.field(default_factory=dict)
+    replica_annotations: Annotated[Mapping[str, str], Since(14)] = dataclasses.field(default_factory=dict)
+    hostname: Annotated[str, Since(14)] = ""
+    subdomain: Annotated[str, Since(14)] = ""
+    domainname: Annotated[str, Since(14)] = ""
+    host_aliases: Annotated[tuple[HostAlias, ...], Since(14)] = ()
+    dns: Annotated[DnsConfig | None, Since(14)] = None
+    service_account: Annotated[str, Since(15)] = ""
+    bucket: Annotated[BucketUse | None, Since(16)] = None
+    step: Annotated[StepAttempt | None, Since(16)] = None
 
 
 def all_containers(spec: WorkloadSpec) -> tuple[Container, ...]:

@@ -30,7 +30,10 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import AUTO, NO_RETRIES, RolloutStrategy, SecurityContext, WorkloadSpec, WorkloadType
 from cloudless.core.spec_schema import spec_schema_of
 
-SCHEMA: Final = 16  # the newest that this software understands
+SCHEMA: Final = 17  # the newest that this software understands
+# The functions here decide the schemas up to this one, and are fixed by released logs. Later ones follow from the
+# fields' own declarations (`cloudless.core.since`).
+LAST_BY_FUNCTION: Final = 16
 DEVICE_SHARE_SCHEMA: Final = 14  # of devices that report their spec schema, or lend disk space, paths or devices
 AUTO_GRACE_SCHEMA: Final = 13  # of workloads with `offlineGrace: auto`, and of the absences of nodes
 REPEATS_SCHEMA: Final = 12  # of entries that say since when an earlier attempt of them may be in the log

@@ -9,6 +9,7 @@ from cloudless.coordinator.core import subsystems
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command, NoOp
 from cloudless.coordinator.core.disk_table import DiskTable
+from cloudless.coordinator.core.schemas import LAST_BY_FUNCTION
 from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.fsm.apply import (
     audit,
@@ -25,6 +26,7 @@ from cloudless.coordinator.fsm.apply import (
     volumes,
     workloads,
 )
+from cloudless.core.since import schema_used
 from cloudless.resources import KINDS
 
 _BUILT_IN: Final = (
@@ -64,7 +66,5 @@ def schema_of(command: Command) -> int:
     """The oldest log schema that can represent the whole command."""
     declared = COMMANDS[type(command)]
     since, needs = declared.since, declared.needs
-    if needs is None:
-        return since
-    schema = needs(command)
+    schema = max(schema_used(command, LAST_BY_FUNCTION), 0 if needs is None else needs(command))
     return schema if schema > since else since

@@ -11,12 +11,12 @@ from collections.abc import Callable, Iterator
 from io import BytesIO
 from itertools import islice
 from types import GenericAlias
-from typing import Any, Final
+from typing import Any, Final, get_args
 
 from google.protobuf.message import DecodeError
 
 from cloudless.api.v1 import convert, log_pb2
-from cloudless.coordinator.core import disk_table
+from cloudless.coordinator.core import disk_table, schemas
 from cloudless.coordinator.core.outcome import RememberedResult
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
@@ -26,11 +26,14 @@ from cloudless.coordinator.fsm.snapshot_builder import StateBuilder
 from cloudless.core.audit import AuditCheckpoint
 from cloudless.core.model import Coordinator, Event, JoinToken, Node, Replica, User, WorkloadRecord
 from cloudless.core.quick import quick_frozen, replace
+from cloudless.core.since import newest_declared, schema_used
 from cloudless.errors import Corrupt
 
 # The newest snapshot schema that this version reads and writes. 2 added coordinators and their tokens; 3 rollouts, runs
 # and node reliability; 7 node subnets. Each table declares its own (`Table.since`).
-SCHEMA: Final = max(disk_table.SNAPSHOT_SCHEMA, *(table.since for table in TABLES))
+# From log schema 17 on, the fields of a log schema have the snapshot schema that is lower by `_BEHIND_LOG`.
+_BEHIND_LOG: Final = 6
+SCHEMA: Final = max(schemas.SCHEMA - _BEHIND_LOG, *(table.since for table in TABLES))
 
 _WRITE_OBJECTS: Final = 16  # at once
 _READ_BYTES: Final = 16 * 2**10
@@ -67,19 +70,8 @@ _Part: Final[Any] = quick_frozen(
 def encode(state: State, *, index: int, term: int, between: Between = lambda: None) -> bytes:
     """The snapshot of `state` as of log index `index`, whose entry was of `term`."""
     out = BytesIO()
-    _write(out, _Part(schema=_schema_of(state), index=index, term=term, trust_domain=state.trust_domain))
-    repeated: dict[str, Iterator[Any]] = {
-        "nodes": _by_key(state.nodes),
-        "workloads": _by_key(state.workloads),
-        "replicas": _by_key(state.replicas),
-        "tokens": _by_key(state.tokens),
-        "users": _by_key(state.users),
-        "events": iter(state.events),
-        "results": iter(state.results.log),
-        "coordinators": _by_key(state.coordinators),
-        "audit_checkpoint": iter([state.audit_checkpoint] if state.audit_checkpoint.sequence else []),
-        **{table.field: _by_key(state.table(table.record)) for table in TABLES},
-    }
+    _write(out, _Part(schema=_schema_of(state, between), index=index, term=term, trust_domain=state.trust_domain))
+    repeated = _records(state)
     epochs = {table.epoch_field: state.epoch(table.record) for table in TABLES if table.epoch_field}
     epochs["rows_index"], epochs["audit_sequence"] = state.rows_index, state.audit_sequence
     # In field number order, as protobuf writes a whole message.
@@ -92,6 +84,21 @@ def encode(state: State, *, index: int, term: int, between: Between = lambda: No
             _write(out, _Part(**{field: some}))
             between()
     return out.getvalue()
+
+
+def _records(state: State) -> dict[str, Iterator[Any]]:
+    return {
+        "nodes": _by_key(state.nodes),
+        "workloads": _by_key(state.workloads),
+        "replicas": _by_key(state.replicas),
+        "tokens": _by_key(state.tokens),
+        "users": _by_key(state.users),
+        "events": iter(state.events),
+        "results": iter(state.results.log),
+        "coordinators": _by_key(state.coordinators),
+        "audit_checkpoint": iter([state.audit_checkpoint] if state.audit_checkpoint.sequence else []),
+        **{table.field: _by_key(state.table(table.record)) for table in TABLES},
+    }
 
 
 def _by_key(objects: Map[Any, Any]) -> Iterator[Any]:
@@ -160,9 +167,20 @@ def _check_schema(schema: int) -> None:
         )
 
 
-def _schema_of(state: State) -> int:
+def _schema_of(state: State, between: Between) -> int:
     """The oldest schema that holds all of the state: a version that would drop a part must refuse the whole."""
-    return max([_built_in_schema(state), *(contents.schema for contents in state.tables.values())])
+    declared = _declared_schema(state, between) - _BEHIND_LOG
+    return max([declared, _built_in_schema(state), *(contents.schema for contents in state.tables.values())])
+
+
+def _declared_schema(state: State, between: Between) -> int:
+    newest = 0
+    for field, records in _records(state).items():
+        possible = newest_declared(get_args(_FIELDS[field])[0])
+        while possible > max(newest, schemas.LAST_BY_FUNCTION) and (some := tuple(islice(records, _WRITE_OBJECTS))):
+            newest = max(newest, schema_used(some, schemas.LAST_BY_FUNCTION))
+            between()
+    return newest
 
 
 def _built_in_schema(state: State) -> int:
