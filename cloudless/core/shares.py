@@ -1,0 +1,52 @@
+"""Divides a pool that all namespaces draw from, so that none can take all of it.
+
+A namespace may hold a multiple of what is still free (dynamic thresholds; Choudhury and Hahne, 1998). With the factor
+3, a namespace that is alone gets three quarters, the next one three quarters of the rest, and namespaces that keep
+asking converge to equal parts. The rule needs no setting, and no list of namespaces.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Hashable
+from typing import Final, Generic, TypeVar
+
+K = TypeVar("K", bound=Hashable)
+
+FACTOR: Final = 3
+
+
+def room(pool: int, *, used: int, own: int, factor: int = FACTOR) -> int:
+    """How much more a namespace may take that holds `own` of the `used` part of a pool; 0 if it has its share."""
+    return max(0, -((own - factor * (pool - used)) // (factor + 1)))
+
+
+class FairQueue(Generic[K]):
+    """Distinct items that wait for a turn. Namespaces alternate, and within each the oldest item is first."""
+
+    def __init__(self) -> None:
+        self._queues: OrderedDict[str, OrderedDict[K, None]] = OrderedDict()
+
+    def __bool__(self) -> bool:
+        return bool(self._queues)
+
+    def add(self, namespace: str, item: K) -> None:
+        """An item that waits already keeps its place."""
+        self._queues.setdefault(namespace, OrderedDict())[item] = None
+
+    def discard(self, namespace: str, item: K) -> None:
+        if (queue := self._queues.get(namespace)) is not None:
+            queue.pop(item, None)
+            if not queue:
+                del self._queues[namespace]
+
+    def pop(self) -> K:
+        """Raises KeyError if it is empty."""
+        namespace, queue = self._queues.popitem(last=False)
+        item = queue.popitem(last=False)[0]
+        if queue:
+            self._queues[namespace] = queue
+        return item
+
+    def clear(self) -> None:
+        self._queues.clear()
