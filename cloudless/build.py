@@ -21,7 +21,7 @@ _DIGITS: Final = 8
 
 @cache
 def version() -> str:
-    """As in `0.1.0+3f2a9c1d`. Each installation of the same sources has the same. Takes some milliseconds the first
+    """As in `0.2.0+3f2a9c1d`. Each installation of the same sources has the same. Takes some milliseconds the first
     time, in a checkout 30; never raises."""
     try:
         lines = _recorded() or sorted(_lines())

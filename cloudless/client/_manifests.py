@@ -37,9 +37,9 @@ def workload_batches(documents: Sequence[Any], *, dry_run: bool) -> Iterator[Any
 
 def check_schemas(members: Iterable[Any], documents: Sequence[Document], *, consequence: str, program: str) -> None:
     """Raises FailedPrecondition (UpgradeNotFinished) if a coordinator would silently drop a field of a document."""
-    document = max(documents, key=lambda each: each.schema())
+    document = max(documents, key=lambda each: each.required_schema())
     for member in members:
-        if 0 < member.schema < document.schema():
+        if 0 < member.schema < document.required_schema():
             raise FailedPrecondition(
                 f"coordinator {member.id} runs version {member.version or 'unknown'}, which is too old for "
                 f"{document.kind.singular}/{document.metadata.name} in {document.file}{consequence}",

@@ -72,7 +72,8 @@ class Consumer:
             try:
                 return await self._call(method, request)
             except CloudlessError as error:
-                if not (error.retryable or moves_on(error) or isinstance(error, Internal)):
+                passes = isinstance(error, Internal) or error.reason == "UpgradeNotFinished"
+                if not (error.retryable or moves_on(error) or passes):
                     raise
                 log.warning("%s for %s failed, and is retried: %s", method, self._subscription.type, error.message)
             await asyncio.sleep(reconnect_delay_ms(failures) / 1000)

@@ -122,7 +122,7 @@ def _content(manifests: Manifests, number: int) -> tuple[str, str | bytes]:
 
 
 def check_coordinators(documents: Sequence[Document]) -> Steps[None]:
-    if any(document.schema() for document in documents):
+    if any(document.required_schema() for document in documents):
         members = (yield call("ListCoordinators")).coordinators
         check_schemas(members, documents, consequence=_NOTHING, program="client library")
 

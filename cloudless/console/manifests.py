@@ -139,7 +139,7 @@ async def _serve(exchange: Exchange, *, dry_run: bool) -> web.Response:
     result: dict[str, Any] = {"resources": []}
     if not problems:
         documents = [each for each in parsed.documents if each.kind is not NAMESPACE]
-        if any(each.schema() for each in documents):
+        if any(each.required_schema() for each in documents):
             members = (await ask(api, "ListCoordinators")).coordinators
             check_schemas(members, documents, consequence=_NOTHING, program="console")
         deployed = _Deployed(api, loop, warnings)

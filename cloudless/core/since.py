@@ -16,6 +16,9 @@ from typing import Any, Final, TypeVar
 
 E = TypeVar("E", bound=type[Enum])
 
+# Up to this schema, functions of each command decide, and released logs fix their answers. Later only declarations do.
+LAST_BY_FUNCTION: Final = 16
+
 _MEMBERS: Final[dict[type, dict[Any, int]]] = {}
 
 
@@ -52,7 +55,7 @@ def declared_fields(cls: type) -> tuple[DeclaredField, ...]:
     hints = typing.get_type_hints(cls, include_extras=True)
     found = []
     for field in dataclasses.fields(cls):
-        parts = list(_parts(hints[field.name]))
+        parts = list(type_parts(hints[field.name]))
         default = field.default if field.default_factory is dataclasses.MISSING else field.default_factory()
         since = max((part.schema for part in parts if isinstance(part, Since)), default=0)
         classes = (part for part in parts if isinstance(part, type))
@@ -61,10 +64,11 @@ def declared_fields(cls: type) -> tuple[DeclaredField, ...]:
     return tuple(found)
 
 
-def _parts(hint: Any) -> Iterator[Any]:
+def type_parts(hint: Any) -> Iterator[Any]:
+    """The type and all that it is made of, annotations included."""
     yield hint
     for argument in typing.get_args(hint):
-        yield from _parts(argument)
+        yield from type_parts(argument)
 
 
 def schema_used(value: Any, above: int = 0) -> int:

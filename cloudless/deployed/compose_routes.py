@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from cloudless.core.labels import COMPOSE_PROJECT, COMPOSE_SERVICE
 from cloudless.deployed import Deployed
-from cloudless.errors import Internal
+from cloudless.errors import FailedPrecondition
 
 if TYPE_CHECKING:
     from cloudless.manifest import Parsed
@@ -20,8 +20,8 @@ def former_routes(deployed: Deployed, read: Parsed) -> list[tuple[str, str, str]
     stated = {each.key for each in ours if each.kind.name == "Ingress"}
     try:
         found = list(deployed.listed("Ingress", [each.key for each in ours], COMPOSE_SERVICE))
-    except Internal as error:
-        if "not found" not in error.message:
+    except FailedPrecondition as error:
+        if error.reason != "UpgradeNotFinished":
             raise
         return []  # an older coordinator does not know the method
     former = []

@@ -15,7 +15,7 @@ import grpc
 import grpc.aio
 from grpc._cython import cygrpc
 
-from cloudless import errors
+from cloudless import __version__, errors
 from cloudless.errors import CloudlessError, Unauthenticated, Unavailable
 from cloudless.identity.bearer import AUTHORIZATION_METADATA
 from cloudless.identity.credentials import NEW_FOR_A_PERSON, Credentials
@@ -246,6 +246,12 @@ def error_from_rpc(
         return errors.from_code(code, details, reason=reason, remedy=remedy)
     if status == "CANCELLED":  # a server resets the stream when it stops, and at the call's deadline
         return Unavailable(details or "the coordinator ended the call")
+    if status == "UNIMPLEMENTED" and "compression" not in details:
+        return errors.FailedPrecondition(
+            f"version skew: the coordinator does not know this call of version {__version__}",
+            reason="UpgradeNotFinished",
+            remedy="upgrade every coordinator, or use a client of their version; `cloudlessctl version` shows both",
+        )
     if status == "UNAVAILABLE" and credentials is not None and now_ms is not None:
         return explain_handshake(credentials, error, now_ms)
     return errors.BY_GRPC_STATUS.get(status, errors.Internal)(details or f"the call failed with {status}")

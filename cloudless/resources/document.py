@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar, Protocol, Self, TypeVar
 
+from cloudless.core.since import LAST_BY_FUNCTION, schema_used
 from cloudless.core.spec import Metadata
 from cloudless.core.violations import Violation
 from cloudless.resources import Kind
@@ -87,6 +88,10 @@ class Document:
     def schema(self) -> int:
         """The log schema of fields that an older coordinator would drop unnoticed; 0 if there are none."""
         return 0
+
+    def required_schema(self) -> int:
+        """`schema`, or that of a newer field which declares its own."""
+        return max(self.schema(), schema_used(self, LAST_BY_FUNCTION))
 
     def rank(self) -> int:
         """Among documents of one kind, `apply` writes lower ranks first and `delete` removes them last."""

@@ -2,7 +2,7 @@
 
 A log schema is a version of the entry format. Each entry carries the oldest schema that can represent it, so members of
 different versions agree on which entries they understand. `versions` keeps a command out of the log until every member
-supports its schema.
+supports its schema. From schema 17 on, it follows from the declarations of the fields (`cloudless.core.since`).
 """
 
 from __future__ import annotations
@@ -31,9 +31,6 @@ from cloudless.core.spec import AUTO, NO_RETRIES, RolloutStrategy, SecurityConte
 from cloudless.core.spec_schema import spec_schema_of
 
 SCHEMA: Final = 17  # the newest that this software understands
-# The functions here decide the schemas up to this one, and are fixed by released logs. Later ones follow from the
-# fields' own declarations (`cloudless.core.since`).
-LAST_BY_FUNCTION: Final = 16
 DEVICE_SHARE_SCHEMA: Final = 14  # of devices that report their spec schema, or lend disk space, paths or devices
 AUTO_GRACE_SCHEMA: Final = 13  # of workloads with `offlineGrace: auto`, and of the absences of nodes
 REPEATS_SCHEMA: Final = 12  # of entries that say since when an earlier attempt of them may be in the log

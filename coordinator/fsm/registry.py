@@ -9,7 +9,6 @@ from cloudless.coordinator.core import subsystems
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command, NoOp
 from cloudless.coordinator.core.disk_table import DiskTable
-from cloudless.coordinator.core.schemas import LAST_BY_FUNCTION
 from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.fsm.apply import (
     audit,
@@ -26,7 +25,7 @@ from cloudless.coordinator.fsm.apply import (
     volumes,
     workloads,
 )
-from cloudless.core.since import schema_used
+from cloudless.core.since import LAST_BY_FUNCTION, schema_used
 from cloudless.resources import KINDS
 
 _BUILT_IN: Final = (

@@ -26,7 +26,7 @@ from cloudless.coordinator.fsm.snapshot_builder import StateBuilder
 from cloudless.core.audit import AuditCheckpoint
 from cloudless.core.model import Coordinator, Event, JoinToken, Node, Replica, User, WorkloadRecord
 from cloudless.core.quick import quick_frozen, replace
-from cloudless.core.since import newest_declared, schema_used
+from cloudless.core.since import LAST_BY_FUNCTION, newest_declared, schema_used
 from cloudless.errors import Corrupt
 
 # The newest snapshot schema that this version reads and writes. 2 added coordinators and their tokens; 3 rollouts, runs
@@ -61,6 +61,9 @@ _FIELDS: Final[dict[str, Any]] = {
     **{table.field: GenericAlias(tuple, (table.record, ...)) for table in TABLES},
     **{table.epoch_field: int for table in TABLES if table.epoch_field},
 }
+RECORDS: Final[tuple[type, ...]] = tuple(
+    get_args(hint)[0] for hint in _FIELDS.values() if hint is not int and hint is not str
+)
 # A chunk of a snapshot, with some of these fields set and the others empty. A snapshot is its chunks, joined.
 _Part: Final[Any] = quick_frozen(
     type("_Part", (), {"__annotations__": _FIELDS, **{name: empty() for name, empty in _FIELDS.items()}})
@@ -158,6 +161,11 @@ def _read(part: Any, builder: StateBuilder) -> None:
     builder.add_results(part.results)
 
 
+def log_schema_of(snapshot_schema: int) -> int:
+    """The log schema that came with a snapshot schema; for those up to 10, an upper bound."""
+    return snapshot_schema + _BEHIND_LOG
+
+
 def _check_schema(schema: int) -> None:
     if not 1 <= schema <= SCHEMA:
         raise Corrupt(
@@ -177,8 +185,8 @@ def _declared_schema(state: State, between: Between) -> int:
     newest = 0
     for field, records in _records(state).items():
         possible = newest_declared(get_args(_FIELDS[field])[0])
-        while possible > max(newest, schemas.LAST_BY_FUNCTION) and (some := tuple(islice(records, _WRITE_OBJECTS))):
-            newest = max(newest, schema_used(some, schemas.LAST_BY_FUNCTION))
+        while possible > max(newest, LAST_BY_FUNCTION) and (some := tuple(islice(records, _WRITE_OBJECTS))):
+            newest = max(newest, schema_used(some, LAST_BY_FUNCTION))
             between()
     return newest
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 def check_coordinators(app: App, documents: Iterable[Document], *, consequence: str = "") -> None:
     """Raises FailedPrecondition (UpgradeNotFinished). Asks a coordinator only if a document needs a recent one."""
-    demanding = [document for document in documents if document.schema()]
+    demanding = [document for document in documents if document.required_schema()]
     if demanding:
         members = app.client.call("Cluster", "ListCoordinators", control_pb2.ListCoordinatorsRequest()).coordinators
         check_schemas(members, demanding, consequence=consequence, program="cloudlessctl")

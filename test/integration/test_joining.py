@@ -251,4 +251,4 @@ async def test_only_the_enrolment_listener_admits(first: RunningCoordinator, tmp
     request = control_pb2.JoinCoordinatorRequest()
     async with first.channel() as channel:
         refusal = await failure_of(control_pb2_grpc.EnrollmentServiceStub(channel).JoinCoordinator(request))
-    assert refusal.message == "Method not found!"
+    assert refusal.reason == "UpgradeNotFinished"  # how a client reads UNIMPLEMENTED

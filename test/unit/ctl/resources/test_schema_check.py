@@ -21,3 +21,11 @@ def test_nothing_is_sent_that_an_older_coordinator_would_drop(tmp_path):
 def test_a_released_manifest_costs_no_further_call(tmp_path):
     outcome, calls = apply(tmp_path, WORKLOAD % "", schema=12)
     assert (outcome.code, calls) == (0, ["ApplyWorkloads"])
+
+
+def test_a_call_that_the_coordinator_lacks_is_named_as_version_skew(tmp_path):
+    with FakeControl() as control:  # it has no bucket service
+        outcome = Ctl(control, tmp_path)("get", "buckets")
+    assert outcome.code == 1
+    assert "version skew" in outcome.err
+    assert "upgrade every coordinator" in outcome.err
