@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import re
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -14,6 +15,11 @@ from cloudless.core.workflow import inference, json_values
 
 RESPONSE_BYTES_MAX: Final = 2**20
 _DETAIL_CHARS_MAX: Final = 300
+_NO_ANSWER: Final = "NoAnswer"
+# Values of `finish_reason`. Only `length` is OpenAI's; the others are those of compatible servers.
+_AT_LIMIT: Final = frozenset({"length", "max_tokens", "model_length"})
+_ABORTED: Final = frozenset({"abort", "error", "insufficient_system_resource"})
+_REASONING: Final = re.compile(r"\A\s*<think>.*?(</think>|\Z)", re.DOTALL)
 
 
 async def execute(task: Task, outside: Outside) -> Any:
@@ -28,21 +34,35 @@ async def execute(task: Task, outside: Outside) -> Any:
     talk = inference.Conversation(given)
     task.info = talk.info
     while True:
-        text, usage, cut = await _ask(task, outside, given, talk)
+        text, usage, ending = await _ask(task, outside, given, talk)
         counts = _count(usage.get("prompt_tokens")), _count(usage.get("completion_tokens"))
-        if talk.hear(task.redacted(text), prompt_tokens=counts[0], completion_tokens=counts[1]):
+        ended = talk.hear(task.redacted(text), prompt_tokens=counts[0], completion_tokens=counts[1])
+        _require_whole(task, ending)
+        if talk.schema is None and not _REASONING.sub("", text).strip():
+            raise Failed(_NO_ANSWER, "the model's answer is empty")
+        if ended:
             break
-    if cut:
-        task.info["truncated"] = True
     if talk.output is None:
-        raise Failed(inference.OFF_SCHEMA, talk.rejection + ("; it was cut off at maxTokens" if cut else ""))
+        raise Failed(inference.OFF_SCHEMA, talk.rejection)
     return json_values.decode(talk.output)
+
+
+def _require_whole(task: Task, ending: str) -> None:
+    """The beginning of an answer can look like one, and even meet the schema."""
+    if ending == "refusal":
+        raise Failed("ProviderRefused", "the model refused to answer", permanent=True)
+    if ending == "content_filter":
+        raise Failed("ProviderRefused", "the provider's content filter stopped the answer", permanent=True)
+    if ending in _AT_LIMIT | _ABORTED:
+        task.info["truncated"] = True
+        cause = "the token limit; raise maxTokens, or ask for less" if ending in _AT_LIMIT else "the provider"
+        raise Failed("AnswerTruncated", f"the answer was cut off by {cause}")
 
 
 async def _ask(
     task: Task, outside: Outside, given: Mapping[str, Any], talk: inference.Conversation
-) -> tuple[str, Mapping[str, Any], bool]:
-    """The text of the answer, its token counts, and whether the limit of tokens ended it."""
+) -> tuple[str, Mapping[str, Any], str]:
+    """The text of the answer, its token counts, and its `finish_reason` or "refusal"."""
     provider = given["provider"]
     request = {"model": talk.info.get("model", ""), "messages": talk.messages}
     for ours, theirs in (("temperature", "temperature"), ("maxTokens", "max_tokens")):
@@ -58,7 +78,7 @@ async def _ask(
         body = json.dumps(request).encode()
         answer = await outside.send("POST", url, headers, body, limit_bytes=RESPONSE_BYTES_MAX, who=who)
         if answer.ok:
-            return _completion(answer, who)
+            return _completion(task, answer, who)
         if not _adapt(request, answer):
             code = inference.UNAVAILABLE if answer.transient else "ProviderRefused"
             # A refusal of the key quotes a part of it.
@@ -76,16 +96,18 @@ def _adapt(request: dict[str, Any], answer: Answer) -> bool:
     return b"response_format" in answer.body and request.pop("response_format", None) is not None
 
 
-def _completion(answer: Answer, who: str) -> tuple[str, Mapping[str, Any], bool]:
+def _completion(task: Task, answer: Answer, who: str) -> tuple[str, Mapping[str, Any], str]:
     if not answer.complete:
         raise Failed("ValueTooLarge", f"the response of {who} is larger than 1 MiB; set maxTokens", incident=True)
     with contextlib.suppress(ValueError, LookupError, TypeError, AttributeError, RecursionError):
         document = json.loads(answer.body)
+        if not document.get("choices") and document.keys() & {"choices", "error"}:
+            detail = task.redacted(_error_of(answer))[:_DETAIL_CHARS_MAX]
+            raise Failed(_NO_ANSWER, f"{who} returned no answer" + (f": {detail}" if detail else ""))
         choice, usage = document["choices"][0], document.get("usage")
-        if choice["message"].get("refusal"):
-            raise Failed("ProviderRefused", "the model refused to answer", permanent=True)
+        ending = "refusal" if choice["message"].get("refusal") else str(choice.get("finish_reason")).lower()
         if isinstance(text := choice["message"].get("content") or "", str):
-            return text, usage if isinstance(usage, dict) else {}, choice.get("finish_reason") == "length"
+            return text, usage if isinstance(usage, dict) else {}, ending
     raise Failed("InvalidResponse", f"{who} did not answer with a chat completion; check that its url ends in /v1")
 
 

@@ -69,7 +69,10 @@ async def _mail(task: Task, subject: str, text: str, tls: ssl.SSLContext) -> Non
         raise _failure(error, f"the mail server {settings['host']}") from None
     finally:
         delivery.abort()
-    task.info |= {"accepted": len(recipients) - refused, "refused": refused}
+    task.info |= {"accepted": len(recipients) - len(refused), "refused": len(refused)}
+    if refused:
+        what = f"{len(refused)} of {len(recipients)} recipients with status {min(refused)}"
+        raise Failed("MailRefused", f"the mail server {settings['host']} refused {what}", permanent=min(refused) >= 500)
 
 
 class _Delivery:
@@ -78,8 +81,8 @@ class _Delivery:
         self._server: smtplib.SMTP | None = None
         self._aborted = False
 
-    def send(self, mail: EmailMessage, recipients: list[str]) -> int:
-        """Blocks. Returns the number of recipients that were refused, unless all were."""
+    def send(self, mail: EmailMessage, recipients: list[str]) -> list[int]:
+        """Blocks. Returns the status of each recipient that was refused, unless all were."""
         settings = self._settings
         # Without a name of its own, smtplib would ask the resolver for one.
         where = {"host": settings["host"], "port": settings["port"], "local_hostname": socket.gethostname()}
@@ -90,7 +93,7 @@ class _Delivery:
         self._server = server
         with contextlib.closing(server):
             if self._aborted:
-                return len(recipients)
+                raise ConnectionAbortedError
             if settings["tls"] == "StartTLS":
                 server.starttls(context=self._tls)
             if self._password:
@@ -98,7 +101,7 @@ class _Delivery:
             refused = server.send_message(mail, settings["from"], recipients)
             with contextlib.suppress(OSError):  # the mail was accepted
                 server.quit()
-        return len(refused)
+        return [code for code, _ in refused.values()]
 
     def abort(self) -> None:
         """Ends `send` from another thread."""

@@ -33,12 +33,41 @@ async def ask(*replies: Reply, **fields: Any) -> tuple[Any, dict[str, Any], list
 
 
 async def test_without_a_schema_the_output_is_text() -> None:
-    output, info, sent = await ask(
-        completion("one", finish_reason="length"), system="Be brief.", temperature=0.0, maxTokens=5
-    )
+    output, _, sent = await ask(completion("one"), system="Be brief.", temperature=0.0, maxTokens=5)
     messages = [{"role": "system", "content": "Be brief."}, {"role": "user", "content": "count"}]
     assert sent == [{"model": "small", "messages": messages, "temperature": 0.0, "max_tokens": 5}]
-    assert (output, info["truncated"]) == ({"text": "one"}, True)
+    assert output == {"text": "one"}
+
+
+def choice(finish_reason: str | None = "stop", **message: Any) -> Reply:
+    return Reply(body={"choices": [{"message": message, "finish_reason": finish_reason}]})
+
+
+@pytest.mark.parametrize(
+    ("reply", "code", "permanent"),
+    [
+        (completion(""), "NoAnswer", False),
+        (completion(" \n"), "NoAnswer", False),
+        (completion("<think>Hm.</think>\n"), "NoAnswer", False),
+        (choice(None, content=None, reasoning_content="Hm."), "NoAnswer", False),
+        (choice("tool_calls", tool_calls=[{"id": "1"}]), "NoAnswer", False),
+        (Reply(body={"choices": []}), "NoAnswer", False),
+        (Reply(body={"error": {"message": "overloaded"}}), "NoAnswer", False),
+        (choice(content=None, refusal="No."), "ProviderRefused", True),
+        (completion("Half an", finish_reason="content_filter"), "ProviderRefused", True),
+        (completion("Half an", finish_reason="length"), "AnswerTruncated", False),
+        (completion("", finish_reason="length"), "AnswerTruncated", False),
+        (completion("Half an", finish_reason="error"), "AnswerTruncated", False),
+    ],
+)
+async def test_a_step_without_a_whole_answer_fails(reply: Reply, code: str, permanent: bool) -> None:
+    failure, _, _ = await ask(reply)
+    assert (failure.code, failure.permanent) == (code, permanent)
+
+
+async def test_a_truncated_answer_fails_although_it_meets_the_schema_and_its_tokens_count() -> None:
+    failure, info, _ = await ask(completion("12", finish_reason="length"), schema={"type": "integer"})
+    assert (failure.code, info["truncated"], info["promptTokens"]) == ("AnswerTruncated", True, 7)
 
 
 async def test_a_rejected_answer_is_asked_for_again_and_all_tokens_count() -> None:

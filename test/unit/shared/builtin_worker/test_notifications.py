@@ -55,6 +55,12 @@ class Mailbox:
     def __init__(self) -> None:
         self.port, self.envelopes, self.logins, self.status = 0, list[Any](), list[bytes](), "250 OK"
 
+    async def handle_RCPT(self, _server: Any, _session: Any, envelope: Any, address: str, _options: Any) -> str:
+        if address.startswith("gone@"):
+            return "550 no such user"
+        envelope.rcpt_tos.append(address)
+        return "250 OK"
+
     async def handle_DATA(self, _server: Any, _session: Any, envelope: Any) -> str:
         self.envelopes.append(envelope)
         return self.status
@@ -119,6 +125,13 @@ async def test_refusals_of_the_mail_server(tls: Tls) -> None:
             assert (await send(box, "StartTLS", tls[1], to=to)).code == "InvalidRequest"
     assert (login.message, login.permanent) == ("the mail server localhost refused the login with status 535", True)
     assert (busy.code, busy.permanent) == ("MailRefused", False)
+
+
+async def test_a_mail_that_misses_one_recipient_fails(tls: Tls) -> None:
+    async with mailbox("None", tls) as box:
+        failure = await send(box, "None", tls[1], "", to=["a@example.com", "gone@example.com"])
+    assert failure.message == "the mail server localhost refused 1 of 2 recipients with status 550"
+    assert (failure.permanent, box.envelopes[0].rcpt_tos) == (True, ["a@example.com"])
 
 
 async def test_a_webhook_may_have_a_secret_url() -> None:
