@@ -183,6 +183,11 @@ def _next_due(cron: str, time_zone: str, after_s: int) -> int | None:
     return None if found is None else found * 1000
 
 
+def utc_offset_ms(time_zone: str, at_ms: int) -> int:
+    """How far a clock of the zone is ahead of UTC at that time."""
+    return _offset_s(zone_of(time_zone or "UTC"), at_ms // 1000) * 1000
+
+
 def in_words(schedule: Schedule, at_ms: int) -> str:
     """A time as a clock of the schedule's zone shows it: `2026-03-29 03:00 Europe/Berlin`."""
     name = schedule.time_zone or "UTC"

@@ -341,6 +341,13 @@ groups:
           summary: "A check of workflow {{ $labels.namespace }}/{{ $labels.workflow }} warned"
           description: "The run went on with output that did not pass the check."
           runbook_url: docs/alerts.md#cloudlessworkflowcheckwarned
+      - alert: CloudlessWorkflowNotDelivered
+        expr: sum by (namespace, workflow) (increase(cloudless_workflow_undelivered_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Workflow {{ $labels.namespace }}/{{ $labels.workflow }} could not deliver a notification"
+          description: "A task may wait for people who do not know of it, or a lineage event is missing."
+          runbook_url: docs/alerts.md#cloudlessworkflownotdelivered
       - alert: CloudlessWorkflowIncident
         expr: max by (namespace) (cloudless_workflow_incidents) > 0
         for: 5m

@@ -209,6 +209,7 @@ tests:
       - {series: 'cloudless_workflow_runs_finished_total{namespace="a", workflow="w", phase="Failed"}', values: 0x19 1x10}
       - {series: 'cloudless_workflow_checks_total{namespace="a", workflow="w", result="passed"}', values: 0+5x30}
       - {series: 'cloudless_workflow_checks_total{namespace="a", workflow="w", result="warned"}', values: 0x19 1x10}
+      - {series: 'cloudless_workflow_undelivered_total{namespace="a", workflow="w", type="notify"}', values: 0x19 1x10}
       - {series: 'cloudless_workflow_incidents{namespace="a"}', values: 0x11 1x3 0x3 1x10}
       - {series: 'cloudless_workflow_task_queue_age_seconds{namespace="a"}', values: 0+60x30}
       - {series: 'cloudless_workflow_runs_overdue{namespace="a", workflow="w"}', values: _x20 1x10}
@@ -224,6 +225,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="CloudlessWorkflowRunFailed"}', value: 1}
           - {labels: '{alertname="CloudlessWorkflowCheckWarned"}', value: 1}
+          - {labels: '{alertname="CloudlessWorkflowNotDelivered"}', value: 1}
           - {labels: '{alertname="CloudlessWorkflowIncident"}', value: 1}
           - {labels: '{alertname="CloudlessWorkflowTasksUnattended"}', value: 1}
           - {labels: '{alertname="CloudlessWorkflowRunOverdue"}', value: 1}

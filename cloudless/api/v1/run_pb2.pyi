@@ -7,7 +7,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class WorkflowRun(_message.Message):
-    __slots__ = ("namespace", "id", "workflow", "generation", "version", "phase", "cause", "actor", "key", "parent", "date_ms", "created_ms", "started_ms", "ended_ms", "expires_ms", "error", "warnings", "incidents", "uid", "input_json", "output_json", "steps", "tokens", "sequence")
+    __slots__ = ("namespace", "id", "workflow", "generation", "version", "phase", "cause", "actor", "key", "parent", "date_ms", "created_ms", "started_ms", "ended_ms", "expires_ms", "error", "warnings", "incidents", "undelivered", "uid", "input_json", "output_json", "steps", "tokens", "sequence")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
@@ -26,6 +26,7 @@ class WorkflowRun(_message.Message):
     ERROR_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
     INCIDENTS_FIELD_NUMBER: _ClassVar[int]
+    UNDELIVERED_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
     INPUT_JSON_FIELD_NUMBER: _ClassVar[int]
     OUTPUT_JSON_FIELD_NUMBER: _ClassVar[int]
@@ -50,13 +51,14 @@ class WorkflowRun(_message.Message):
     error: StepError
     warnings: int
     incidents: int
+    undelivered: _containers.RepeatedCompositeFieldContainer[StepError]
     uid: str
     input_json: str
     output_json: str
     steps: _containers.RepeatedCompositeFieldContainer[WorkflowRunStep]
     tokens: _containers.RepeatedCompositeFieldContainer[WorkflowRunToken]
     sequence: int
-    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[int] = ..., workflow: _Optional[str] = ..., generation: _Optional[int] = ..., version: _Optional[int] = ..., phase: _Optional[str] = ..., cause: _Optional[str] = ..., actor: _Optional[str] = ..., key: _Optional[str] = ..., parent: _Optional[int] = ..., date_ms: _Optional[int] = ..., created_ms: _Optional[int] = ..., started_ms: _Optional[int] = ..., ended_ms: _Optional[int] = ..., expires_ms: _Optional[int] = ..., error: _Optional[_Union[StepError, _Mapping]] = ..., warnings: _Optional[int] = ..., incidents: _Optional[int] = ..., uid: _Optional[str] = ..., input_json: _Optional[str] = ..., output_json: _Optional[str] = ..., steps: _Optional[_Iterable[_Union[WorkflowRunStep, _Mapping]]] = ..., tokens: _Optional[_Iterable[_Union[WorkflowRunToken, _Mapping]]] = ..., sequence: _Optional[int] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., id: _Optional[int] = ..., workflow: _Optional[str] = ..., generation: _Optional[int] = ..., version: _Optional[int] = ..., phase: _Optional[str] = ..., cause: _Optional[str] = ..., actor: _Optional[str] = ..., key: _Optional[str] = ..., parent: _Optional[int] = ..., date_ms: _Optional[int] = ..., created_ms: _Optional[int] = ..., started_ms: _Optional[int] = ..., ended_ms: _Optional[int] = ..., expires_ms: _Optional[int] = ..., error: _Optional[_Union[StepError, _Mapping]] = ..., warnings: _Optional[int] = ..., incidents: _Optional[int] = ..., undelivered: _Optional[_Iterable[_Union[StepError, _Mapping]]] = ..., uid: _Optional[str] = ..., input_json: _Optional[str] = ..., output_json: _Optional[str] = ..., steps: _Optional[_Iterable[_Union[WorkflowRunStep, _Mapping]]] = ..., tokens: _Optional[_Iterable[_Union[WorkflowRunToken, _Mapping]]] = ..., sequence: _Optional[int] = ...) -> None: ...
 
 class StepError(_message.Message):
     __slots__ = ("code", "message", "step")

@@ -13,6 +13,7 @@ from typing import Any, Final
 from cloudless.client._authoring.results import WorkflowTestResult
 from cloudless.client._authoring.scenario import Scenario
 from cloudless.client._authoring.stubs import ACTOR, Stubs
+from cloudless.core import cron
 from cloudless.core.workflow import calls, events, json_values, timers
 from cloudless.core.workflow.advance import advance
 from cloudless.core.workflow.graph import Executor, Graph, Timer
@@ -89,6 +90,7 @@ class Trial:
     def _start(self, workflow: str, given: str, parent: Parent | None) -> int:
         number, graph = len(self._runs) + 1, self._graphs[workflow]
         at = self._scenario.at if parent is None else ""
+        schedule = self._graphs[self._main].definition.schedule
         origin = Origin(
             number,
             f"00000000-0000-4000-8000-{number:012}",
@@ -99,6 +101,7 @@ class Trial:
             actor=ACTOR,
             cause="manual" if parent is None else "call",
             date_ms=self._start_ms,
+            utc_offset_ms=cron.utc_offset_ms(schedule.time_zone, self._start_ms) if schedule else 0,
             parent=parent,
             at=(at,) if at else (),
         )

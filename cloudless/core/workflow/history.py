@@ -33,7 +33,7 @@ class Type(StrEnum):
     INCIDENT_RAISED = "incident.raised"  # error
     INCIDENT_RESOLVED = "incident.resolved"  # action, incident
     VARIABLES_SET = "variables.set"  # names
-    HOOK_FAILED = "hook.failed"  # error
+    HOOK_FAILED = "hook.failed"  # error, whose step is empty for a lineage event
 
 
 @quick_frozen

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 from cloudless.core.workflow import json_values, limits
 from cloudless.core.workflow.draft import Blocked, Draft
@@ -12,6 +12,8 @@ from cloudless.core.workflow.run import INPUT, ROOT_TOKEN, Failure, Role, Stage,
 from cloudless.core.workflow.variables import Scope
 
 CHECKS = "checks"  # a value of a token: the outcome of its checks
+UNDELIVERED_MAX: Final = 10
+_MESSAGE_CHARS_MAX: Final = 300  # in the header, which every change of the run writes
 
 
 def error_json(failure: Failure | None) -> str | None:
@@ -33,7 +35,15 @@ def fire(draft: Draft, token: Token, event: str, failure: Failure | None = None)
                     draft, draft.graph.nodes[hook.node], Scope(draft, token, event=_fact(draft, token, event, failure))
                 )
             except Blocked as blocked:
-                draft.record(Type.HOOK_FAILED, token, error=error_json(blocked.failure))
+                failed(draft, token, draft.graph.nodes[hook.node], blocked.failure)
+
+
+def failed(draft: Draft, token: Token, hook: Node, cause: Failure) -> None:
+    """Notes that a hook was given up. The id of a notification's node begins with that of its step."""
+    failure = Failure(cause.code, cause.message[:_MESSAGE_CHARS_MAX], node=hook.id.rpartition(":")[0])
+    draft.record(Type.HOOK_FAILED, token, error=error_json(failure))
+    others = [each for each in draft.header.undelivered if each.node != failure.node]
+    draft.set_header(warnings=draft.header.warnings + 1, undelivered=(*others, failure)[-UNDELIVERED_MAX:])
 
 
 def _start(draft: Draft, node: Node, scope: Scope) -> None:

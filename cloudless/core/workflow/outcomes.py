@@ -179,6 +179,7 @@ def blocked(draft: Draft, token: Token, cause: Blocked) -> None:
 def give_up(draft: Draft, token: Token, failure: Failure, payload: str = json_values.NULL) -> None:
     failure, node = _located(failure, token), draft.node(token)
     if token.role is Role.HOOK:
+        hooks.failed(draft, token, node, failure)
         finish(draft, token, StepState.FAILED, failure)
     elif (catch := _catch_of(draft, token, failure)) is not None:
         _take(draft, token, catch, failure, payload)

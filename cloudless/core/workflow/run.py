@@ -147,11 +147,12 @@ class Origin(Stored, frozen=True):
     actor: str = ""
     cause: str = "manual"  # or schedule, backfill, message, timer, call, inference
     key: str = ""  # the idempotency key
-    date_ms: int = 0  # `run.date`: the scheduled time, or else the start
+    date_ms: int = 0  # `run.time`: the scheduled time, or else the start
     correlation_key: str = ""  # of the message that started it
     parent: Parent | None = None
     traceparent: str = ""
     at: tuple[str, ...] = ()  # nodes of the root where it begins; empty: the usual start
+    utc_offset_ms: int = 0  # of the schedule's time zone at `date_ms`
 
 
 class Header(Stored, frozen=True):
@@ -170,7 +171,8 @@ class Header(Stored, frozen=True):
     history_bytes: int = 0
     variable_bytes: int = 0
     value_bytes: int = 0
-    warnings: int = 0
+    warnings: int = 0  # checks that warned, and hooks that failed
+    undelivered: tuple[Failure, ...] = ()  # the latest failed hooks, one for each step; no `node`: a lineage event
 
 
 class _Effect(Stored, frozen=True, tag=True):

@@ -20,6 +20,7 @@ from cloudless.core.workflow.run import (
     STEP_OUTPUT,
     STEP_STATE,
     VARIABLE,
+    Origin,
     Role,
     Token,
     ancestry,
@@ -98,14 +99,8 @@ class Scope:
         if name == "step":
             return {"name": draft.node(token).name, "key": step_key(draft.origin, token), "attempt": token.attempt}
         if name == "run":
-            return self._run()
+            return run_facts(draft.origin)
         return self._of_item(name)
-
-    def _run(self) -> dict[str, Any]:
-        origin = self._draft.origin
-        time = timestamp(origin.date_ms)
-        same = {name: getattr(origin, name) for name in ("uid", "namespace", "workflow", "actor", "cause", "key")}
-        return {"id": str(origin.id), "version": origin.generation, "date": time[:10], "time": time, **same}
 
     def _of_item(self, name: str) -> Any:
         draft = self._draft
@@ -178,6 +173,13 @@ def _with_field(base: Any, path: Sequence[str], value: Any) -> Any:
         return value
     base = base if isinstance(base, dict) else {}
     return {**base, path[0]: _with_field(base.get(path[0]), path[1:], value)}
+
+
+def run_facts(origin: Origin) -> dict[str, Any]:
+    """The value of `run` in expressions."""
+    date, time = timestamp(origin.date_ms + origin.utc_offset_ms)[:10], timestamp(origin.date_ms)
+    same = {name: getattr(origin, name) for name in ("uid", "namespace", "workflow", "actor", "cause", "key")}
+    return {"id": str(origin.id), "version": origin.generation, "date": date, "time": time, **same}
 
 
 def timestamp(time_ms: int) -> str:

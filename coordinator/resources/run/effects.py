@@ -56,6 +56,7 @@ def _start_child(transaction: Transaction, run: Run, effect: StartChild) -> int:
             actor=origin.actor,
             cause="call",
             date_ms=origin.date_ms,
+            utc_offset_ms=origin.utc_offset_ms,
             parent=parent,
             traceparent=origin.traceparent,
         )

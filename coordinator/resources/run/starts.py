@@ -5,17 +5,20 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.resources.run import previous
 from cloudless.coordinator.resources.run.decoding import graph_of
 from cloudless.coordinator.resources.run.records import WorkflowVersion, current_version
 from cloudless.coordinator.resources.run.transaction import Transaction
 from cloudless.coordinator.tables.view import View
+from cloudless.core import cron
 from cloudless.core.workflow import events, json_values, limits
 from cloudless.core.workflow.run import Origin, Parent, Run
 from cloudless.errors import NotFound, ResourceExhausted
 
 _GROWTH_BYTES: Final = limits.LIVE_BYTES_MAX // 8  # that new runs leave for the live ones to finish in
+_LOCAL_DATE_SCHEMA: Final = 17
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +36,7 @@ class StartRequest:
     parent: Parent | None = None
     traceparent: str = ""
     at: tuple[str, ...] = ()
+    utc_offset_ms: int | None = None  # None: that of the workflow's schedule
 
 
 def start(transaction: Transaction, request: StartRequest) -> Run:
@@ -44,6 +48,8 @@ def start(transaction: Transaction, request: StartRequest) -> Run:
             reason="TooManyRuns",
             remedy="retry when some have finished, or cancel runs that wait",
         )
+    date_ms = transaction.now_ms if request.date_ms is None else request.date_ms
+    offset_ms = request.utc_offset_ms
     origin = Origin(
         transaction.new_run_id(),
         transaction.new_uid(),
@@ -54,16 +60,25 @@ def start(transaction: Transaction, request: StartRequest) -> Run:
         actor=request.actor,
         cause=request.cause,
         key=request.key,
-        date_ms=transaction.now_ms if request.date_ms is None else request.date_ms,
+        date_ms=date_ms,
         correlation_key=request.correlation_key,
         parent=request.parent,
         traceparent=request.traceparent,
         at=request.at,
+        utc_offset_ms=_utc_offset_ms(transaction.state, version, date_ms) if offset_ms is None else offset_ms,
     )
     # Only the leader releases queued runs, so starts on different coordinators cannot exceed the limit together.
     queued = bool(graph_of(version).definition.max_active_runs) and request.cause != "inference"
     outputs = {} if queued else previous.outputs(transaction, version)
     return transaction.begin(version, events.Start(origin, request.input, queued, outputs, actor=request.actor))
+
+
+def _utc_offset_ms(state: State, version: WorkflowVersion, date_ms: int) -> int:
+    """0 during an upgrade: an older member would drop the offset, and `run.date` would change in mid-run."""
+    schedule = graph_of(version).definition.schedule
+    if schedule is None or versions.schema_of_all(state) < _LOCAL_DATE_SCHEMA:
+        return 0
+    return cron.utc_offset_ms(schedule.time_zone, date_ms)
 
 
 def require_version(transaction: Transaction, namespace: str, workflow: str) -> WorkflowVersion:

@@ -6,10 +6,12 @@ from collections.abc import Sequence
 from typing import Final
 
 from cloudless.coordinator.resources.run.commands import RunEvent, StoredRun
+from cloudless.core.workflow import json_values
 from cloudless.core.workflow.graph import Graph
 from cloudless.core.workflow.history import HistoryRecord, Type
 from cloudless.core.workflow.run import Run
 
+NOT_DELIVERED: Final = "NotDelivered"  # in a row, as the error code of a run that has no error of its own
 _EVENTS_MAX: Final = 4  # of one change: a fan-out can raise a thousand incidents at once
 _EVENTS: Final[dict[str, tuple[str, str, bool]]] = {
     Type.RUN_SUCCEEDED: ("workflow.run_succeeded", "succeeded", False),
@@ -37,7 +39,7 @@ def summary(graph: Graph, run: Run) -> StoredRun:
         started_ms=header.started_ms,
         ended_ms=header.ended_ms,
         expires_ms=header.ended_ms + graph.definition.retention_ms if run.done else 0,
-        error_code=header.failure.code if header.failure else "",
+        error_code=header.failure.code if header.failure else NOT_DELIVERED if header.undelivered else "",
         warnings=header.warnings,
     )
 
@@ -50,4 +52,12 @@ def events(run: Run, history: Sequence[HistoryRecord]) -> tuple[RunEvent, ...]:
             type_, what, warning = _EVENTS[record.type]
             step = record.node or (run.header.failure.node if run.header.failure else "")
             found.append(RunEvent(type_, f"run {run.id} {what}" + (f" at step {step}" if step else ""), warning))
-    return tuple(found[-_EVENTS_MAX:])
+    steps = dict.fromkeys(undelivered_step(record) for record in history if record.type == Type.HOOK_FAILED)
+    what = [f"the notification of step {step}" if step else "a lineage event" for step in list(steps)[:_EVENTS_MAX]]
+    missed = (RunEvent("workflow.not_delivered", f"run {run.id} could not deliver {each}", True) for each in what)
+    return (*missed, *found[-_EVENTS_MAX:])
+
+
+def undelivered_step(record: HistoryRecord) -> str:
+    """Of a record of the type HOOK_FAILED. Empty for a lineage event."""
+    return str(json_values.decode(record.detail)["error"]["step"])

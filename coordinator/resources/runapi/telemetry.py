@@ -12,7 +12,7 @@ from typing import Final
 from opentelemetry import trace
 from prometheus_client import Gauge
 
-from cloudless.coordinator.resources.run import index
+from cloudless.coordinator.resources.run import index, summaries
 from cloudless.coordinator.resources.run.decoding import graph_of
 from cloudless.coordinator.resources.run.engine import Engine
 from cloudless.coordinator.resources.run.records import LiveRun
@@ -40,6 +40,9 @@ ATTEMPT_DURATION = LoopHistogram(
     "cloudless_workflow_attempt_duration_seconds", "The duration of an attempt.", ("executor",), buckets=_SECONDS
 )
 CHECKS = LoopCounter("cloudless_workflow_checks_total", "Checks of outputs.", (*_WORKFLOW, "result"))
+UNDELIVERED = LoopCounter(
+    "cloudless_workflow_undelivered_total", "Notifications and lineage events that were given up.", (*_WORKFLOW, "type")
+)
 LIVE_RUNS = Gauge("cloudless_workflow_live_runs", "Runs that are queued or running.")
 LIVE_BYTES = Gauge("cloudless_workflow_live_bytes", "The size of the live runs.")
 TIMER_LAG = Gauge("cloudless_workflow_timer_lag_seconds", "How long the earliest timer has been due.")
@@ -73,6 +76,8 @@ def _labels(namespace: str, workflow: str) -> tuple[str, str]:
         _labelled.add((namespace, workflow))
         FINISHED.add(0, namespace, workflow, Phase.FAILED.value)  # so that an alert sees the first failure
         CHECKS.add(0, namespace, workflow, "warned")
+        for type_ in ("notify", "lineage"):
+            UNDELIVERED.add(0, namespace, workflow, type_)
     return namespace, workflow
 
 
@@ -94,6 +99,8 @@ def count(pending: PendingRun) -> None:
             FINISHED.inc(*labels, _RUN_PHASES[record.type].value)
             if header.started_ms:
                 RUN_DURATION.series(*labels).observe(max(0, record.time_ms - header.started_ms) / 1000)
+        elif record.type == Type.HOOK_FAILED:
+            UNDELIVERED.inc(*labels, "notify" if summaries.undelivered_step(record) else "lineage")
         elif record.type == Type.CHECKS_EVALUATED:
             detail = json_values.decode(record.detail)
             for outcome in ("passed", "warned", "failed"):

@@ -9,6 +9,7 @@ from cloudless.api.v1 import run_pb2, task_pb2
 from cloudless.coordinator.resources.run.commands import StoredRun
 from cloudless.coordinator.resources.run.decoding import graph_of
 from cloudless.coordinator.resources.run.polling import Leased
+from cloudless.coordinator.resources.run.summaries import NOT_DELIVERED
 from cloudless.coordinator.resources.runapi.progress import Progress, Step
 from cloudless.core.workflow import json_values
 from cloudless.core.workflow.graph import ROOT, Graph, Node
@@ -32,7 +33,7 @@ from cloudless.core.workflow.run import (
     task_input,
     visible_variables,
 )
-from cloudless.core.workflow.variables import timestamp
+from cloudless.core.workflow.variables import run_facts
 from cloudless.errors import NotFound
 
 _TITLE_CHARS_MAX: Final = 500
@@ -41,6 +42,8 @@ _NO_MASK: Final = Mask(())
 
 
 def listed(row: StoredRun) -> run_pb2.WorkflowRun:
+    error = run_pb2.StepError(code=row.error_code) if row.error_code else None
+    undelivered = row.error_code == NOT_DELIVERED and row.phase != Phase.FAILED
     return run_pb2.WorkflowRun(
         namespace=row.namespace,
         id=row.id,
@@ -57,7 +60,8 @@ def listed(row: StoredRun) -> run_pb2.WorkflowRun:
         started_ms=row.started_ms,
         ended_ms=row.ended_ms,
         expires_ms=row.expires_ms,
-        error=run_pb2.StepError(code=row.error_code) if row.error_code else None,
+        error=None if undelivered else error,
+        undelivered=[error] if error and undelivered else (),
         warnings=row.warnings,
     )
 
@@ -69,6 +73,7 @@ def incidents_of(run: Run) -> list[Token]:
 def brief(graph: Graph, run: Run) -> run_pb2.WorkflowRun:
     """Without steps and values."""
     header, origin = run.header, run.header.origin
+    mask = mask_of(graph, run) if header.failure or header.undelivered else _NO_MASK
     return run_pb2.WorkflowRun(
         namespace=origin.namespace,
         id=origin.id,
@@ -86,7 +91,8 @@ def brief(graph: Graph, run: Run) -> run_pb2.WorkflowRun:
         started_ms=header.started_ms,
         ended_ms=header.ended_ms,
         expires_ms=header.ended_ms + graph.definition.retention_ms if run.done else 0,
-        error=_error(header.failure, mask_of(graph, run)) if header.failure else None,
+        error=_error(header.failure, mask),
+        undelivered=filter(None, (_error(each, mask) for each in header.undelivered)),
         warnings=header.warnings,
         incidents=len(incidents_of(run)),
         sequence=header.sequence,
@@ -200,9 +206,6 @@ def context(graph: Graph, run: Run, token_id: int = ROOT_TOKEN) -> run_pb2.GetWo
         if scope.role is not Role.BODY and graph.nodes[scope.node].keeps_steps:
             for node in graph.members.get(scope.node, ()):
                 steps.setdefault(node.name, _result(run, owner, node, mask))
-    time = timestamp(origin.date_ms)
-    facts = {name: getattr(origin, name) for name in ("uid", "namespace", "workflow", "actor", "cause", "key")}
-    facts |= {"id": str(origin.id), "version": origin.generation, "date": time[:10], "time": time}
     token = run.tokens.get(token_id)
     at_task = token is not None and token.attempt and token.role is not Role.BODY and graph.nodes[token.node].work
     return run_pb2.GetWorkflowRunContextResponse(
@@ -210,7 +213,7 @@ def context(graph: Graph, run: Run, token_id: int = ROOT_TOKEN) -> run_pb2.GetWo
         input_json=mask.json(run.value(ROOT_TOKEN, INPUT) or json_values.NULL),
         vars_json=mask.json(json_values.encode(visible_variables(run, token_id))),
         steps_json=json_values.encode(steps),
-        run_json=json_values.encode(facts),
+        run_json=json_values.encode(run_facts(origin)),
     )
 
 

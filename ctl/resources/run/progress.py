@@ -35,7 +35,7 @@ class View:
             if not any(token.executor in ("job", "call") for token in run.tokens):
                 self._obstacles = []
             self._run = run
-            self._draw([*status.hints(self._app, run), *self._obstacles])
+            self._draw(self._advice(run))
 
     def close(self) -> None:
         with self._lock:
@@ -52,7 +52,11 @@ class View:
                 with self._lock:
                     if self._run is run and not self._closed.is_set():
                         self._obstacles = found
-                        self._draw([*status.hints(self._app, run), *found])
+                        self._draw(self._advice(run))
+
+    def _advice(self, run: Any) -> list[str]:
+        undelivered = (f"could not deliver {each}" for each in status.undelivered(run))
+        return [*undelivered, *status.hints(self._app, run), *self._obstacles]
 
     def _draw(self, hints: list[str]) -> None:
         raise NotImplementedError

@@ -83,6 +83,8 @@ def _describe(app: App, run: Any) -> Iterator[str]:
     if incidents := [token for token in run.tokens if token.status == "incident"]:
         texts = dict.fromkeys(f"{token.step or 'the run'}: {status.error(token.error)}" for token in incidents)
         yield from block("Incidents", map(table.safe, list(texts)[:10]))
+    if run.undelivered:
+        yield from block("Not delivered", status.undelivered(run))
     if found := obstacles.of(app, run):
         yield from block("Held up", map(table.safe, found))
     if hints := status.hints(app, run):
@@ -98,7 +100,7 @@ RUN: Final = Resource(
         Column("CAUSE", lambda r, _: r.cause),
         Column("TOOK", lambda r, at: status.took(r, at.now_ms)),
         Column("AGE", lambda r, at: age(r.created_ms, at.now_ms)),
-        Column("ERROR", lambda r, _: r.error.code if r.phase == "Failed" else ""),
+        Column("ERROR", lambda r, _: status.trouble(r)),
         Column("DATE", lambda r, _: instant(r.date_ms), wide=True),
         Column("GENERATION", lambda r, _: str(r.generation), wide=True),
         Column("WARNINGS", lambda r, _: str(r.warnings), wide=True),

@@ -46,6 +46,16 @@ def error(failure: Any) -> str:
     return ": ".join(part for part in (failure.code, failure.message) if part)
 
 
+def trouble(run: Any) -> str:
+    """For the column ERROR."""
+    return str(run.error.code) if run.phase == "Failed" else "NotDelivered" if run.undelivered else ""
+
+
+def undelivered(run: Any) -> list[str]:
+    names = (f"the notification of step {each.step}" if each.step else "a lineage event" for each in run.undelivered)
+    return [safe(f"{name}: {error(each)}") for name, each in zip(names, run.undelivered, strict=True)]
+
+
 def tally(run: Any) -> str:
     states = Counter("not reached" if _is_not_reached(run, step) else step.state for step in run.steps)
     return ", ".join(f"{count} {name}" for name, count in states.most_common())

@@ -126,6 +126,15 @@ function Notices({ run }: { run: Run }) {
           <p className="pre-line">{error.message}</p>
         </Notice>
       )}
+      {run.undelivered.map(({ step, code, message }) => (
+        <Notice
+          key={step}
+          tone="warn"
+          title={step ? `The notification of ${named(step)} was not delivered` : "A lineage event was not delivered"}
+        >
+          <p className="pre-line">{`${code}: ${message}`}</p>
+        </Notice>
+      ))}
       {incidents.slice(0, NOTICES_MAX).map((token) => (
         <Notice key={token.id} tone="danger">
           <div className="row">
