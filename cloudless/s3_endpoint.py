@@ -13,9 +13,11 @@ import ssl
 import tempfile
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
+from types import SimpleNamespace
 from typing import Any, Final
 from urllib.parse import urlsplit
 
+from cloudless import s3_xml
 from cloudless.errors import (
     CloudlessError,
     Corrupt,
@@ -28,6 +30,7 @@ from cloudless.errors import (
 
 DEFAULT_REGION: Final = "us-east-1"
 PART_BYTES: Final = 8 * 2**20
+ANSWER_BYTES_MAX: Final = 8 * 2**20  # of anything but an object; a page of 1,000 encoded keys needs less than half
 _READ_BYTES: Final = 2**20
 _LISTED_MAX: Final = 10_000_000
 
@@ -101,6 +104,7 @@ class S3Directory:
                 config=config,
             )
         self._resources.callback(self._client.close)
+        self._client.meta.events.register("before-send.s3", self._send)
 
     def close(self) -> None:
         self._resources.close()
@@ -162,6 +166,32 @@ class S3Directory:
                 if len(found) > _LISTED_MAX:
                     raise FailedPrecondition(f"{self.url} has more than {_LISTED_MAX} objects", reason="TooManyObjects")
         return found
+
+    def _send(self, request: Any, **_: Any) -> Any:
+        """Sends in botocore's place, which would read an answer of any size and give it to ElementTree."""
+        from botocore import awsrequest, exceptions, parsers
+        from urllib3.exceptions import HTTPError
+
+        wants_object, request.stream_output = request.stream_output, True
+        response = self._client._endpoint.http_session.send(request)
+        if wants_object and response.status_code < 300:
+            return response
+        try:
+            body = response.raw.read(ANSWER_BYTES_MAX + 1)
+            body += response.raw.read(1)  # only this read notices a body that was cut off
+            if len(body) > ANSWER_BYTES_MAX:
+                response.raw.close()
+                raise s3_xml.MalformedXml("it is too long")
+            if body:
+                s3_xml.parse(body)
+        except HTTPError as error:
+            raise exceptions.ConnectionClosedError(error=error, endpoint_url=request.url) from None
+        except s3_xml.MalformedXml as error:
+            if response.status_code < 300:
+                raise parsers.ResponseParserError(str(error)) from None
+            body = b""  # such as a proxy's error page: the status says enough
+        raw = SimpleNamespace(stream=lambda: [body])
+        return awsrequest.AWSResponse(response.url, response.status_code, response.headers, raw)
 
     def _key(self, name: str) -> dict[str, str]:
         return {"Bucket": self._bucket, "Key": self._prefix + name}

@@ -124,6 +124,8 @@ storage:
   s3_plain_listen: ""
   # HTTP port of the S3 API on loopback and for this node's replicas; 0: any.
   s3_local_port: 8448
+  # The agent restarts the storage process when it uses more memory than this.
+  memory_limit: 1Gi
 
 registries:
   # Mirrors to try, in order, before a registry: {docker.io: mirror.lan:5000 other.lan}; * matches every registry.

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 import sys
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Final
 
 import msgspec
@@ -16,6 +18,7 @@ from cloudless.agent.storage.orders import Orders, Setup
 _STOP_TIMEOUT_S: Final = 5.0
 _METRICS_TIMEOUT_S: Final = 2.0
 _UNREAD_BYTES_MAX: Final = 2**20
+_MEMORY_KIB: Final = re.compile(r"^(?:RssAnon|RssShmem|VmSwap):\s*(\d+)", re.MULTILINE)
 
 
 class Child:
@@ -47,6 +50,14 @@ class Child:
     def tell(self, latest: Orders) -> None:
         if latest != self._told and self._write(orders.line(latest)):
             self._told = latest
+
+    def memory_bytes(self) -> int:
+        """Resident or swapped out, without mapped files, which the kernel can drop; 0 if the process has ended."""
+        try:
+            status = Path(f"/proc/{self.pid}/status").read_text()
+        except OSError:
+            return 0
+        return 1024 * sum(map(int, _MEMORY_KIB.findall(status)))
 
     async def refresh_metrics(self) -> None:
         self._answered.clear()

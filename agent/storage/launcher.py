@@ -3,6 +3,8 @@ none of the process's libraries.
 
 The agent opens the listening sockets. It keeps those of its own replicas, so their connections wait while the process
 starts. When the set of sockets changes, the process is restarted.
+
+The agent measures the process's memory itself, because a cgroup needs root or delegation, and its OOM kill is abrupt.
 """
 
 from __future__ import annotations
@@ -29,6 +31,7 @@ from cloudless.agent.storage.listeners import BRIDGE, CHUNKS, HTTPS, LOOPBACK, P
 from cloudless.agent.storage.orders import Orders, Setup
 from cloudless.config import AgentConfig
 from cloudless.core.model import Feature
+from cloudless.core.quantity import format_bytes
 from cloudless.core.storage_node import HOLDER_FEATURE, STORAGE_FEATURE
 from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.identity.credentials import Credentials
@@ -154,7 +157,7 @@ class StorageLauncher:
             self._changed()
 
     async def _run_once(self, facts: Callable[[], NodeFacts]) -> str:
-        """Returns why the process ended; empty if it was stopped."""
+        """Returns why the process ended; empty if it is no longer wanted as it was started."""
         await self._open_local()
         public = self._public(facts())
         local = list(self._local.values())
@@ -167,6 +170,11 @@ class StorageLauncher:
                 await self._open_firewall()
                 if (await asyncio.wait([child.ended], timeout=_LOOK_INTERVAL_S))[0]:
                     return child.failure or f"it exited with status {child.ended.result()}"
+                if (used := child.memory_bytes()) > (limit := self._config.storage.memory_limit_bytes):
+                    return (
+                        f"it used {used >> 20} MiB of memory, and storage.memory_limit is {format_bytes(limit)}; "
+                        "raise that, or send fewer requests at once"
+                    )
                 await self._open_local()
             return ""
         finally:
@@ -223,6 +231,7 @@ class StorageLauncher:
                 log_format=config.log.format,
                 machine=self._machine,
                 reserve_bytes=reserve_bytes(config),
+                memory_limit_bytes=config.storage.memory_limit_bytes,
                 chunk_socket=numbers.get(CHUNKS, -1),
                 https_socket=numbers.get(HTTPS, -1),
                 http_sockets=tuple(http),

@@ -21,6 +21,7 @@ class Setup(msgspec.Struct, frozen=True):
     log_format: str
     machine: str
     reserve_bytes: int
+    memory_limit_bytes: int
     chunk_socket: int  # only on a holder
     https_socket: int  # only on a gateway node
     http_sockets: tuple[int, ...]

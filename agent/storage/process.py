@@ -28,6 +28,7 @@ from cloudless.observe import log as logging_setup
 _PR_SET_PDEATHSIG: Final = 1
 _M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -3, -8
 _OPEN_FILES: Final = 16384
+_THREADS: Final = 96  # more than the pools of asyncio, gRPC and the chunk store have together
 
 
 class _OwnMetrics:
@@ -62,6 +63,16 @@ def _tune(agent_pid: int) -> None:
     gc.freeze()
 
 
+def _limit_allocations(memory_limit_bytes: int) -> None:
+    """The agent enforces the limit. This stops a growth that is too fast for it. The kernel counts what is mapped,
+    used or not, so it is set well above the limit, and leaves room for the stacks of threads."""
+    stack_bytes = max(resource.getrlimit(resource.RLIMIT_STACK)[0], 8 * 2**20)
+    wanted = 2 * memory_limit_bytes + _THREADS * stack_bytes
+    soft, hard = resource.getrlimit(resource.RLIMIT_DATA)
+    if soft == resource.RLIM_INFINITY or wanted < soft:
+        resource.setrlimit(resource.RLIMIT_DATA, (wanted, hard))
+
+
 async def _run() -> None:
     loop, lines = asyncio.get_running_loop(), asyncio.StreamReader(orders.LINE_BYTES_MAX)
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), sys.stdin)
@@ -69,6 +80,7 @@ async def _run() -> None:
         return
     setup = msgspec.json.decode(line, type=Setup)
     _tune(setup.agent_pid)
+    _limit_allocations(setup.memory_limit_bytes)
     logging_setup.configure(LogConfig(setup.log_level, setup.log_format), "storage")
     disable_created_metrics()  # type: ignore[no-untyped-call]
     ProcessCollector(namespace="cloudless_storage")
@@ -99,6 +111,9 @@ def main() -> int:
         uvloop.run(_run())
     except (CloudlessError, OSError) as error:
         _say(failure=str(error))
+        return 1
+    except MemoryError:
+        _say(failure="it ran out of memory; see storage.memory_limit")
         return 1
     return 0
 

@@ -6,7 +6,7 @@ import functools
 import importlib.util
 from typing import Final
 
-_MODULES: Final = ("aiohttp", "uvloop", "blake3", "anycrc", "xxhash", "defusedxml", "pyeclib")
+_MODULES: Final = ("aiohttp", "uvloop", "blake3", "anycrc", "xxhash", "pyeclib")
 
 
 @functools.cache

@@ -179,7 +179,7 @@ class MeshConfig:
 
 @dataclasses.dataclass(frozen=True)
 class StorageConfig:
-    """The listeners of the object store. They open only while the fabric has buckets. If a port is taken, another is
+    """The storage process. Its listeners open only while the fabric has buckets. If a port is taken, another is
     used."""
 
     listen: str = setting(
@@ -216,6 +216,9 @@ class StorageConfig:
     )
     s3_local_port: int = setting(
         8448, "HTTP port of the S3 API on loopback and for this node's replicas; 0: any.", kinds.between(0, 65535)
+    )
+    memory_limit_bytes: int = setting(
+        2**30, "The agent restarts the storage process when it uses more memory than this.", kinds.SIZE
     )
 
 

@@ -34,9 +34,9 @@ async def listing(exchange: Exchange) -> web.Response:
         page = await s3.read_xml(response)
     return answer(
         {
-            "prefixes": [unquote_plus(each.text or "") for each in page.iterfind("{*}CommonPrefixes/{*}Prefix")],
-            "objects": [_entry(each) for each in page.iterfind("{*}Contents")],
-            "nextPageToken": page.findtext("{*}NextContinuationToken", ""),
+            "prefixes": [unquote_plus(each.text or "") for each in page.iterfind("CommonPrefixes/Prefix")],
+            "objects": [_entry(each) for each in page.iterfind("Contents")],
+            "nextPageToken": page.findtext("NextContinuationToken", ""),
         }
     )
 
@@ -44,10 +44,10 @@ async def listing(exchange: Exchange) -> web.Response:
 def _entry(element: Any) -> dict[str, Any]:
     try:
         return {
-            "key": unquote_plus(element.findtext("{*}Key", "")),
-            "size": int(element.findtext("{*}Size", "")),
-            "modifiedAtMs": int(datetime.fromisoformat(element.findtext("{*}LastModified", "")).timestamp() * 1000),
-            "etag": element.findtext("{*}ETag", "").strip('"'),
+            "key": unquote_plus(element.findtext("Key", "")),
+            "size": int(element.findtext("Size", "")),
+            "modifiedAtMs": int(datetime.fromisoformat(element.findtext("LastModified", "")).timestamp() * 1000),
+            "etag": element.findtext("ETag", "").strip('"'),
         }
     except ValueError:
         raise Unavailable("the S3 gateway's listing is malformed", reason="GatewayUnreachable") from None

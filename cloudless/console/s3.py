@@ -14,9 +14,9 @@ import aiohttp
 from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
-from defusedxml import ElementTree
 from yarl import URL
 
+from cloudless import s3_xml
 from cloudless.console.account import ask
 from cloudless.console.exchange import Exchange
 from cloudless.core.bucket_access import GATEWAY_LABEL, REGION
@@ -81,15 +81,15 @@ async def read_xml(response: aiohttp.ClientResponse) -> Any:
         if len(data) > _XML_BYTES_MAX:
             break
     try:
-        return await asyncio.to_thread(ElementTree.fromstring, bytes(data))
-    except (ElementTree.ParseError, ValueError):
+        return await asyncio.to_thread(s3_xml.parse, bytes(data))
+    except s3_xml.MalformedXml:
         message = f"the S3 gateway's answer (status {response.status}) is malformed"
         raise Unavailable(message, reason="GatewayUnreachable") from None
 
 
 async def _refusal(response: aiohttp.ClientResponse) -> CloudlessError:
     error = await read_xml(response)
-    code, message = error.findtext("{*}Code", "")[:80], error.findtext("{*}Message", "")[:500]
+    code, message = error.findtext("Code", "")[:80], error.findtext("Message", "")[:500]
     return _ERRORS.get(response.status, FailedPrecondition)(message or code, reason=code)
 
 

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Final, TypeVar
 
 from cloudless.agent.storage.chunks.reader import ChunkReader
 from cloudless.agent.storage.chunks.writer import BlobWriter
@@ -13,10 +14,14 @@ from cloudless.agent.storage.interfaces import Coordinators
 from cloudless.agent.storage.s3 import documents
 from cloudless.agent.storage.s3.access import AccessCache, OpenBucket
 from cloudless.agent.storage.s3.body import Body
-from cloudless.agent.storage.s3.connections import Slots
 from cloudless.agent.storage.s3.errors import S3Error
 from cloudless.agent.storage.s3.exchange import Exchange
 from cloudless.agent.storage.s3.request import Request, number
+from cloudless.agent.storage.s3.slots import Slots
+
+T = TypeVar("T")
+
+INLINE_XML_BYTES: Final = 4096  # parsed on the event loop, in about a millisecond
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,8 +32,10 @@ class Backend:
     writer: BlobWriter
     reader: ChunkReader
     access: AccessCache
-    transfers: Slots = field(default_factory=Slots)
-    listings: Slots = field(default_factory=Slots)  # apart, so that they do not wait for long transfers
+    transfers: Slots = field(default_factory=lambda: Slots("transfers"))
+    listings: Slots = field(default_factory=lambda: Slots("listings"))  # apart: they must not wait for long transfers
+    # A tree is far larger than its text, and a second thread would only compete for the interpreter.
+    parser: Slots = field(default_factory=lambda: Slots("XML bodies", 1))
 
 
 @dataclass(slots=True)
@@ -40,7 +47,8 @@ class Call:
     key_id: str
     namespace: str  # of the key, and so the owner of every bucket that it may use
     fresh: bool  # do not use cached buckets
-    held: list[asyncio.Semaphore] = field(default_factory=list)
+    held: AsyncExitStack = field(default_factory=AsyncExitStack)  # until the response is sent
+    has_slot: bool = False
 
     async def bucket(self, name: str = "", *, fresh: bool = False) -> OpenBucket:
         """The bucket of the request, or another. An answer that rests on it alone must ask for a fresh one."""
@@ -55,16 +63,20 @@ class Call:
 
     async def hold(self, slots: Slots) -> None:
         """Takes a slot until the response is sent, unless the request has one."""
-        if not self.held:
-            await slots.acquire(self.key_id, self.held)
+        if not self.has_slot:
+            await self.held.enter_async_context(slots.hold(self.namespace))
+            self.has_slot = True
 
-    async def read_body(self) -> bytes:
+    async def parse_body(self, parse: Callable[[bytes], T]) -> T:
+        """Reads an XML body, once the key is known to be valid for the bucket. `parse` may run in another thread."""
+        await self.bucket()
         if not self.body.small:
             await self.hold(self.backend.transfers)
-        return await self.body.read(documents.BYTES_MAX)
-
-    async def document(self, root: str, *known: str) -> documents.Node:
-        return documents.parse(await self.read_body(), root, *known)
+        data = await self.body.read(documents.BYTES_MAX)
+        if len(data) <= INLINE_XML_BYTES:
+            return parse(data)
+        async with self.backend.parser.hold(self.namespace):
+            return await asyncio.to_thread(parse, data)
 
     async def reply(self, root: str, fields: Mapping[str, Any] | str, headers: Mapping[str, str] | None = None) -> None:
         await self.exchange.send_xml(documents.render(root, fields), headers)

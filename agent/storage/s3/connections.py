@@ -1,4 +1,4 @@
-"""Bounds what clients can occupy: connections, the size of request heads, and concurrent transfers."""
+"""Bounds what clients can occupy: connections, and the size of request heads."""
 
 from __future__ import annotations
 
@@ -7,20 +7,18 @@ import contextlib
 import logging
 import socket
 from collections import Counter
+from collections.abc import Iterator
 from typing import Any, Final
-from weakref import WeakValueDictionary
 
 from aiohttp import web
 
 from cloudless.agent.storage.s3 import metrics
 from cloudless.agent.storage.s3.errors import S3Error
+from cloudless.core import shares
 
 CONNECTIONS_MAX: Final = 512
 HEAD_BYTES_MAX: Final = 64 << 10
 IDLE_S: Final = 60.0  # for a request head, for the next 64 KiB of a body, or for room to send
-SLOTS: Final = 32
-SLOTS_PER_KEY: Final = 24  # one key's slow clients leave room for the others
-SLOT_WAIT_S: Final = 30.0
 _PIPELINED_MAX: Final = 4
 _LINE_BYTES_MAX: Final = 16 << 10
 
@@ -32,6 +30,7 @@ class Connections:
     def __init__(self) -> None:
         self.open: dict[Connection, None] = {}  # oldest first
         self.idle: dict[Connection, None] = {}  # those without an authenticated request, oldest first
+        self.busy: dict[str, set[Connection]] = {}  # the others, by namespace
 
     def add(self, connection: Connection) -> None:
         self.open[connection] = self.idle[connection] = None
@@ -112,29 +111,25 @@ class Connection(web.RequestHandler):
         if self._stalled:
             self._stalled.cancel()
 
-    def set_busy(self, busy: bool) -> None:
-        self._connections.idle.pop(self, None)
-        if not busy and self in self._connections.open:
-            self._connections.idle[self] = None
+    @contextlib.contextmanager
+    def busy(self, namespace: str) -> Iterator[None]:
+        """For the time of an authenticated request. Raises S3Error if the namespace has its share of connections."""
+        connections = self._connections
+        own = connections.busy.get(namespace, set())
+        if not shares.room(CONNECTIONS_MAX, used=len(connections.open) - len(connections.idle), own=len(own)):
+            message = f"namespace {namespace} has its share of this gateway's connections; send fewer requests at once"
+            raise S3Error("SlowDown", message)
+        connections.idle.pop(self, None)
+        connections.busy.setdefault(namespace, own).add(self)
+        try:
+            yield
+        finally:
+            own.discard(self)
+            if not own:
+                del connections.busy[namespace]
+            if self in connections.open:
+                connections.idle[self] = None
 
     def abort(self) -> None:
         self._connections.remove(self)
         self._socket.abort()
-
-
-class Slots:
-    """Limits the requests that hold megabytes of memory. The others wait in order."""
-
-    def __init__(self) -> None:
-        self._all = asyncio.Semaphore(SLOTS)
-        self._by_key: WeakValueDictionary[str, asyncio.Semaphore] = WeakValueDictionary()
-
-    async def acquire(self, key_id: str, held: list[asyncio.Semaphore]) -> None:
-        """Appends to `held` what the caller must release, also if it raises S3Error."""
-        try:
-            async with asyncio.timeout(SLOT_WAIT_S):
-                for semaphore in (self._by_key.setdefault(key_id, asyncio.Semaphore(SLOTS_PER_KEY)), self._all):
-                    await semaphore.acquire()
-                    held.append(semaphore)
-        except TimeoutError:
-            raise S3Error("SlowDown", "this gateway is busy with other transfers; use fewer at a time") from None

@@ -6,15 +6,13 @@ import re
 import time
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Final
-from xml.etree.ElementTree import Element, ParseError
+from xml.etree.ElementTree import Element
 
-from defusedxml.ElementTree import fromstring
-
+from cloudless import s3_xml
 from cloudless.agent.storage.s3.errors import S3Error, not_implemented
 
 DECLARATION: Final = b'<?xml version="1.0" encoding="UTF-8"?>\n'
 BYTES_MAX: Final = 4 << 20  # 10,000 parts with SHA-512 checksums need 2.3 MiB
-_MARKUP_MAX: Final = 120_000  # of tags and attributes; bounds the tree, which is far larger than its text
 _NAMESPACE: Final = ' xmlns="http://s3.amazonaws.com/doc/2006-03-01/"'
 _SPECIAL: Final = re.compile("[&<>\x00-\x1f\ud800-\udfff\ufffe\uffff]")
 _ENTITIES: Final = {"&": "&amp;", "<": "&lt;", ">": "&gt;"}
@@ -68,8 +66,8 @@ class Node:
     def __init__(self, element: Element, known: Collection[str]) -> None:
         self._children: dict[str, list[Element]] = {}
         for child in element:
-            if (name := _name(child)) not in known:
-                raise not_implemented(f"the element {name[:64]!r} in {_name(element)}")
+            if (name := child.tag) not in known:
+                raise not_implemented(f"the element {name[:64]!r} in {element.tag}")
             self._children.setdefault(name, []).append(child)
 
     def __contains__(self, name: str) -> bool:
@@ -110,20 +108,14 @@ class Node:
 
 def parse(data: bytes, root: str, *known: str) -> Node:
     """Raises S3Error."""
-    if data.count(b"<") + data.count(b"=") > _MARKUP_MAX:
-        raise malformed("it has too many elements")
     try:
-        element = fromstring(data, forbid_dtd=True)
-    except (ParseError, ValueError, LookupError) as error:  # the last two: a DTD, or an unknown encoding
-        raise malformed(str(error)[:200]) from None
-    if _name(element) != root:
+        element = s3_xml.parse(data)
+    except s3_xml.MalformedXml as error:
+        raise malformed(str(error)) from None
+    if element.tag != root:
         raise malformed(f"its root must be {root}")
     return Node(element, known)
 
 
 def malformed(cause: str) -> S3Error:
     return S3Error("MalformedXML", f"the XML document is invalid: {cause}")
-
-
-def _name(element: Element) -> str:
-    return element.tag.rpartition("}")[2]

@@ -97,25 +97,22 @@ class S3Gateway:
         return Call(self._backend, exchange, request, body, claim.key_id, key.namespace, fresh), route
 
     async def _run(self, call: Call, route: routes.Route) -> None:
-        call.exchange.connection.set_busy(True)
         try:
-            try:
-                await route.run(call)
-            except CloudlessError as error:
-                if error.reason != "StaleBucket" or call.fresh or call.exchange.response is not None:
-                    raise
-                call.fresh = True
-                await route.run(call)
+            async with call.held:
+                call.held.enter_context(call.exchange.connection.busy(call.namespace))
+                try:
+                    await route.run(call)
+                except CloudlessError as error:
+                    if error.reason != "StaleBucket" or call.fresh or call.exchange.response is not None:
+                        raise
+                    call.fresh = True
+                    await route.run(call)
         except CloudlessError as error:
             if error.reason == "InvalidAccessKeyId":
                 self._backend.access.forget_key(call.key_id)
             if error.reason in ("InvalidAccessKeyId", "AccessDenied", "NoSuchBucket", "StaleBucket"):
                 self._backend.access.forget_bucket(key_id=call.key_id, name=call.request.bucket)
             raise
-        finally:
-            call.exchange.connection.set_busy(False)
-            for semaphore in call.held:
-                semaphore.release()
 
 
 def _as_s3_error(error: Exception, operation: str, request_id: str) -> S3Error:

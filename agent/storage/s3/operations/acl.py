@@ -22,18 +22,25 @@ async def get(call: Call) -> None:
 async def put(call: Call) -> None:
     """The router has refused every canned ACL that is not private."""
     await _check_exists(call)
-    if data := await call.read_body():
-        policy = documents.parse(data, "AccessControlPolicy", "Owner", "AccessControlList")
-        owner = policy.node("Owner", "ID", "DisplayName").text("ID", call.namespace)
-        grants = [
-            (grant.node("Grantee", "ID", "DisplayName").text("ID", ""), grant.text("Permission"))
-            for grant in policy.node("AccessControlList", "Grant").nodes("Grant", "Grantee", "Permission")
-        ]
-        if owner != call.namespace or grants != [(owner, "FULL_CONTROL")]:
-            raise not_implemented("ACLs other than the private one")
-    elif "x-amz-acl" not in call.request.headers:
+    has_body = await call.parse_body(lambda data: _check_private(data, call.namespace))
+    if not has_body and "x-amz-acl" not in call.request.headers:
         raise S3Error("InvalidRequest", "the request needs the header x-amz-acl or a body")
     await call.exchange.send()
+
+
+def _check_private(data: bytes, namespace: str) -> bool:
+    """Returns whether there is a document. Raises S3Error."""
+    if not data:
+        return False
+    policy = documents.parse(data, "AccessControlPolicy", "Owner", "AccessControlList")
+    owner = policy.node("Owner", "ID", "DisplayName").text("ID", namespace)
+    grants = [
+        (grant.node("Grantee", "ID", "DisplayName").text("ID", ""), grant.text("Permission"))
+        for grant in policy.node("AccessControlList", "Grant").nodes("Grant", "Grantee", "Permission")
+    ]
+    if owner != namespace or grants != [(owner, "FULL_CONTROL")]:
+        raise not_implemented("ACLs other than the private one")
+    return True
 
 
 async def _check_exists(call: Call) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from cloudless.agent.storage.s3 import documents
-from cloudless.agent.storage.s3.call import Call
+from cloudless.agent.storage.s3.call import INLINE_XML_BYTES, Call
 from cloudless.agent.storage.s3.errors import S3Error, not_implemented
 from cloudless.agent.storage.s3.request import number
 from cloudless.api.v1 import s3_gateway_pb2 as pb
@@ -40,7 +40,7 @@ async def list_all(call: Call) -> None:
 
 async def create(call: Call) -> None:
     """As in us-east-1, creating a bucket that the key may use already succeeds and changes nothing."""
-    if data := await call.read_body():
+    if data := await call.body.read(INLINE_XML_BYTES):  # there is no bucket yet that could authorize more
         # Clients name the region that they are configured with, and every name stands for the fabric.
         documents.parse(data, "CreateBucketConfiguration", "LocationConstraint")
     await _change(call, "CreateS3Bucket", pb.CreateS3BucketRequest())
@@ -69,13 +69,17 @@ async def get_versioning(call: Call) -> None:
 
 
 async def put_versioning(call: Call) -> None:
-    document = await call.document("VersioningConfiguration", "Status", "MfaDelete")
+    await configure(call, "versioning", await call.parse_body(_parse_versioning))
+    await call.exchange.send()
+
+
+def _parse_versioning(data: bytes) -> str:
+    document = documents.parse(data, "VersioningConfiguration", "Status", "MfaDelete")
     if document.text("MfaDelete", "Disabled") != "Disabled":
         raise not_implemented("MFA delete")
     if document.text("Status") not in _VERSIONING:
         raise documents.malformed("Status must be Enabled or Suspended")
-    await configure(call, "versioning", _VERSIONING[document.text("Status")])
-    await call.exchange.send()
+    return _VERSIONING[document.text("Status")]
 
 
 async def spec_of(call: Call) -> BucketSpec:

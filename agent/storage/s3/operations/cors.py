@@ -43,7 +43,7 @@ async def get(call: Call) -> None:
 
 
 async def put(call: Call) -> None:
-    await buckets.configure(call, "cors", parse_rules(await call.read_body()))
+    await buckets.configure(call, "cors", await call.parse_body(parse_rules))
     await call.exchange.send()
 
 

@@ -34,8 +34,7 @@ async def one(call: Call) -> None:
 
 
 async def many(call: Call) -> None:
-    await call.bucket()
-    deletions, quiet = parse_deletions(await call.read_body())
+    deletions, quiet = await call.parse_body(parse_deletions)
     deleted: list[dict[str, Any]] = []
     errors: list[dict[str, Any]] = []
     for deletion, result in zip(deletions, await _delete(call, deletions), strict=True):

@@ -31,7 +31,7 @@ async def get(call: Call) -> None:
 
 
 async def put(call: Call) -> None:
-    await buckets.configure(call, "expiry", parse_rules(await call.read_body()))
+    await buckets.configure(call, "expiry", await call.parse_body(parse_rules))
     await call.exchange.send()
 
 

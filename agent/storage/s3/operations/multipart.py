@@ -85,7 +85,7 @@ async def list_parts(call: Call) -> None:
 async def complete(call: Call) -> None:
     request, bucket = call.request, await call.bucket()
     condition = conditions.of_write(request.headers)
-    parts = parse_parts(await call.read_body())
+    parts = await call.parse_body(parse_parts)
     await call.hold(call.backend.listings)
     try:
         checksum = _object_checksum(request.headers, parts, await parts_of(call, bucket, limit=PARTS_MAX))

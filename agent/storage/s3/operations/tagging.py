@@ -21,7 +21,7 @@ async def get_of_object(call: Call) -> None:
 
 
 async def put_of_object(call: Call) -> None:
-    await _tag_object(call, parse_tags(await call.read_body(), attributes.OBJECT_TAGS_MAX), 200)
+    await _tag_object(call, await call.parse_body(lambda data: parse_tags(data, attributes.OBJECT_TAGS_MAX)), 200)
 
 
 async def delete_of_object(call: Call) -> None:
@@ -35,7 +35,7 @@ async def get_of_bucket(call: Call) -> None:
 
 
 async def put_of_bucket(call: Call) -> None:
-    await buckets.configure(call, "tags", parse_tags(await call.read_body(), BUCKET_TAGS_MAX))
+    await buckets.configure(call, "tags", await call.parse_body(lambda data: parse_tags(data, BUCKET_TAGS_MAX)))
     await call.exchange.send(204)
 
 

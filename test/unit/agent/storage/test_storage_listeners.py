@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import asyncio
+import resource
 import subprocess
 import sys
 
 import pytest
+from structlog.testing import capture_logs
 
 from cloudless.agent.cli.doctor_storage import storage_findings
 from cloudless.agent.core.owner import Terms
 from cloudless.agent.storage import listeners, support
+from cloudless.agent.storage.child import Child
 from cloudless.agent.storage.holder import layout
-from cloudless.agent.storage.launcher import StorageLauncher
+from cloudless.agent.storage.launcher import NodeFacts, StorageLauncher
 from cloudless.config.agent import AgentConfig, StorageConfig
 from cloudless.errors import FailedPrecondition
 
@@ -75,6 +79,31 @@ async def test_a_device_without_the_libraries_says_so(tmp_path, monkeypatch):
     assert [feature.available for feature in launcher.features(GIB)] == [False, False]
     with pytest.raises(FailedPrecondition, match="blake3 is missing"):
         await launcher.endpoint()
+
+
+async def test_a_process_above_its_memory_limit_is_stopped_and_started_again(tmp_path, monkeypatch):
+    children, allocation_limits, stop = asyncio.Queue(), [], Child.stop
+
+    async def stop_when_set_up(child):
+        while (limit := resource.prlimit(child.pid, resource.RLIMIT_DATA)[0]) == resource.RLIM_INFINITY:
+            await asyncio.sleep(0.05)
+        allocation_limits.append(limit)
+        await stop(child)
+        children.put_nowait(child)
+
+    monkeypatch.setattr(Child, "stop", stop_when_set_up)
+    monkeypatch.setattr(StorageLauncher, "_orders", lambda *_: None)  # so the process waits, and calls no coordinator
+    config = AgentConfig(data_dir=tmp_path, storage=StorageConfig(s3_local_port=0, memory_limit_bytes=2**20))
+    launcher, facts = StorageLauncher(config, boot_id=""), NodeFacts(None, (), (), 0, "", False, ())
+    launcher.want(True, False)
+    with capture_logs() as logs:
+        running = asyncio.create_task(launcher.run(lambda: facts, features_changed=lambda: None))
+        first, second = [await asyncio.wait_for(children.get(), 60) for _ in range(2)]
+        running.cancel()
+        await asyncio.wait([running])
+    assert (first.pid != second.pid, await first.ended) == (True, 0)
+    assert "storage.memory_limit is 1Mi" in next(e["cause"] for e in logs if e["event"] == "storage.process_failed")
+    assert allocation_limits[0] > 2**20
 
 
 def test_the_agent_imports_none_of_the_storage_libraries():

@@ -8,6 +8,7 @@ import contextlib
 import gzip
 import http.client
 import random
+import threading
 import time
 from types import SimpleNamespace
 from xml.etree import ElementTree
@@ -20,14 +21,14 @@ from botocore.session import Session
 
 from cloudless.agent.storage.chunks.reader import ChunkReader
 from cloudless.agent.storage.chunks.writer import BlobWriter
-from cloudless.agent.storage.s3 import access, connections, routes
+from cloudless.agent.storage.s3 import access, connections, documents, routes, slots
 from cloudless.agent.storage.s3.errors import S3Error
 from cloudless.agent.storage.s3.gateway import S3Gateway
 from cloudless.agent.storage.s3.operations import copy
 from cloudless.agent.storage.s3.request import parse_request
 from cloudless.api.v1 import object_pb2, s3_gateway_pb2
 from cloudless.core.chunk_placement import Holder
-from cloudless.errors import DiskFull, FailedPrecondition, NotFound
+from cloudless.errors import DiskFull, FailedPrecondition, NotFound, PermissionDenied
 
 LARGE = random.Random(1).randbytes(3 << 20)
 
@@ -49,7 +50,11 @@ class Store:
         if key_id not in self.keys:
             raise NotFound("unknown key", reason="InvalidAccessKeyId")
         if name == "ResolveAccessKey":
-            return s3_gateway_pb2.ResolveAccessKeyResponse(secret_access_key="secret", read_only=key_id == "READER")
+            return s3_gateway_pb2.ResolveAccessKeyResponse(
+                secret_access_key="secret", read_only=key_id == "READER", namespace=key_id.rstrip("2").lower()
+            )
+        if request.access.bucket == "foreign":
+            raise PermissionDenied("another namespace's bucket", reason="AccessDenied")
         if name == "OpenBucket":
             bucket = {"uid": self.uid, "spec": {"replication_factor": 1}}
             return s3_gateway_pb2.OpenBucketResponse(bucket=bucket, data_key=bytes([self.uid]) * 32)
@@ -125,8 +130,7 @@ async def client(store, monkeypatch):
     for name in ("KEY_TTL_S", "BUCKET_TTL_S", "UNKNOWN_TTL_S"):
         monkeypatch.setattr(access, name, 3600)
     monkeypatch.setattr(access, "MISSES_PER_CLIENT", (5, 0.0))
-    monkeypatch.setattr(connections, "SLOTS", 2)
-    monkeypatch.setattr(connections, "SLOTS_PER_KEY", 1)
+    monkeypatch.setattr(slots, "SLOTS", 4)
     holders = {"n": Holder("n", online=True, capacity_bytes=1 << 30)}
     view = SimpleNamespace(
         node_id="n", holders=holders, ticket=1, inline_max_bytes=64, now_ms=lambda: int(time.time() * 1000)
@@ -265,16 +269,16 @@ async def test_a_long_copy_keeps_its_client_waiting_and_shares_chunks(client, st
     assert ("copy" in store.objects) is not fails
 
 
-async def test_transfers_are_limited_for_each_key_and_in_all(client, store, monkeypatch):
-    monkeypatch.setattr(connections, "SLOT_WAIT_S", 0.01)
-    store.keys.add("THIRD")
+async def test_transfers_are_limited_for_each_namespace_and_in_all(client, store, monkeypatch):
+    monkeypatch.setattr(slots, "WAIT_S", 0.01)
+    store.keys |= {"KEY2", "THIRD"}
 
     async def upload(key: str):
         reader, writer = await client.begin("PUT", "/b/k", LARGE, {"Expect": "100-continue"}, key=key)
         return (await reader.readuntil(b"\r\n\r\n")).split()[1], reader, writer
 
-    started = [await upload(key) for key in ("KEY", "KEY", "OTHER", "THIRD")]
-    assert [each[0] for each in started] == [b"100", b"503", b"100", b"503"]
+    started = [await upload(key) for key in ("KEY", "KEY", "KEY2", "KEY2", "OTHER", "THIRD")]
+    assert [each[0] for each in started] == [b"100", b"100", b"100", b"503", b"100", b"503"]
     assert (await client.send("PUT", "/b/small", b"x")).status == 200
     started[0][2].write(LARGE)
     assert await started[0][1].readline() == b"HTTP/1.1 200 OK\r\n"
@@ -317,6 +321,50 @@ async def test_one_address_cannot_keep_all_connections_busy(client, monkeypatch)
         busy, _ = await client.begin("PUT", "/b/k", b"data", {"Expect": "100-continue"})
         await busy.readuntil(b"\r\n\r\n")
     assert (await client.send("PUT", "/b/other", b"x")).status == 200
+
+
+async def test_one_namespace_cannot_keep_all_connections_busy(client, store, monkeypatch):
+    monkeypatch.setattr(connections, "CONNECTIONS_MAX", 8)
+    store.keys.add("KEY2")
+    statuses = []
+    for key in ("KEY", "KEY2") * 4:
+        reader, _ = await client.begin("PUT", "/b/k", b"data", {"Expect": "100-continue"}, key=key)
+        statuses.append((await reader.readuntil(b"\r\n\r\n")).split()[1])
+    assert statuses == [b"100"] * 6 + [b"503"] * 2
+    assert (await client.send("PUT", "/b/other", b"x", key="OTHER")).status == 200
+
+
+@pytest.mark.parametrize(
+    ("method", "target"),
+    [
+        *(("PUT", f"?{each}") for each in ("tagging", "cors", "lifecycle", "versioning", "acl")),
+        *(("PUT", "/k?tagging"), ("PUT", "/k?acl"), ("POST", "?delete"), ("POST", "/k?uploadId=1")),
+    ],
+)
+async def test_an_xml_body_is_not_read_before_its_bucket_is_authorized(client, method, target):
+    reader, _ = await client.begin(method, f"/foreign{target}", b"<a/>", {"Expect": "100-continue"})
+    assert (await reader.readline()).split()[1] == b"403"
+
+
+async def test_large_xml_bodies_are_parsed_one_at_a_time_while_other_requests_are_served(client, monkeypatch):
+    entered, proceed, parse = asyncio.Queue(), threading.Event(), documents.parse
+    loop = asyncio.get_running_loop()
+
+    def slow(data, *names):
+        assert threading.current_thread() is not threading.main_thread()
+        loop.call_soon_threadsafe(entered.put_nowait, data)
+        proceed.wait(60)
+        return parse(data, *names)
+
+    monkeypatch.setattr(documents, "parse", slow)
+    begun = [await client.begin("POST", "/b?delete", body := b"<Delete>%s</Delete>" % (b" " * 9000)) for _ in range(3)]
+    for _, writer in begun:
+        writer.write(body)
+    await asyncio.wait_for(entered.get(), 60)
+    assert (await client.send("PUT", "/b/other", b"x", key="OTHER")).status == 200
+    assert entered.empty()
+    proceed.set()
+    assert [(await reader.readline()).split()[1] for reader, _ in begun] == [b"400"] * 3
 
 
 async def test_a_version_id_cannot_inject_headers(client):
