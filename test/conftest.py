@@ -58,6 +58,7 @@ SLOW = {
     "integration/test_image_pulls.py",
     "integration/test_inside_containers.py",
     "integration/test_install.py",
+    "integration/test_release_upgrade.py",
     "integration/test_s3.py",
     "integration/test_service_accounts.py",
     "integration/test_isolation.py",

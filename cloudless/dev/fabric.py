@@ -91,6 +91,7 @@ class LocalFabric:
         self.containerd_address = containerd_address
         self.containerd_snapshotter = containerd_snapshotter
         self.coordinator_settings = coordinator_settings or {}
+        self.programs = Path(sys.executable).parent  # where the programs are started from
         self.context_file = directory / "config.yaml"
         self._logs = directory / "logs"
         self._processes = directory / "processes.json"
@@ -233,7 +234,7 @@ class LocalFabric:
         elif (token_file := self._token_file(coordinator_id)).exists():
             flags["join-token-file"] = str(token_file)
         (data / "listen.json").unlink(missing_ok=True)
-        self.spawn(name, [*enter, _program("cloudless-coordinator"), *_flags(flags)])
+        self.spawn(name, [*enter, str(self.programs / "cloudless-coordinator"), *_flags(flags)])
 
     def _new_port(self) -> int:
         """For a listener of a coordinator's first start; 0: any."""
@@ -383,7 +384,7 @@ class LocalFabric:
         enter = [] if self._agent_hosts is None else self._agent_hosts.enter(plan.name)
         if not self.alive(f"agent-{plan.name}"):
             (data / "listen.json").unlink(missing_ok=True)
-        self.spawn(f"agent-{plan.name}", [*enter, _program("cloudless-agent"), *_flags(flags)])
+        self.spawn(f"agent-{plan.name}", [*enter, str(self.programs / "cloudless-agent"), *_flags(flags)])
 
     def purge_agent(self, plan: AgentPlan) -> None:
         """Removes everything that this agent left on the machine: containers, images, network, cgroups, volumes."""
@@ -429,7 +430,7 @@ class LocalFabric:
     def ctl(self, *arguments: str, check: bool = True, stdin: str | None = None) -> subprocess.CompletedProcess[str]:
         """Runs cloudlessctl. Raises FailedPrecondition with its own words when it fails and `check` is set."""
         done = subprocess.run(
-            [_program("cloudlessctl"), *arguments],
+            [str(self.programs / "cloudlessctl"), *arguments],
             env={**os.environ, "CLOUDLESS_CONFIG": str(self.context_file), "NO_COLOR": "1", "COLUMNS": "200"},
             input=stdin,
             stdin=subprocess.DEVNULL if stdin is None else None,
@@ -489,10 +490,6 @@ def _write_secret(path: Path, text: str) -> None:
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     with os.fdopen(descriptor, "w") as out:
         out.write(text)
-
-
-def _program(name: str) -> str:
-    return str(Path(sys.executable).parent / name)
 
 
 def _flags(values: dict[str, str]) -> list[str]:

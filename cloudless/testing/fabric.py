@@ -65,9 +65,11 @@ def running_fabric(
     agent_hosts: Hosts | None = None,
     isolated: bool = False,
     in_process_ctl: bool = False,
+    programs: Path | None = None,
 ) -> Iterator[LocalFabric]:
     """Coordinators and agents as real processes, ready; everything is removed at the end. `isolated`: no agent finds
-    another's images in containerd. `in_process_ctl`: see `InProcessCtlFabric`; the set-up always runs that way."""
+    another's images in containerd. `in_process_ctl`: see `InProcessCtlFabric`; the set-up always runs that way.
+    `programs`: the directory of another version's programs."""
     if agent_hosts is None:  # no link can fail, so a silent agent is one that a busy machine has stalled
         coordinator_settings = {"session-silence-misses-min": "15", **(coordinator_settings or {})}
     with ExitStack() as stack:
@@ -88,6 +90,7 @@ def running_fabric(
             hosts=hosts,
             agent_hosts=agent_hosts,
         )
+        local.programs = programs or local.programs
         stack.callback(lambda: local.stop_together([local.coordinator_process(each) for each in local.coordinators()]))
         local.start_coordinators(coordinators)
         for plan in agents:

@@ -1,0 +1,58 @@
+"""Installs the last release from git history, for the upgrade test."""
+
+from __future__ import annotations
+
+import fcntl
+import subprocess
+import sys
+import sysconfig
+import tempfile
+import zipfile
+from importlib import metadata
+from pathlib import Path
+from typing import Final
+
+from cloudless.testing.missing import missing
+
+COMMIT: Final = "669225ce"
+VERSION: Final = "0.1.0"
+
+_ROOT: Final = Path(__file__).parents[2]
+
+
+def programs() -> Path:
+    """The directory of its programs. They use this environment's dependencies, and none of this tree's code."""
+    venv = _ROOT / "build" / "releases" / COMMIT
+    venv.parent.mkdir(parents=True, exist_ok=True)
+    with (venv.parent / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (venv / "installed").exists():
+            with tempfile.TemporaryDirectory(prefix="cloudless-release-") as scratch:
+                _install(_wheel(Path(scratch)), venv)
+            (venv / "installed").touch()
+    return venv / "bin"
+
+
+def _wheel(scratch: Path) -> Path:
+    archive = subprocess.run(["git", "archive", COMMIT], cwd=_ROOT, capture_output=True, check=False)
+    if archive.returncode:
+        missing(f"commit {COMMIT} in the git history; in a shallow clone, run `git fetch --unshallow`")
+    subprocess.run(["tar", "-x", "-C", scratch], input=archive.stdout, check=True)
+    code = "from setuptools import build_meta; build_meta.build_wheel('dist')"
+    subprocess.run([sys.executable, "-c", code], cwd=scratch, capture_output=True, check=True)
+    (wheel,) = scratch.glob("dist/*.whl")
+    return wheel
+
+
+def _install(wheel: Path, venv: Path) -> None:
+    subprocess.run([sys.executable, "-m", "venv", "--clear", "--without-pip", venv], check=True)
+    (site,) = venv.glob("lib/*/site-packages")
+    with zipfile.ZipFile(wheel) as archive:
+        archive.extractall(site)
+    (release,) = metadata.distributions(path=[str(site)])
+    for script in release.entry_points.select(group="console_scripts"):
+        program = venv / "bin" / script.name
+        program.write_text(f"#!{venv}/bin/python\nimport sys, {script.module}\nsys.exit({script.module}.{script.attr}())\n")
+        program.chmod(0o755)
+    # Python does not read the .pth files of a directory that is added this way, so the editable install stays out.
+    (site / "dependencies.pth").write_text(sysconfig.get_path("purelib"))
