@@ -1,4 +1,4 @@
-"""Counts the work of one evaluation, and stops it at a limit. Expressions run on the coordinator's event loop."""
+"""Counts the work of one evaluation, and stops it at a limit."""
 
 from __future__ import annotations
 
@@ -6,12 +6,14 @@ import math
 from collections.abc import Callable
 from typing import Any, Final
 
+from cloudless.core import allowance
 from cloudless.core.expressions.context import ExpressionError
 
 COST_MAX: Final = 300_000  # in the unit of `Context.charge`
 CHARS_PER_COST: Final = 64  # so the text that one evaluation makes is bounded too
 RESULT_CHARS_MAX: Final = 2**20
 DEPTH_MAX: Final = 100
+_REPORT_EVERY: Final = 32
 
 
 class LimitExceeded(ExpressionError):
@@ -19,12 +21,12 @@ class LimitExceeded(ExpressionError):
 
 
 class Meter:
-    __slots__ = ("_result_chars", "cost", "limit", "patterns")
+    __slots__ = ("_reported", "_result_chars", "cost", "limit", "patterns")
 
     def __init__(self, limit: int = COST_MAX) -> None:
         self.cost, self.limit = 0, limit
         self.patterns: dict[str, Any] = {}  # compiled and paid for
-        self._result_chars = 0
+        self._result_chars = self._reported = 0
 
     def spend(self, cost: int) -> None:
         """Call it before the work."""
@@ -32,6 +34,9 @@ class Meter:
         if self.cost > self.limit:
             self.cost = self.limit + 1
             raise LimitExceeded(f"it needs more than {self.limit:,} operations; do this work in a job or a worker")
+        if self.cost - self._reported > _REPORT_EVERY:
+            allowance.spend(self.cost - self._reported)
+            self._reported = self.cost
 
     def text(self, chars: int) -> None:
         self.spend(1 + chars // CHARS_PER_COST)

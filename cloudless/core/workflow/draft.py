@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from cloudless.core import allowance
 from cloudless.core.workflow import json_values, limits
 from cloudless.core.workflow.graph import Graph, Node
 from cloudless.core.workflow.history import HistoryRecord, Type
@@ -31,6 +32,8 @@ _COUNTED: Final = (VARIABLE, STEP_OUTPUT, ITEM_OUTPUT)
 _ALWAYS_FITS_BYTES: Final = 256  # so that small runs can finish in a full fabric
 _RECORD_BYTES: Final = 64  # besides its detail
 _TOKEN_BYTES: Final = 160  # besides its texts
+_DRAFT_UNITS: Final = 20
+_CHANGE_UNITS: Final = 5
 _KEY_BYTES: Final = 16  # of a value, besides its name
 
 
@@ -53,6 +56,7 @@ class Advanced:
 
 class Draft:
     def __init__(self, graph: Graph, run: Run, now_ms: int, actor: str, room_bytes: int) -> None:
+        allowance.spend(_DRAFT_UNITS + len(run.tokens) // 2)
         self.graph, self.now_ms, self.actor = graph, now_ms, actor
         self.header = run.header
         self.origin = run.header.origin
@@ -118,6 +122,7 @@ class Draft:
         return after
 
     def _touch(self, token: Token) -> None:
+        allowance.spend(_CHANGE_UNITS + len(self.tokens) // 64)
         size = _TOKEN_BYTES + json_values.size(token.node + token.task_type + token.key + token.holder)
         if token.candidates or token.failure:
             size += json_values.size('","'.join((*token.candidates, token.failure.message if token.failure else "")))
@@ -125,6 +130,7 @@ class Draft:
         self._changed_tokens[token.id] = size
 
     def remove(self, token: Token) -> None:
+        allowance.spend(_CHANGE_UNITS)
         del self.tokens[token.id], self._children[token.parent][token.id]
         self.written_bytes += _KEY_BYTES - self._changed_tokens.get(token.id, 0)
         self._changed_tokens[token.id] = _KEY_BYTES
@@ -256,4 +262,5 @@ class Draft:
 
 
 def _written_bytes(name: str, text: str) -> int:
+    allowance.spend(1)
     return _KEY_BYTES + json_values.size(name) + json_values.size(text)

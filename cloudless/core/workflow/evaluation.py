@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from cloudless.core import allowance
 from cloudless.core.expressions import simple, tokens
 from cloudless.core.expressions.cel import compiler, syntax
 from cloudless.core.expressions.cel.interpreter import Interpreter
@@ -20,6 +21,7 @@ from cloudless.core.workflow.graph import Language, Value
 TEMPLATE_EXPRESSIONS_MAX: Final = 500
 TEMPLATE_CHARS_MAX: Final = 32_768
 _PARSE_COST: Final = 40
+_EVALUATION_UNITS: Final = 10
 _CEL_CHAR_COST: Final = 6
 _FEEL_CHAR_COST: Final = 10
 
@@ -69,6 +71,7 @@ def evaluate(value: Value, context: Context) -> Any:
     """A JSON value. Raises ExpressionError."""
     if value.language is Language.JSON:
         return json_values.decode(value.text)
+    allowance.spend(_EVALUATION_UNITS + len(value.text) // (8 if value.language is Language.TEMPLATE else 1))
     if value.language in (Language.FEEL, Language.SIMPLE) and len(value.text) > tokens.SHORT_CHARS_MAX:
         context.charge(_FEEL_CHAR_COST * len(value.text))  # it may have left the cache
     meter = Meter()

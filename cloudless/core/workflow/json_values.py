@@ -6,21 +6,26 @@ import json
 from functools import lru_cache
 from typing import Any, Final
 
+from cloudless.core import allowance, bounded_json
 from cloudless.core.workflow.limits import VALUE_BYTES_MAX, VALUE_DEPTH_MAX
 from cloudless.errors import InvalidArgument
 
 NULL: Final = "null"
 _ENCODER: Final = json.JSONEncoder(ensure_ascii=False, allow_nan=False, sort_keys=True, separators=(",", ":"))
 _CACHED_FROM_CHARS: Final = 1024
+_CHARS_PER_UNIT: Final = 32
 
 
 def encode(value: Any) -> str:
     """Raises ValueError or TypeError for what JSON cannot hold."""
-    return _ENCODER.encode(value)
+    text = _ENCODER.encode(value)
+    allowance.spend(len(text) // _CHARS_PER_UNIT)
+    return text
 
 
 def decode(text: str) -> Any:
     """The value of canonical text. Large values are shared between callers, so never change a result."""
+    allowance.spend(len(text) // _CHARS_PER_UNIT)
     return _decode_large(text) if len(text) >= _CACHED_FROM_CHARS else json.loads(text)
 
 
@@ -37,8 +42,12 @@ def canonical(text: str | bytes, what: str) -> str:
     """The canonical form of JSON text from outside; empty text is null. Raises InvalidArgument, naming `what`."""
     if len(text) > 8 * VALUE_BYTES_MAX:  # room for indentation and escapes
         raise _too_large(what, len(text))
+    allowance.spend(len(text) // _CHARS_PER_UNIT)
+    text = text.removeprefix("\ufeff") if isinstance(text, str) else text
     try:
-        value = json.loads(text.removeprefix("\ufeff") if isinstance(text, str) else text) if text.strip() else None
+        value = bounded_json.loads(text) if text.strip() else None
+    except bounded_json.TooManyValues:
+        raise _too_large(what, len(text)) from None
     except RecursionError:
         raise _too_deep(what) from None
     except ValueError as error:
@@ -65,6 +74,7 @@ def checked(value: Any, what: str) -> str:
 def _depth(value: Any) -> int:
     depth, level = 0, [value]
     while level := [each for each in level if isinstance(each, dict | list | tuple)]:
+        allowance.spend(len(level) // 4)
         depth += 1
         level = [child for each in level for child in (each.values() if isinstance(each, dict) else each)]
     return depth

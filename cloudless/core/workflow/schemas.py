@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable, Iterator
 from functools import lru_cache
 from typing import Any, Final
 from urllib.parse import unquote
 
+from cloudless.core import allowance
 from cloudless.core.expressions.meter import LimitExceeded, Meter
 from cloudless.core.workflow import json_values
 from cloudless.core.workflow.budget import Budget
@@ -47,6 +49,7 @@ def check(schema: object, budget: Budget | None = None) -> str:
 
 def violation(schema: str, value: str, charge: Callable[[int], None] | None = None) -> str | None:
     """Why the value does not match the schema, or None. Both are canonical JSON. The text quotes only the schema."""
+    allowance.spend(len(schema) // 8)  # it may have left the cache
     meter = Meter(COST_MAX)
     try:
         validator, names = _loaded(schema)
@@ -104,7 +107,7 @@ def _loaded(text: str) -> tuple[Any, frozenset[str]]:
     """The validator, and the names of all properties."""
     if json_values.size(text) > BYTES_MAX:
         raise ExpressionError(f"the schema is larger than {BYTES_MAX // 1024} KiB")
-    schema = json_values.decode(text)
+    schema = json.loads(text)
     if not isinstance(schema, dict | bool):
         raise ExpressionError("a schema is an object, such as {type: string}")
     parts = dict(_subschemas(schema))

@@ -35,7 +35,7 @@ class Profile:
     operators: bool = True  # cancel, move and rerun
     triggers: bool = True  # a schedule, a start by message, and a limit of active runs
     bpmn: bool = False  # two of the four workflows are generated BPMN processes
-    short_turns: bool = False  # runs pause after a few moves, so that events arrive in between
+    short_turns: bool = False  # runs pause after a few moves and decisions are deferred, so events come in between
     snapshot_entries: int = 100
 
 

@@ -11,6 +11,7 @@ from typing import Any, Final, cast
 from unittest import mock
 
 from cloudless.coordinator.resources.run.records import LiveRun
+from cloudless.core import allowance
 from cloudless.core.workflow import limits
 from cloudless.testing.sim.scenario import listening
 from cloudless.testing.sim_raft.processes import ProcessLoop
@@ -56,7 +57,8 @@ def run_seed(
         return describe(world.failures[0]) if world.failures else ""
 
     turn = mock.patch.object(limits, "MOVES_PER_ADVANCE", 2 if chosen.short_turns else limits.MOVES_PER_ADVANCE)
-    with listening(cast(Any, world), logging.WARNING) as bugs, turn:
+    allowed = mock.patch.object(allowance, "UNITS", 100 if chosen.short_turns else allowance.UNITS)
+    with listening(cast(Any, world), logging.WARNING) as bugs, turn, allowed:
         violation = loop.run_to_end(main(), at_end=world.close)
     gc.collect()
     if bugs:  # the loops survive their own bugs, and only log them

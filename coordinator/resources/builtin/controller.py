@@ -164,7 +164,7 @@ class WorkerController:
                 if bucket_of(transaction.graph(run), namespace, token) == _queued(namespace):
                     transaction.send(namespace, run_id, events.Fail(token_id, token.attempt, failure, incident=True))
 
-        await self._engine.transact(decide, linearizable=False)
+        await self._engine.transact(decide, namespace=namespace, linearizable=False)
 
 
 def _queued(namespace: str) -> tuple[str, ...]:

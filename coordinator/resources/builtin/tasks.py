@@ -120,7 +120,7 @@ class BuiltinTasks:
             transaction.send(namespace, run.id, event)
             return token.task_type
 
-        return await self._engine.transact(decide)
+        return await self._engine.transact(decide, namespace=namespace)
 
 
 def secrets_of(work: Work) -> dict[str, str]:

@@ -2,6 +2,7 @@
 
 commands, records, tables, apply, versions, state   what the log carries and stores; apply evaluates nothing
 transaction, starts, effects                        pure decisions over several runs
+deferral                                            how a decision goes on after a computation in a thread
 index, committer, polling, engine                   on every coordinator: lookups, batched commits, leases
 scheduler                                           on the leader: timers and effects
 """

@@ -44,9 +44,7 @@ class _Waiter:
 
 
 class Polls:
-    def __init__(
-        self, index: RunIndex, commit: Callable[[Callable[[Transaction], list[Leased]]], Awaitable[list[Leased]]]
-    ) -> None:
+    def __init__(self, index: RunIndex, commit: Callable[..., Awaitable[list[Leased]]]) -> None:
         self._index, self._commit = index, commit
         self._waiters: dict[Bucket, dict[_Waiter, None]] = {}  # those that no entry in flight has a task for
         self._count = 0
@@ -63,7 +61,9 @@ class Polls:
             while True:
                 await self._index.settle()
                 if self._index.members(poll.bucket):
-                    leased = await self._commit(lambda transaction: self._lease_queued(transaction, poll))
+                    leased = await self._commit(
+                        lambda transaction: self._lease_queued(transaction, poll), namespace=poll.bucket[1]
+                    )
                 else:
                     leased = await self._wait(poll, deadline)
                 if leased or loop.time() >= deadline:

@@ -12,7 +12,8 @@ import random
 import uuid
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from functools import partial
+from typing import Any, Final, TypeAlias, TypeVar, cast
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
@@ -26,7 +27,10 @@ from cloudless.coordinator.resources.run.commands import (
     WorkflowEvent,
 )
 from cloudless.coordinator.resources.run.decoding import RunCache, graph_of, version_of
+from cloudless.coordinator.resources.run.deferral import Deferred, Held, Memo, Result
 from cloudless.coordinator.resources.run.records import EngineRecord, LiveRun, WorkflowVersion, live_run
+from cloudless.core.allowance import Allowance, Exceeded
+from cloudless.core.quick import replace
 from cloudless.core.workflow import events, json_values, limits
 from cloudless.core.workflow import run as runs
 from cloudless.core.workflow.advance import advance
@@ -35,6 +39,8 @@ from cloudless.core.workflow.graph import Graph
 from cloudless.core.workflow.history import HistoryRecord
 from cloudless.core.workflow.run import Run
 from cloudless.errors import NotFound
+
+T = TypeVar("T")
 
 GUARDS: Final = 4096
 _ID_BLOCK: Final = 1000
@@ -79,6 +85,7 @@ class Batch:
         self.transactions: list[RunTransaction] = []
         self.runs: dict[int, tuple[PendingRun, int]] = {}  # each with the position of its last transaction
         self.records: dict[Key, tuple[str, int]] = {}
+        self.held: Mapping[int, Memo] = {}  # by run: the decision that has a computation about it
         self.size_bytes = 0
         self.live_runs = len(state.table(LiveRun))
 
@@ -92,9 +99,17 @@ class Batch:
 
 
 class Transaction:
-    """`read_index`: the on-disk tables were looked up at this index or a later one; see `guard`."""
+    """`read_index`: the on-disk tables were looked up at this index or a later one; see `guard`.
 
-    def __init__(self, batch: Batch, *, read_index: int = 0) -> None:
+    With an `allowance`, what advances a run or computes may raise Deferred or Held: see `deferral`.
+    """
+
+    def __init__(
+        self, batch: Batch, *, read_index: int = 0, allowance: Allowance | None = None, memo: Memo | None = None
+    ) -> None:
+        self.allowance, self._memo = allowance, memo
+        self.results: list[Result] = []  # only with a memo
+        self.run_ids: list[int] = []
         self.batch, self.state, self.now_ms = batch, batch.state, batch.now_ms
         self.runs: dict[int, PendingRun] = {}
         self.written: dict[Key, str] = {}
@@ -167,9 +182,39 @@ class Transaction:
         return self._keep(PendingRun(version, None, run, 0, True, dict(parts)), run, advanced)
 
     def _advance(self, version: WorkflowVersion, run: Run | None, event: events.Event) -> Advanced:
-        advanced = advance(graph_of(version), run, event, self.now_ms, room_bytes=self.room_bytes)
+        run_id = 0 if run is None else run.id
+        if self.batch.held.get(run_id, self._memo) is not self._memo:
+            raise Held(run_id)
+        work = partial(advance, graph_of(version), run, event, room_bytes=self.room_bytes)
+        key = () if self._memo is None else (run_id, version.uid, self._repeatable(event), run)
+        advanced = self._computed(key, work, run_id)
         self.cost += advanced.cost
         return advanced
+
+    def _repeatable(self, event: events.Event) -> events.Event:
+        """The event without what differs each time that its decision is made."""
+        if not isinstance(event, events.Start):
+            return event
+        date_ms = 0 if event.origin.date_ms == self.now_ms else event.origin.date_ms
+        return dataclasses.replace(event, origin=replace(event.origin, uid="", date_ms=date_ms))
+
+    def compute(self, function: Callable[..., T], *args: Any) -> T:
+        """Calls a pure function that reports its work to `allowance.spend`."""
+        return self._computed((function, *args), lambda _now_ms: function(*args), 0)
+
+    def _computed(self, key: tuple[Any, ...], work: Callable[[int], T], run_id: int) -> T:
+        if self.allowance is None:
+            return work(self.now_ms)
+        if self._memo is not None and (found := self._memo.find(key)) is not None:
+            self.results.append(found)
+            return cast(T, found.get())
+        try:
+            value = self.allowance.call(partial(work, self.now_ms))
+        except Exceeded:
+            raise Deferred(key, work, run_id) from None
+        if self._memo is not None:
+            self.results.append(Result(key, value))
+        return value
 
     def _keep(self, pending: PendingRun, before: Run | None, advanced: Advanced) -> Run:
         run = advanced.run
@@ -188,6 +233,11 @@ class Transaction:
         return run
 
     def new_run_id(self) -> int:
+        reserved = () if self._memo is None else self._memo.run_ids[len(self.run_ids) :]
+        self.run_ids.append(reserved[0] if reserved else self._draw_run_id())
+        return self.run_ids[-1]
+
+    def _draw_run_id(self) -> int:
         """Each coordinator draws from its own block of numbers, so that their starts do not conflict."""
         name = f"ids/{self.batch.member}"
         number = int(self.record("", name) or 0)

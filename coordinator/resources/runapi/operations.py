@@ -88,9 +88,11 @@ async def start(
 
     while True:
         if request.key:
-            result = await engine.transact_on(lambda view: starts.run_with_key(view, request), with_key)
+            result = await engine.transact_on(
+                lambda view: starts.run_with_key(view, request), with_key, namespace=request.namespace
+            )
         else:
-            result = await engine.transact(without_key)
+            result = await engine.transact(without_key, namespace=request.namespace)
         try:
             return await _done(engine, request.namespace, 0 if isinstance(result, Done) else int(result), result)
         except NotFound:
@@ -112,7 +114,7 @@ async def change(engine: Engine, target: Target, act: Callable[[Transaction, Run
         return _changed(transaction, target.run_id, answer)
 
     try:
-        result = await engine.transact(decide)
+        result = await engine.transact(decide, namespace=target.namespace)
     except NotFound as error:
         if error.reason != "RunNotLive":
             raise
@@ -155,7 +157,9 @@ async def rerun(engine: Engine, target: Target, event: events.Rerun) -> Done:
         return _changed(transaction, run_id, repeats.once(transaction, target.request, lambda: act(transaction, found)))
 
     await engine.store.read_barrier()  # the lookup raises if it does not know the run
-    result = await engine.transact_on(lambda view: reading.archived(view, namespace, run_id), decide)
+    result = await engine.transact_on(
+        lambda view: reading.archived(view, namespace, run_id), decide, namespace=namespace
+    )
     return await _done(engine, namespace, run_id, result)
 
 

@@ -63,7 +63,7 @@ async def renew(
             token = run.tokens[token.id]
         return token.due_ms
 
-    return await engine.transact(decide)
+    return await engine.transact(decide, namespace=task.namespace)
 
 
 async def complete(
@@ -84,7 +84,7 @@ async def complete(
         return rejection, [] if then is None else engine.polls.lease_ready(transaction, then)
 
     try:
-        return await engine.transact(decide)
+        return await engine.transact(decide, namespace=task.namespace)
     except (NotFound, FailedPrecondition) as error:
         for record in await _reports(engine, task, executor, error):
             failure = _failure(record)
@@ -106,7 +106,7 @@ async def fail(
         transaction.send(task.namespace, task.run_id, event)
 
     try:
-        await engine.transact(decide)
+        await engine.transact(decide, namespace=task.namespace)
     except (NotFound, FailedPrecondition) as error:
         failures = map(_failure, await _reports(engine, task, executor, error) if task.attempt else ())
         if not any(failure is not None and failure.code == event.failure.code for failure in failures):

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
+from cloudless.core import allowance
 from cloudless.core.expressions.cel import functions
 from cloudless.core.expressions.cel.compiler import compiled, field_of
 from cloudless.core.expressions.cel.syntax import Tree
@@ -30,6 +31,7 @@ class Interpreter:
 
     def run(self, text: str) -> Any:
         """A CEL value. Raises ExpressionError."""
+        allowance.spend(len(text))  # it may have left the cache
         return self._value(compiled(text).tree)
 
     def _value(self, tree: Tree) -> Any:

@@ -1,0 +1,44 @@
+"""Interrupts a pure computation that is too long for the event loop, so that its caller can repeat it in a thread.
+
+Code whose work depends on a user's input calls `spend` before that work. Outside `Allowance.call` that does nothing, so
+a result never depends on the allowance. A unit is one operation of an expression: one to five microseconds.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextvars import ContextVar
+from typing import Final, TypeVar
+
+T = TypeVar("T")
+
+UNITS: Final = 3000
+
+
+class Exceeded(BaseException):
+    """Not an Exception, so that nothing between `spend` and `Allowance.call` takes it for a failure of its own."""
+
+
+class Allowance:
+    __slots__ = ("spent", "units")
+
+    def __init__(self, units: int = UNITS) -> None:
+        self.units, self.spent = units, 0
+
+    def call(self, function: Callable[[], T]) -> T:
+        """Raises Exceeded once all calls together would spend more than `units`."""
+        token = _CURRENT.set(self)
+        try:
+            return function()
+        finally:
+            _CURRENT.reset(token)
+
+
+_CURRENT: Final[ContextVar[Allowance | None]] = ContextVar("allowance", default=None)
+
+
+def spend(units: int) -> None:
+    if (allowance := _CURRENT.get()) is not None:
+        if allowance.spent + units > allowance.units:
+            raise Exceeded
+        allowance.spent += units

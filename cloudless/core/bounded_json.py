@@ -1,0 +1,49 @@
+"""Reads JSON from outside in bounded memory, and without keeping the interpreter from other threads for long."""
+
+from __future__ import annotations
+
+import json
+import json.decoder
+import json.scanner
+from collections.abc import Callable
+from typing import Any, Final
+
+VALUES_MAX: Final = 500_000  # each takes up to 100 bytes of memory, for as little as 3 of text
+_AT_ONCE_MAX: Final = 30_000  # values that the C scanner, which nothing interrupts, reads in a few milliseconds
+
+_Scan = Callable[[str, int], tuple[Any, int]]
+
+
+class TooManyValues(ValueError):
+    def __init__(self) -> None:
+        super().__init__(f"it has more than {VALUES_MAX:,} values; split it into several requests")
+
+
+def loads(text: str | bytes, *, object_pairs_hook: Callable[[list[tuple[str, Any]]], Any] | None = None) -> Any:
+    """As `json.loads`. Raises ValueError, RecursionError."""
+    if not isinstance(text, str):
+        text = text.decode(json.detect_encoding(text), "surrogatepass")
+    if len(text) <= _AT_ONCE_MAX or sum(map(text.count, ",[{")) <= _AT_ONCE_MAX:
+        return json.loads(text, object_pairs_hook=object_pairs_hook)
+    return _CountingDecoder(object_pairs_hook).decode(text)
+
+
+class _CountingDecoder(json.JSONDecoder):
+    """The standard library's scanner in Python, which takes its readers of arrays and objects from here."""
+
+    def __init__(self, object_pairs_hook: Any) -> None:
+        super().__init__(object_pairs_hook=object_pairs_hook)
+        self._values = 0
+        array, mapping = json.decoder.JSONArray, json.decoder.JSONObject  # type: ignore[attr-defined]
+        self.parse_array = lambda at, scan: array(at, self._counting(scan))
+        self.parse_object = lambda at, strict, scan, *rest: mapping(at, strict, self._counting(scan), *rest)
+        self.scan_once = json.scanner.py_make_scanner(self)  # type: ignore[attr-defined]
+
+    def _counting(self, scan: _Scan) -> _Scan:
+        def counted(text: str, position: int) -> tuple[Any, int]:
+            self._values += 1
+            if self._values > VALUES_MAX:
+                raise TooManyValues
+            return scan(text, position)
+
+        return counted

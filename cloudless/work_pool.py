@@ -1,0 +1,136 @@
+"""Does the work that a user's input causes (parsing, compiling, evaluating) in threads, fairly between namespaces.
+
+A share is a namespace. It has at most one thread at a time, so the others stay free for other shares, and when all are
+taken the shares get them in turn. Work that is short stays on the event loop: see `compute`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import threading
+import weakref
+from collections.abc import AsyncIterator, Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import asynccontextmanager, contextmanager
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, Final, TypeVar
+
+from cloudless.core.allowance import Allowance, Exceeded
+from cloudless.errors import ResourceExhausted
+
+T = TypeVar("T")
+
+THREADS: Final = 3  # they share one interpreter with the event loop, so more would only slow it
+WAITING_MAX: Final = 1024  # of one share
+WAITING_BYTES_MAX: Final = 64 * 2**20  # of the inputs that they hold
+# The event loop gives up the interpreter at each system call, and waits this long to get it back from a busy thread.
+_SWITCH_INTERVAL_S: Final = 0.00005
+
+
+@dataclass(slots=True)
+class _Queue:
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    count: int = 0
+    size_bytes: int = 0
+
+
+class Turns:
+    """A lock for each share, with a bounded queue. Event loop only."""
+
+    def __init__(self, waiting_max: int = WAITING_MAX) -> None:
+        self._waiting_max = waiting_max
+        self._queues: dict[str, _Queue] = {}
+
+    def __contains__(self, share: str) -> bool:
+        return share in self._queues
+
+    @asynccontextmanager
+    async def take(self, share: str, size_bytes: int = 0) -> AsyncIterator[None]:
+        """Raises ResourceExhausted (SlowDown)."""
+        queue = self._queues.setdefault(share, _Queue())
+        if queue.count and (queue.count >= self._waiting_max or queue.size_bytes + size_bytes > WAITING_BYTES_MAX):
+            raise ResourceExhausted(
+                f"too many large or expensive requests of {share or 'this caller'} are waiting",
+                reason="SlowDown",
+                remedy="retry with fewer concurrent requests",
+            )
+        queue.count, queue.size_bytes = queue.count + 1, queue.size_bytes + size_bytes
+        try:
+            async with queue.lock:
+                yield
+        finally:
+            queue.count, queue.size_bytes = queue.count - 1, queue.size_bytes - size_bytes
+            if not queue.count:
+                del self._queues[share]
+
+
+class _Switching:
+    """Shortens the interpreter's switch interval while any thread of a pool works."""
+
+    def __init__(self) -> None:
+        self._guard = threading.Lock()
+        self._working = 0
+        self._usual_s = 0.0
+
+    @contextmanager
+    def often(self) -> Iterator[None]:
+        with self._guard:
+            if not self._working:
+                self._usual_s = sys.getswitchinterval()
+                sys.setswitchinterval(_SWITCH_INTERVAL_S)
+            self._working += 1
+        try:
+            yield
+        finally:
+            with self._guard:
+                self._working -= 1
+                if not self._working:
+                    sys.setswitchinterval(self._usual_s + 1e-7)  # it is rounded down to microseconds
+
+
+_SWITCHING: Final = _Switching()
+
+
+class _Pool:
+    def __init__(self) -> None:
+        self._turns = Turns()
+        self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix="work-pool")
+        self._running: dict[str, asyncio.Future[Any]] = {}
+
+    async def run(self, share: str, work: Callable[[], T], size_bytes: int) -> T:
+        async with self._turns.take(share, size_bytes):
+            # A thread cannot be stopped: a caller that gave up leaves its work behind, and that still counts.
+            if (abandoned := self._running.get(share)) is not None:
+                await asyncio.wait([abandoned])
+            future = asyncio.get_running_loop().run_in_executor(self._threads, _SWITCHING.often()(work))
+            self._running[share] = future
+            future.add_done_callback(partial(self._forget, share))
+            return await asyncio.shield(future)
+
+    def _forget(self, share: str, future: asyncio.Future[Any]) -> None:
+        if self._running.get(share) is future:
+            del self._running[share]
+        future.exception()  # else asyncio logs the failure of abandoned work
+
+
+_POOLS: Final[weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, _Pool]] = weakref.WeakKeyDictionary()
+
+
+async def run(share: str, function: Callable[..., T], *args: Any, size_bytes: int = 0) -> T:
+    """Calls the function in a thread, in the share's turn. `size_bytes` is what the arguments hold meanwhile.
+    Raises what it raises, and ResourceExhausted (SlowDown)."""
+    loop = asyncio.get_running_loop()
+    if loop not in _POOLS:
+        _POOLS[loop] = _Pool()
+    return await _POOLS[loop].run(share, partial(function, *args), size_bytes)
+
+
+async def compute(share: str, function: Callable[..., T], *args: Any, size_bytes: int = 0) -> T:
+    """As `run`, for a pure function that reports its work to `allowance.spend`: if that is little, it runs at once."""
+    try:
+        return Allowance().call(partial(function, *args))
+    except Exceeded:
+        pass
+    return await run(share, function, *args, size_bytes=size_bytes)

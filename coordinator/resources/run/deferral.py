@@ -1,0 +1,58 @@
+"""Lets a decision continue after a computation that was too long for the event loop.
+
+The decision is abandoned with `Deferred`, the computation runs in a thread, and the decision is made again from its
+start. This time it finds in its `Memo` the results that it had got so far, and the new one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any
+
+from cloudless.core.expressions.context import ExpressionError
+from cloudless.errors import CloudlessError
+
+
+class Deferred(BaseException):
+    """`work` takes the time, and `key` stands for its other inputs. `run_id` is the run that it advances, or 0."""
+
+    def __init__(self, key: tuple[Any, ...], work: Callable[[int], Any], run_id: int) -> None:
+        self.key, self.work, self.run_id = key, work, run_id
+
+
+class Held(BaseException):
+    """Another decision's computation is about this run. To change the run now would waste it."""
+
+    def __init__(self, run_id: int) -> None:
+        self.run_id = run_id
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    key: tuple[Any, ...]
+    value: Any = None
+    error: Exception | None = None
+
+    def get(self) -> Any:
+        if self.error is not None:
+            raise self.error
+        return self.value
+
+
+def result_of(deferred: Deferred, now_ms: int) -> Result:
+    try:
+        return Result(deferred.key, deferred.work(now_ms))
+    except (CloudlessError, ExpressionError) as error:
+        return Result(deferred.key, error=error.with_traceback(None))
+
+
+@dataclass(slots=True, eq=False)
+class Memo:
+    results: list[Result] = field(default_factory=list)
+    run_ids: list[int] = field(default_factory=list)  # drawn for this decision, because a start's result has its id
+    ended: asyncio.Event = field(default_factory=asyncio.Event)
+
+    def find(self, key: tuple[Any, ...]) -> Result | None:
+        return next((each for each in self.results if each.key == key), None)
