@@ -21,9 +21,10 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Final, Protocol
 
+from cloudless.core.image_volumes import REQUESTED
 from cloudless.core.model import ConfigMapData, Feature, PortBinding, RuntimeInfo, SignatureDemand, VolumeAttachment
 from cloudless.core.spec import Container, HealthCheck, WorkloadSpec
-from cloudless.errors import Unavailable
+from cloudless.errors import FailedPrecondition, Unavailable
 
 
 class ContainerState(StrEnum):
@@ -183,6 +184,14 @@ COMMAND_NOT_EXECUTABLE: Final = "CommandNotExecutable"
 
 # Reason of the NotFound for a blob of an image that is not here.
 BLOB_NOT_FOUND: Final = "BlobNotFound"
+
+
+class VolumesRequested(FailedPrecondition):
+    """The container starts once the coordinator has added volumes at these `VOLUME`s of its image."""
+
+    def __init__(self, paths: tuple[str, ...]) -> None:
+        super().__init__(f"waits for a volume at {', '.join(paths)[:200]}", reason=REQUESTED)
+        self.paths = paths
 
 
 class ListedInPart(Unavailable):

@@ -73,6 +73,7 @@ class ContainerTrack:
     held: bool = False  # with STOPPING: it is stopped because its replica is held, and starts again afterwards
     evicted_reason: str = ""  # its replica was ended for good on this node; the same for all its containers
     evicted_message: str = ""
+    requested_volumes: tuple[str, ...] = ()  # of the latest start that was refused
     rebooted: bool = False  # until the first look: the device was restarted since the container was last seen
     image_reason: str = ""  # with STARTING: what the start waits for; with RUNNING: IMAGE_NOTED, if so
     image_message: str = ""
@@ -239,6 +240,7 @@ class OperationFailed:
     permanent: bool = False
     ambiguous: bool = True
     for_image: bool = False  # its image is not there: tried again soon, however often it was tried before
+    requested_volumes: tuple[str, ...] = ()  # paths of its image that need a volume first
 
 
 @dataclass(frozen=True, slots=True)

@@ -166,7 +166,7 @@ def _operation_failed(
         wall_ms=wall_ms,
         jitter=jitter,
     )
-    return with_track(state, refused)
+    return with_track(state, replace(refused, requested_volumes=event.requested_volumes))
 
 
 def _stop_again_later(track: ContainerTrack, *, now_ms: int, jitter: float) -> ContainerTrack:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from cloudless.agent.core import initialization, probes
 from cloudless.agent.core.health_checks import UNHEALTHY
 from cloudless.agent.core.model import IMAGE_NOTED, ContainerTrack, ReplicaState, Role, SandboxStage, Stage
+from cloudless.core.image_volumes import REQUESTED
 from cloudless.core.model import ContainerStatus, ReplicaPhase, ReplicaStatus
 
 
@@ -124,4 +125,5 @@ def _container(track: ContainerTrack, *, held: str) -> ContainerStatus:
         message=message,
         # Of a crash loop. A start that the runtime refuses is repeated without a word each time.
         retry_at_ms=0 if running or exited or held or track.start_failures else track.retry_at_wall_ms,
+        requested_volumes=track.requested_volumes if track.reason == REQUESTED else (),
     )

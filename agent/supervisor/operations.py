@@ -14,7 +14,7 @@ from cloudless.agent import metrics
 from cloudless.agent.core import model as m
 from cloudless.agent.logs.recorder import LogBook
 from cloudless.agent.runtime.sources import check_config_maps
-from cloudless.agent.runtime_api import Runtime, Sandbox
+from cloudless.agent.runtime_api import Runtime, Sandbox, VolumesRequested
 from cloudless.core.model import Assignment
 from cloudless.core.replacing import replace
 from cloudless.core.spec import all_containers
@@ -158,6 +158,8 @@ class Operator:
 def _failure(error: Exception, operation: m.Operation, container: str) -> m.Event:
     if isinstance(error, NotFound) and isinstance(operation, m.StopContainer):
         return m.ContainerStopped(container)  # nothing to stop; the look that follows says the rest
+    if isinstance(error, VolumesRequested):
+        return m.OperationFailed(container, error.reason, error.message, ambiguous=False, requested_volumes=error.paths)
     if isinstance(error, CloudlessError):
         permanent = isinstance(error, InvalidArgument) and not isinstance(operation, m.StopContainer | m.RemoveSandbox)
         definite = isinstance(error, FailedPrecondition | InvalidArgument)

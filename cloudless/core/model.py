@@ -9,8 +9,10 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Mapping
 from enum import StrEnum
+from typing import Annotated
 
 from cloudless.core.quick import quick_frozen
+from cloudless.core.since import Since
 from cloudless.core.spec import Metadata, Protocol, ResourceAmounts, TaintEffect, WorkloadSpec
 
 
@@ -271,6 +273,7 @@ class ContainerStatus:
     last_exit_code: int = 0
     message: str = ""  # of `reason`, for people
     retry_at_ms: int = 0  # waiting: when it is started (again), by the node's clock; 0: not known, or at once
+    requested_volumes: Annotated[tuple[str, ...], Since(17)] = ()  # waiting: see `image_volumes`
 
 
 @quick_frozen

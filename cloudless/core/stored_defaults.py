@@ -3,7 +3,7 @@ manifest after an upgrade changes nothing."""
 
 from __future__ import annotations
 
-from cloudless.core import defaults, kubernetes_upgrade
+from cloudless.core import defaults, image_volumes, kubernetes_upgrade
 from cloudless.core.compose_upgrade import as_first_translated
 from cloudless.core.config_digest import KUBERNETES_KIND
 from cloudless.core.labels import COMPOSE_SERVICE
@@ -26,7 +26,9 @@ def kept(
     if KUBERNETES_KIND in filled.replica_annotations:
         earlier = kubernetes_upgrade.as_first_translated(metadata, filled, stored, stored_metadata or metadata)
         return earlier or kubernetes_upgrade.with_stored_digest(filled, stored)
-    return (COMPOSE_SERVICE in metadata.labels and as_first_translated(filled, stored)) or filled
+    if COMPOSE_SERVICE not in metadata.labels:
+        return filled
+    return as_first_translated(filled, stored) or image_volumes.inherited(filled, stored)
 
 
 def with_fixed_grace(spec: WorkloadSpec) -> WorkloadSpec:

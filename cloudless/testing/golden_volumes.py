@@ -16,6 +16,7 @@ from cloudless.core.model import (
     VolumeObservation,
     VolumePresence,
 )
+from cloudless.core.replacing import replace
 from cloudless.resources.volume.model import VolumeSpec
 
 GIB = 2**30
@@ -65,3 +66,7 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield node, c.ReportVolumes("a", (seen(_OWN, VolumePresence.DELETED),))
     yield alice, c.RemoveNode("a", force=True)  # rejected: it holds volumes
     yield alice, c.RemoveNode("a", force=True, abandon_volumes=True)
+    yield alice, c.PutWorkload(s.Metadata("store", "team"), replace(spec, volumes=(), ordinals=None))
+    amended = replace(spec, volumes=volumes[1:])
+    yield system, c.AmendGeneration("team", "store", 1, 1, amended)  # rejected: the workload has changed
+    yield system, c.AmendGeneration("team", "store", 24, 1, amended, (), "/data is kept")

@@ -147,6 +147,21 @@ class DeleteWorkload(Command):
 
 
 @quick_frozen
+class AmendGeneration(Command):
+    """Replaces the spec of a generation, and stops the replicas that cannot run the new one. A new generation would
+    leave the incomplete one for `rollout undo` to return to."""
+
+    namespace: str = ""
+    name: str = ""
+    expected_revision: int = 0
+    generation: int = 0
+    spec: WorkloadSpec = WorkloadSpec()
+    stops: tuple[str, ...] = ()
+    message: str = ""
+    warning: bool = False
+
+
+@quick_frozen
 class RestartWorkload(Command):
     """Replaces every replica, by the rollout's rule, without a change of the spec."""
 

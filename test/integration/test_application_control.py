@@ -115,6 +115,24 @@ def test_plan_names_what_an_update_erases_even_of_a_crashed_container(fabric: Lo
     assert "fine" not in until(fabric, "the node's answer in the table", shown)
 
 
+def compose(version: int) -> str:
+    service = {"image": IMAGE, "command": "sleep 100000", "environment": [f"V={version}"], "stop_grace_period": "0s"}
+    return json.dumps({"name": "metrics", "services": {"store": service}})
+
+
+def test_the_volume_of_a_compose_services_image_is_kept(fabric: LocalFabric) -> None:
+    if why := filesystems.why_unavailable():
+        missing(f"volumes: {why}")
+    try:
+        apply(fabric, compose(1))
+        fabric.ctl("exec", "workload/store", "--", "sh", "-c", "echo samples > /data/db")
+        assert "configured" not in apply(fabric, compose(1)).stdout
+        apply(fabric, compose(2))
+        assert fabric.ctl("exec", "workload/store", "--", "sh", "-c", "echo $V; cat /data/db").stdout == "2\nsamples\n"
+    finally:
+        fabric.ctl("delete", "workload", "store", "--volumes", "--wait")
+
+
 def test_plan_drain_simulate_and_remove_name_a_persistent_volume(fabric: LocalFabric) -> None:
     if why := filesystems.why_unavailable():
         missing(f"volumes: {why}")

@@ -8,18 +8,21 @@ import posixpath
 import shutil
 import stat
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 from typing import Any, Final
 
 from cloudless.agent.runtime.containerd import storage
 from cloudless.agent.runtime.containerd.rootfs import Entry, RootFilesystem
+from cloudless.agent.runtime_api import VolumesRequested
 from cloudless.agent.volumes import fs_group
-from cloudless.core.spec import Container
+from cloudless.core import image_volumes as keeping
+from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.core.volume_rules import mount_path_problem
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
 IMAGE_VOLUMES_MAX: Final = 64
+_REQUESTED_MAX: Final = 8  # at a time, to bound the replica's status; its successor asks for the rest
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +55,21 @@ def declared(image_config: Mapping[str, Any], container: Container) -> list[str]
         for path in paths
         if not mount_path_problem(path) and not any(map(PurePosixPath(path).is_relative_to, mounted))
     )
+
+
+def with_kept(image_config: Mapping[str, Any], spec: WorkloadSpec, container: Container) -> Container:
+    """The container without those mounts of earlier images' `VOLUME`s that would hide files of this image. Raises
+    VolumesRequested if a `VOLUME` is to be kept and has no volume yet, and as `declared` does."""
+    added = keeping.added(spec)
+    if not added and not keeping.keeps(spec):
+        return container
+    stated = tuple(mount for mount in container.volume_mounts if mount.name not in added)
+    paths = declared(image_config, replace(container, volume_mounts=stated))
+    mounts = tuple(mount for mount in container.volume_mounts if mount in stated or mount.mount_path in paths)
+    container = replace(container, volume_mounts=mounts)
+    if keeping.keeps(spec) and (missing := declared(image_config, container)):
+        raise VolumesRequested(tuple(missing[:_REQUESTED_MAX]))
+    return container
 
 
 def fill(seed: Seed, image: RootFilesystem, *, first_id: int) -> None:

@@ -11,6 +11,7 @@ from cloudless.agent.runtime import environment, sources
 from cloudless.agent.runtime.containerd import host, host_paths, spec
 from cloudless.agent.runtime.containerd.client import Client
 from cloudless.agent.runtime.containerd.devices import with_devices
+from cloudless.agent.runtime.containerd.image_volumes import with_kept
 from cloudless.agent.runtime.containerd.images import ImageStore, ResolvedImage
 from cloudless.agent.runtime.containerd.mounts import Rooms
 from cloudless.agent.runtime.containerd.persistent_volumes import PersistentVolumes, image_files
@@ -81,7 +82,7 @@ class Planner:
         self, sandbox: Sandbox, draft: Draft, images: ImageStore, image: ResolvedImage, *, attempt: int
     ) -> tuple[Plan, Process]:
         owner, facts, resolved, room, shared = draft.owner, draft.facts, draft.resolved, draft.room, draft.shared
-        container, account = resolved.container, room.account
+        container, account = with_kept(image.config, sandbox.spec, resolved.container), room.account
         room = await self._with_persistent(room, sandbox, container, images, image)
         room = await self.rooms.with_image_volumes(room, sandbox, container, image.config, owner=owner)
         of_host = await self._host_paths(sandbox, container)

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
-from cloudless.core.labels import NAME_LENGTH_MAX
+from cloudless.core.compose_names import anonymous_volume_name
 from cloudless.core.volume_rules import SIZE_LIMIT_BYTES_MIN
 from cloudless.manifest.foreign import compose_fields as fields
 from cloudless.manifest.foreign.compose_binds import bind
@@ -29,7 +29,6 @@ from cloudless.manifest.foreign.reading import Reader, Writer, word
 
 _SHM: Final = "/dev/shm"  # noqa: S108 (a path in the container)
 _HOST_SHM_BYTES: Final = 2 * 2**30
-_ORDINAL_LENGTH: Final = len("--9999")
 
 
 def mounted(
@@ -69,11 +68,7 @@ def _anonymous(mounter: Mounter, mount: Mount, project: Project) -> None:
     """Compose hands an anonymous volume on to the container's replacement, so each replica has a Volume."""
     own = word(written(mounter.target, "metadata") or mounter.target.node, "name")
     workload = project.workloads.get(mount.owner, own)
-    name = dns_label(
-        posixpath.basename(mount.target),
-        unique_by=f"{project.name} {mount.owner} {mount.target}",
-        length_max=NAME_LENGTH_MAX - _ORDINAL_LENGTH - len(workload),
-    )
+    name = anonymous_volume_name(project=project.name, service=mount.owner, workload=workload, path=mount.target)
     persistent: dict[str, object] = {"startEmpty": mount.no_copy or None}
     if workload != own:  # through volumes_from
         name = f"{name}-{workload}-0"

@@ -10,6 +10,7 @@ from cloudless.coordinator.core.commands import ApplyPlan, Command
 from cloudless.coordinator.core.fabric_time import Steadiness
 from cloudless.coordinator.core.reconcile import replica_groups as censuses
 from cloudless.coordinator.core.reconcile.dependencies import waits_for
+from cloudless.coordinator.core.reconcile.image_volumes import amendment
 from cloudless.coordinator.core.reconcile.jobs import plan_runs
 from cloudless.coordinator.core.reconcile.plan_builder import Draft
 from cloudless.coordinator.core.reconcile.service import plan_service
@@ -63,6 +64,8 @@ def reconcile(
     record = state.workloads.get((namespace, name))
     if record is None:
         return Plan()
+    if (amended := amendment(state, record)) is not None:
+        return Plan((amended,))
     deadlines = censuses.Deadlines(now_ms, steadiness)
     census = censuses.take(state, record, deadlines)
     waits = waits_for(state, record, assume_success=dry_run)

@@ -9,16 +9,24 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.coordinator.core import schemas
+from cloudless.coordinator.core import schemas, versions
 from cloudless.coordinator.core.command_type import CommandType
-from cloudless.coordinator.core.commands import EXISTS, DeleteWorkload, PutWorkload, RestartWorkload, ScaleWorkload
+from cloudless.coordinator.core.commands import (
+    EXISTS,
+    AmendGeneration,
+    DeleteWorkload,
+    PutWorkload,
+    RestartWorkload,
+    ScaleWorkload,
+)
 from cloudless.coordinator.core.generations import announce_rollout, next_generation
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.core.workloads import resources, rollouts, runs
 from cloudless.coordinator.fsm.apply.admission import check_admission
+from cloudless.core import image_volumes
 from cloudless.core.labels import is_dns_label
-from cloudless.core.model import ReplicaPhase, WorkloadRecord, WorkloadRevision
+from cloudless.core.model import ReplicaPhase, Severity, WorkloadRecord, WorkloadRevision
 from cloudless.core.quick import replace
 from cloudless.core.service import Service
 from cloudless.core.spec import Metadata, WorkloadSpec, WorkloadType, all_containers
@@ -118,6 +126,26 @@ def restart_workload(t: Transition, command: RestartWorkload) -> ApplyResult:
     return t.accepted("updated")
 
 
+def amend_generation(t: Transition, command: AmendGeneration) -> ApplyResult:
+    record = _workload(t, command.namespace, command.name)
+    _expect(record, record.metadata, command.expected_revision)
+    _check(record.metadata, command.spec)
+    history = tuple(
+        replace(each, spec=command.spec) if each.generation == command.generation else each for each in record.history
+    )
+    spec = command.spec if command.generation == record.generation else record.spec
+    t.put_workload(replace(record, spec=spec, history=history))
+    for replica in t.state.replicas_of(command.namespace, command.name):
+        if replica.id in command.stops and replica.node_id and not replica.stopping:
+            t.put_replica(replace(replica, stopping=True, stop_reason="Replaced"))
+        elif replica.generation == command.generation and not replica.node_id:  # it may lack an ordinal
+            t.remove_replica(replica)
+    severity = Severity.WARNING if command.warning else Severity.INFO
+    resource = _resource(record.metadata)
+    t.emit("workload.updated", resource, command.message, namespace=command.namespace, severity=severity)
+    return t.accepted("updated")
+
+
 def delete_workload(t: Transition, command: DeleteWorkload) -> ApplyResult:
     key = (command.namespace, command.name)
     record = t.state.workloads.get(key)
@@ -188,9 +216,13 @@ def revert_workload(t: Transition, record: WorkloadRecord, to: WorkloadRevision,
     back must not restart what works.
     """
     spec = rollouts.spec_as_of(record, to)
+    replicas = t.state.replicas_of(record.metadata.namespace, record.metadata.name)
+    runs_still = any(each.generation == to.generation and not each.stopping for each in replicas)
+    if not runs_still and not image_volumes.keeps(spec) and versions.level(t.state) >= image_volumes.SCHEMA:
+        spec = image_volumes.inherited(spec, record.spec)  # the revision is from before they were kept
     after = next_generation(t, replace(record, updated_at_ms=t.now_ms), spec, cause=cause)
     t.put_workload(after)
-    for replica in t.state.replicas_of(record.metadata.namespace, record.metadata.name):
+    for replica in replicas:
         if replica.generation == to.generation and not replica.stopping:
             t.put_replica(replace(replica, generation=after.generation))
     return after
@@ -216,6 +248,7 @@ def _resource(metadata: Metadata) -> str:
 COMMANDS: Final = (
     CommandType(PutWorkload, put_workload, since=1, needs=schemas.of_workload),
     CommandType(ScaleWorkload, scale_workload, since=1, needs=schemas.of_admission),
+    CommandType(AmendGeneration, amend_generation, since=17),
     CommandType(DeleteWorkload, delete_workload, since=1),
     CommandType(RestartWorkload, restart_workload, since=1, needs=schemas.of_admission),
 )

@@ -17,6 +17,7 @@ from cloudless.coordinator.core.autoscaling.targets import with_autoscaled_count
 from cloudless.coordinator.core.commands import EXISTS, DeleteWorkload, PutWorkload, RestartWorkload, ScaleWorkload
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.views import workload_view
+from cloudless.coordinator.core.workloads.resources import template_of
 from cloudless.coordinator.core.workloads.start_order import waves
 from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.rpc import listing, watching
@@ -26,11 +27,11 @@ from cloudless.coordinator.rpc.backend import Backend, refuse_violations, requir
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import WORKLOADS
 from cloudless.coordinator.rpc.services.admission import Admissions
-from cloudless.core import defaults, stored_defaults, validation
-from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label
+from cloudless.core import defaults, image_volumes, stored_defaults, validation
+from cloudless.core.labels import COMPOSE_SERVICE, NAME_LENGTH_MAX, is_dns_label
 from cloudless.core.model import Workload, WorkloadRecord
 from cloudless.core.quick import quick_frozen
-from cloudless.core.spec import Metadata, WorkloadSpec
+from cloudless.core.spec import Metadata, WorkloadSpec, WorkloadType
 from cloudless.core.stateful_rules import ordinal_name_violations
 from cloudless.core.validation import Violation
 from cloudless.errors import AlreadyExists, CloudlessError, Conflict, InvalidArgument, NotFound, Unavailable, from_code
@@ -260,6 +261,8 @@ def _filled(
             metadata, spec, asked=asked.spec, stored=stored.spec, stored_metadata=stored.metadata
         )
         spec = with_autoscaled_count(state, stored, spec)
+    if COMPOSE_SERVICE in metadata.labels and _starts_keeping(state, stored, spec):
+        spec = image_volumes.with_keeping(spec, keep=True)
     if updating and stored is not None and not metadata.annotations:
         violations = validation.validate_labels(metadata.labels, "metadata.labels") + spec_violations
     else:
@@ -274,6 +277,13 @@ def _filled(
         large = Violation("spec", f"the workload has {size_bytes} bytes", f"use at most {WORKLOAD_BYTES_MAX}")
         violations = (large, *violations)
     return metadata, spec, violations
+
+
+def _starts_keeping(state: State, stored: WorkloadRecord | None, spec: WorkloadSpec) -> bool:
+    """Whether a Compose service gets volumes for its image's VOLUMEs. That alone must not replace its replicas."""
+    if spec.type is not WorkloadType.SERVICE or versions.schema_of_all(state) < image_volumes.SCHEMA:
+        return False
+    return stored is None or template_of(stored.spec) != template_of(spec)
 
 
 def _of_a_run(run_id: int) -> Violation:
