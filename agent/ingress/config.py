@@ -6,7 +6,7 @@ by byte (`backends.word`), and `routes` has limited the rest to letters, digits 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -23,6 +23,7 @@ DIRECTORY_VARIABLE: Final = "GENERATION"
 LOG_VARIABLE: Final = "ACCESS_LOG_FD"
 # No header and no query, which may hold credentials. The time comes first, and the path last.
 _LOG_FORMAT: Final = "%ci %b %f %[var(txn.host)] %ST %B %Ta %ts %si:%sp %HM %HPO"
+_RESET_FILTER: Final = "filter lua.reset_cut"
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,24 +34,38 @@ class Setup:
     listeners: Mapping[str, Listener]
     jail: Path
     user: int | None
-    version: tuple[int, int]
+    version: tuple[int, int, int]
     connections_max: int
+
+    @property
+    def has_filters(self) -> bool:
+        return self.version >= (2, 6)
+
+    @property
+    def resets_cut_streams(self) -> bool:
+        """Whether HAProxy itself resets an HTTP/2 stream whose response was cut off. Its commit b70921f2c does that
+        from 3.2 on. Of the releases with a backport, only one that was tested counts."""
+        return self.version >= (3, 2) or (3, 0, 11) <= self.version < (3, 1)
 
 
 def files(routing: Routing, endpoints: Mapping[str, Endpoints], setup: Setup) -> dict[str, str]:
     """By name, for the directory in which HAProxy starts. `endpoints`: by id of route."""
     routes = routing.routes
     lists = {users.digest(): users for users in {route.users for route in routes} if users is not None}
-    filters = setup.version >= (2, 6)
+    filters = setup.has_filters
     lua = {}
     if filters and any(route.max_body_size_bytes for route in routes):
         lua["body_limit.lua"] = scripts.BODY_LIMIT
     if any(users.apache for users in lists.values()):
         lua["passwords.lua"] = scripts.PASSWORDS
+    if filters and not setup.resets_cut_streams:
+        lua["reset_cut.lua"] = scripts.RESET_CUT
+    # Without a way to report a cut response, HTTP/2 is only for gRPC, whose clients notice the missing status.
+    http2_hosts = None if filters else {route.host for route in routes if route.h2c}
     sections = [
         _section("global", _global(setup, lua)),
         _section("defaults", _defaults(setup, max([TIMEOUT_MS_DEFAULT, *(route.timeout_ms for route in routes)]))),
-        *_frontends(routing, setup, limits="body_limit.lua" in lua),
+        *_frontends(routing, setup, limits="body_limit.lua" in lua, resets="reset_cut.lua" in lua),
         _section("backend accepted", ["stick-table type binary len 32 size 10k expire 10m"]),
         _section("backend failures", ["stick-table type ipv6 size 100k expire 30s store gpc0,gpc0_rate(10s)"]),
         _section(f"backend {frontends.UNROUTED}", ["http-request deny deny_status 404"]),
@@ -67,7 +82,7 @@ def files(routing: Routing, endpoints: Mapping[str, Endpoints], setup: Setup) ->
         MAIN_FILE: "".join(sections),
         "users.map": "".join(f"{user.encode().hex().upper()}:{name} {hashed}\n" for name, user, hashed in apache),
         **frontends.maps(routes, routing.challenges),
-        **_certificates(routing.certificates),
+        **_certificates(routing.certificates, http2_hosts),
         **lua,
     }
 
@@ -110,7 +125,7 @@ def _defaults(setup: Setup, longest_timeout_ms: int) -> Iterator[str]:
         yield "option idle-close-on-response"  # a client may be about to use its idle connection
 
 
-def _frontends(routing: Routing, setup: Setup, *, limits: bool) -> Iterator[str]:
+def _frontends(routing: Routing, setup: Setup, *, limits: bool, resets: bool) -> Iterator[str]:
     for scheme, listener in setup.listeners.items():
         tls = ""
         if scheme == "https":
@@ -118,27 +133,37 @@ def _frontends(routing: Routing, setup: Setup, *, limits: bool) -> Iterator[str]
             tls = f" ssl crt-list certificates.list{'' if default else ' strict-sni'} alpn h2,http/1.1"
         handover = setup.jail / f"{scheme}.sock"
         owner = "" if setup.user is None else f" uid {setup.user}"
+        # A filter slows every request of its section. Without TLS, HTTP/2 is rare, so it takes a detour to the filter.
+        detour = resets and scheme == "http"
         lines = [
             *(f"bind {host}:{listener.port}{' v6only' if ':' in host else ''}{tls}" for host in listener.hosts),
             f"bind unix@{handover} accept-proxy mode 600{owner}",
             "log global",
             f"log-format '{_LOG_FORMAT}'",
             "option http-ignore-probes",
-            *frontends.rules(scheme, port=listener.public_port, challenges=bool(routing.challenges)),
+            *frontends.rules(scheme, port=listener.public_port, challenges=bool(routing.challenges), detour=detour),
         ]
+        if resets and not detour:
+            lines.append(_RESET_FILTER)
         if limits:
             lines.append("http-after-response set-status 413 if { var(txn.too_large) -m found }")
         yield _section(f"frontend {scheme}", lines)
         server = f"server next unix@{handover if setup.user is None else f'/{handover.name}'} send-proxy-v2"
         for name, protocol in ((scheme, ""), (f"{scheme}-h2", " proto h2")):
             silent = "http-request set-log-level silent"  # the new process logs it
-            yield _section(f"backend handover-{name}", [silent, "http-reuse never", server + protocol])
+            reset = [_RESET_FILTER] if detour and not protocol else []
+            yield _section(f"backend handover-{name}", [silent, *reset, "http-reuse never", server + protocol])
 
 
-def _certificates(certificates: Iterable[Certificate]) -> dict[str, str]:
-    """Each is presented only for its hosts, whatever it names. The first line is the default."""
+def _certificates(certificates: Iterable[Certificate], http2_hosts: Collection[str] | None) -> dict[str, str]:
+    """Each is presented only for its hosts, whatever it names. The first line is the default.
+    `http2_hosts`: those of the routes that need HTTP/2; None: all hosts offer it."""
     found, lines = {}, []
     for number, certificate in enumerate(certificates):
         found[f"{number}.pem"] = certificate.pem
-        lines += [(bool(host), f"{number}.pem {host or 'default.invalid'}\n") for host in certificate.hosts]
+        for host in certificate.hosts:
+            http2 = http2_hosts is None or host in http2_hosts or (not host and bool(http2_hosts))
+            lines.append(
+                (bool(host), f"{number}.pem {'' if http2 else '[alpn http/1.1] '}{host or 'default.invalid'}\n")
+            )
     return {**found, "certificates.list": "".join(line for _, line in sorted(lines))}

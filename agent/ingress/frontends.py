@@ -65,8 +65,12 @@ def _entries(route: Route, guarded: Sequence[str]) -> Iterator[tuple[str, str]]:
         yield path, route.backend
 
 
-def rules(scheme: str, *, port: int, challenges: bool) -> Iterator[str]:
-    """The lines of a frontend. `port`: where clients reach it."""
+def rules(scheme: str, *, port: int, challenges: bool, detour: bool) -> Iterator[str]:
+    """The lines of a frontend. `port`: where clients reach it. `detour`: HTTP/2 requests other than gRPC enter a second
+    time, through the backend for the handover."""
+    grpc = "{ req.hdr(content-type) -m beg application/grpc }"
+    if detour:
+        yield f"http-request set-var(txn.handover) bool(true) if {{ fc_http_major 2 }} !{grpc}"
     # After a reload, the old process passes what still arrives on its connections to the new one.
     yield "http-request set-var(txn.handover) bool(true) if { stopping }"
     yield "http-request allow if { var(txn.handover) -m found }"
@@ -77,7 +81,6 @@ def rules(scheme: str, *, port: int, challenges: bool) -> Iterator[str]:
         yield f"http-request return status 200 content-type text/plain lf-string %[{answer}] if {{ {answer} -m found }}"
     yield from _forwarded(scheme, port)
     yield from _path()
-    grpc = "{ req.hdr(content-type) -m beg application/grpc }"
     yield f"use_backend handover-{scheme}-h2 if {{ var(txn.handover) -m found }} {grpc}"
     yield f"use_backend handover-{scheme} if {{ var(txn.handover) -m found }}"
     yield "use_backend %[var(txn.route)]"

@@ -36,7 +36,7 @@ _COMMANDS_PER_LINE: Final = 25  # a line must fit HAProxy's buffer of 16 KiB
 @dataclass(frozen=True, slots=True)
 class Program:
     path: str
-    version: tuple[int, int]
+    version: tuple[int, int, int]
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,8 +54,8 @@ def program(name: str) -> Program:
     said = ""
     with contextlib.suppress(OSError, subprocess.TimeoutExpired):
         said = subprocess.run([path, "-v"], capture_output=True, text=True, timeout=_TIMEOUT_S, check=False).stdout
-    found = re.search(r"version (\d+)\.(\d+)", said)
-    if found is None or (version := (int(found[1]), int(found[2]))) < VERSION_MIN:
+    found = re.search(r"version (\d+)\.(\d+)(?:\.(\d+))?", said)
+    if found is None or (version := (int(found[1]), int(found[2]), int(found[3] or 0))) < VERSION_MIN:
         raise FailedPrecondition(f"{path} is not HAProxy 2.4 or later", reason="ProxyMissing", remedy=remedy)
     return Program(os.path.abspath(path), version)
 

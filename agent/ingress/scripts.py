@@ -1,4 +1,4 @@
-"""Lua for two things that HAProxy lacks. A script is loaded only if a route needs it, and contains no text of users."""
+"""Lua for what HAProxy lacks. A script is loaded only if it is needed, and contains no text of users."""
 
 from __future__ import annotations
 
@@ -36,6 +36,37 @@ core.register_filter("body_limit", Limit, function(limit, arguments)
   limit.limit = tonumber(arguments[1])
   return limit
 end)
+"""
+
+# Where HAProxy would end an unfinished HTTP/2 response as if it were complete, this gives it a second response with a
+# status that it cannot encode, and it resets the stream. A client that was told a length checks that itself.
+# Each call into Lua is costly, so a stream has only the callbacks that it needs: false hides the class's.
+RESET_CUT: Final = """
+local Reset = {id = "reset cut responses", flags = filter.FLT_CFG_FL_HTX}
+Reset.__index = Reset
+
+function Reset:new()
+  return setmetatable({end_analyze = false}, Reset)
+end
+
+function Reset:http_headers(txn, message)
+  if txn.f:fc_http_major() ~= 2 then
+    self.http_headers = false
+  elseif message:is_resp() and txn.f:res_hdr_cnt("content-length") == 0 and txn.f:status() ~= 101 then
+    self.end_analyze = nil
+    filter.register_data_filter(self, message.channel)  -- or http_end is not called
+  end
+end
+
+function Reset:http_end(txn, message)
+  if message:is_resp() then self.end_analyze = false end
+end
+
+function Reset:end_analyze(txn, channel)
+  if channel:is_resp() then txn:done({status = 0}) end
+end
+
+core.register_filter("reset_cut", Reset, function(reset) return reset end)
 """
 
 # Apache's {SHA}, and its $apr1$, which is MD5-crypt with another prefix.
