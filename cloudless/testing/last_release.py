@@ -52,7 +52,8 @@ def _install(wheel: Path, venv: Path) -> None:
     (release,) = metadata.distributions(path=[str(site)])
     for script in release.entry_points.select(group="console_scripts"):
         program = venv / "bin" / script.name
-        program.write_text(f"#!{venv}/bin/python\nimport sys, {script.module}\nsys.exit({script.module}.{script.attr}())\n")
+        call = f"import sys, {script.module}\nsys.exit({script.module}.{script.attr}())\n"
+        program.write_text(f"#!{venv}/bin/python\n{call}")
         program.chmod(0o755)
     # Python does not read the .pth files of a directory that is added this way, so the editable install stays out.
     (site / "dependencies.pth").write_text(sysconfig.get_path("purelib"))
