@@ -86,6 +86,11 @@ spec:
 """
 _LATER: Final = f"""
 apiVersion: cloudless.dev/v1
+kind: Quota
+metadata: {{name: team}}
+spec: {{hard: {{bucket-storage: 10Gi, runs: 1000}}}}
+---
+apiVersion: cloudless.dev/v1
 kind: Workload
 metadata: {{name: transcode, labels: {{app: media}}}}
 spec:

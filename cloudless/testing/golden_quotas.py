@@ -5,9 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.coordinator.core.commands import Command, PutWorkload, ScaleWorkload
+from cloudless.coordinator.resources.object.commands import ChangeObjects, ObjectChange
 from cloudless.coordinator.resources.quota.state import DeleteQuota, PutQuota
+from cloudless.core.quick import replace
 from cloudless.core.spec import Container, Metadata, ResourceAmounts, Resources, WorkloadSpec, WorkloadType
+from cloudless.resources.bucket.model import BucketSpec
+from cloudless.resources.bucket.usage import BucketUsage
 from cloudless.resources.quota.model import QuotaSpec
+from cloudless.testing.buckets import put_bucket
 
 
 def commands() -> Iterator[tuple[str, Command]]:
@@ -23,3 +28,14 @@ def commands() -> Iterator[tuple[str, Command]]:
     yield alice, ScaleWorkload("team", "web", 1)
     yield admin, DeleteQuota("team", "limits")
     yield alice, ScaleWorkload("team", "web", 3)
+    yield alice, put_bucket("photos", BucketSpec())
+    yield (
+        admin,
+        PutQuota(
+            Metadata("data", "default"), QuotaSpec({"bucket-storage": "100", "runs": "0", "snapshot-storage": "1Gi"})
+        ),
+    )
+    grow = ObjectChange(
+        b"request", b"response", "", b"digest-a", "default", "photos", 9, usage=BucketUsage(size_bytes=60)
+    )
+    yield "system/objects", ChangeObjects(10, 0, (grow, replace(grow, digests=b"digest-b")))  # the second is refused

@@ -298,6 +298,7 @@ PAGES = {
     "/tokens?tab=join": "Admits",
     "/policies": "no-latest",
     "/policies/no-latest": "images.tags",
+    "/quotas": re.compile(r"bucket-storage: [1-9].* of 10Gi"),
     "/secrets": "password",
     "/audit?action=PutUser": "user/olga",
 }

@@ -25,14 +25,18 @@ STORAGE: Final = "storage"
 REPLICAS: Final = "replicas"
 WORKLOADS: Final = "workloads"
 NODE_PORTS: Final = "nodeports"
+RUNS: Final = "runs"
+BUCKET_STORAGE: Final = "bucket-storage"
+SNAPSHOT_STORAGE: Final = "snapshot-storage"
 
 # The resource that counts the records of each kind, by `Kind.singular`.
 COUNTED: Final[Mapping[str, str]] = {k.singular: k.plural for k in KINDS if k.namespaced and k.name != "Quota"}
 OF_REPLICAS: Final = (CPU, MEMORY, CPU_LIMITS, MEMORY_LIMITS, EPHEMERAL_STORAGE, REPLICAS)
-RESOURCES: Final = (*OF_REPLICAS, STORAGE, WORKLOADS, NODE_PORTS, *COUNTED.values())
+OF_SCHEMA_17: Final = (RUNS, BUCKET_STORAGE, SNAPSHOT_STORAGE)  # an older coordinator would not enforce them
+RESOURCES: Final = (*OF_REPLICAS, STORAGE, WORKLOADS, NODE_PORTS, *OF_SCHEMA_17, *COUNTED.values())
 
 IN_MILLIS: Final = (CPU, CPU_LIMITS)
-_IN_BYTES: Final = (MEMORY, MEMORY_LIMITS, EPHEMERAL_STORAGE, STORAGE)
+_IN_BYTES: Final = (MEMORY, MEMORY_LIMITS, EPHEMERAL_STORAGE, STORAGE, BUCKET_STORAGE, SNAPSHOT_STORAGE)
 _COUNT: Final = re.compile(r"[0-9]{1,18}")
 _TEXT_MAX: Final = 40
 

@@ -11,7 +11,7 @@ export const AREAS = [
   { segments: ["workflows", "runs", "incidents", "lineage"], Routes: lazy(() => import("@/areas/workflows/routes")) },
   { segments: ["tasks"], Routes: lazy(() => import("@/areas/tasks/routes")) },
   {
-    segments: ["users", "tokens", "policies", "secrets", "audit"],
+    segments: ["users", "tokens", "policies", "quotas", "secrets", "audit"],
     Routes: lazy(() => import("@/areas/admin/routes")),
   },
   { segments: ["docs"], Routes: lazy(() => import("@/areas/docs/routes")) },

@@ -5,8 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
+from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.quotas.usage import namespace_use
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key
+from cloudless.core.remembered import remembered
 from cloudless.resources.quota.model import COUNTED, RESOURCES, STORAGE, WORKLOADS, Quota, format_amount, parse_amount
 
 KIND: Final = "quota"  # of changes and of placement rejections
@@ -21,16 +24,21 @@ def any_quota(state: State) -> bool:
     return Quota in state.tables
 
 
-def limits_of(state: State, namespace: str) -> dict[str, Limit]:
+def limits_of(state: State, namespace: str) -> Mapping[str, Limit]:
     """The lowest limit of each resource among the namespace's quotas."""
-    lowest: dict[str, Limit] = {}
-    for key, quota in state.table(Quota).items():
-        if key[0] == namespace:
-            for name, text in quota.spec.hard.items():
-                if name in RESOURCES:
-                    limit = Limit(parse_amount(name, text), "/".join(key))
-                    lowest[name] = min(limit, lowest.get(name, limit))
-    return lowest
+    return _limits_by_namespace(state.table(Quota)).get(namespace, {})
+
+
+@remembered  # asked for each object that is stored, and each run that starts
+def _limits_by_namespace(quotas: Map[Key, Quota]) -> dict[str, dict[str, Limit]]:
+    found: dict[str, dict[str, Limit]] = {}
+    for key, quota in quotas.items():
+        lowest = found.setdefault(key[0], {})
+        for name, text in quota.spec.hard.items():
+            if name in RESOURCES:
+                limit = Limit(parse_amount(name, text), "/".join(key))
+                lowest[name] = min(limit, lowest.get(name, limit))
+    return found
 
 
 def excess(limits: Mapping[str, Limit], *, used: Mapping[str, int], request: Mapping[str, int]) -> str:
@@ -43,18 +51,20 @@ def excess(limits: Mapping[str, Limit], *, used: Mapping[str, int], request: Map
     )
 
 
-def storage_excess(state: State, namespace: str, *, more_bytes: int, more_volumes: int = 0) -> str:
-    """As `excess`, for volumes that are created or grow without a user's write."""
-    request = {STORAGE: more_bytes, COUNTED["volume"]: more_volumes}
+def excess_of(state: State, namespace: str, request: Mapping[str, int]) -> str:
+    """As `excess`, on top of the namespace's present use."""
     limits = {name: limit for name, limit in limits_of(state, namespace).items() if request.get(name, 0) > 0}
     return excess(limits, used=namespace_use(state, namespace, limits), request=request) if limits else ""
 
 
+def storage_excess(state: State, namespace: str, *, more_bytes: int, more_volumes: int = 0) -> str:
+    """As `excess`, for volumes that are created or grow without a user's write."""
+    return excess_of(state, namespace, {STORAGE: more_bytes, COUNTED["volume"]: more_volumes})
+
+
 def count_excess(state: State, namespace: str, kind: str) -> str:
     """As `excess`, for one more record of a kind that is created without a user's write."""
-    name = COUNTED[kind]
-    limits = {name: limit} if (limit := limits_of(state, namespace).get(name)) else {}
-    why = excess(limits, used=namespace_use(state, namespace, limits), request={name: 1}) if limits else ""
+    why = excess_of(state, namespace, {COUNTED[kind]: 1})
     return why and f"it {why}"
 
 

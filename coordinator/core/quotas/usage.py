@@ -6,15 +6,20 @@ from collections import Counter
 from collections.abc import Collection, Iterable
 from typing import Any, Final, TypeAlias
 
+from cloudless.coordinator.core.object_store import usage_of
+from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State, WorkloadKey, touched_since
+from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.core.workloads import resources, rollouts
 from cloudless.core.model import Replica, ReplicaPhase, WorkloadRecord
+from cloudless.core.remembered import remembered
 from cloudless.core.replacing import replace
 from cloudless.core.service import Service
 from cloudless.core.spec import Container, Resources, WorkloadSpec, WorkloadType
+from cloudless.resources.bucket.model import Bucket, is_internal
 from cloudless.resources.quota import model
 from cloudless.resources.volume.model import PersistentVolume
-from cloudless.resources.volumesnapshot.model import VolumeSnapshot
+from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSnapshot
 
 Use: TypeAlias = Counter[str]
 
@@ -24,8 +29,14 @@ _NAMESPACES_KEPT: Final = 256
 
 
 def namespace_use(state: State, namespace: str, wanted: Collection[str]) -> Use:
-    """The namespace's use of at least the `wanted` resources."""
+    """The namespace's use of at least the `wanted` resources, except for runs, which the workflow engine counts."""
     use: Use = Counter()
+    if model.BUCKET_STORAGE in wanted:
+        buckets = _buckets_by_namespace(state.table(Bucket)).get(namespace, ())
+        use[model.BUCKET_STORAGE] = sum(usage_of(state, bucket).size_bytes for bucket in buckets)
+    if model.SNAPSHOT_STORAGE in wanted:
+        snapshots = (each for key, each in state.table(VolumeSnapshot).items() if key[0] == namespace)
+        use[model.SNAPSHOT_STORAGE] = sum(snapshot_bytes(state, each) for each in snapshots)
     if not _OF_WORKLOADS.isdisjoint(wanted):
         use.update(_use_of_workloads(state, namespace))
     for contents in state.tables.values():
@@ -35,6 +46,23 @@ def namespace_use(state: State, namespace: str, wanted: Collection[str]) -> Use:
                 if key[0] == namespace:
                     use.update(record_use(kind, stored))
     return use
+
+
+@remembered  # asked for each entry that stores objects
+def _buckets_by_namespace(buckets: Map[Key, Bucket]) -> dict[str, list[Bucket]]:
+    """Without those that hold snapshots: a drain must be able to write to them."""
+    found: dict[str, list[Bucket]] = {}
+    for (namespace, name), bucket in buckets.items():
+        if not is_internal(name):
+            found.setdefault(namespace, []).append(bucket)
+    return found
+
+
+def snapshot_bytes(state: State, snapshot: VolumeSnapshot) -> int:
+    """The size of its files, once it is captured; 0 if a transfer needs it, or if it is stored outside the fabric."""
+    repository = state.table(VolumeRepository).get((snapshot.metadata.namespace, snapshot.status.repository))
+    counts = snapshot.updated_at_ms and repository is not None and repository.destination is None
+    return snapshot.status.size_bytes if counts else 0
 
 
 class _Tally:

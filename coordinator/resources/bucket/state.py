@@ -9,6 +9,7 @@ from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.object_store import usage_of
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import expect_revision
+from cloudless.coordinator.core.quotas.pools import share_excess
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.core.transition import Transition
@@ -83,6 +84,10 @@ def put_bucket(t: Transition, command: PutBucket) -> ApplyResult:
         raise ResourceExhausted(
             f"the limit of {BUCKETS_MAX} buckets is reached", reason="TooManyBuckets", remedy="delete unused ones"
         )
+    held = ((namespace, 1) for namespace, _ in t.state.table(Bucket))
+    why = share_excess(t.state, metadata.namespace, held, pool=BUCKETS_MAX, what=f"{BUCKETS_MAX} buckets")
+    if why and not is_internal(metadata.name):
+        raise ResourceExhausted(why, reason="TooManyBuckets", remedy="delete unused ones")
     sealed_keys.add(t, command.data_key, name=data_key_name(metadata.name), namespace=metadata.namespace)
     t.put(TABLE, Bucket(metadata, spec, created_at_ms=t.now_ms, updated_at_ms=t.now_ms, uid=t.index))
     return t.accepted("created")

@@ -6,6 +6,8 @@ from typing import Final
 
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound
 
+NAMESPACE_QUOTA: Final = "NamespaceQuotaExceeded"
+
 _REFUSALS: Final[dict[str, tuple[type[CloudlessError], str, str]]] = {
     "NoSuchKey": (NotFound, "the key does not exist", ""),
     "NoSuchVersion": (NotFound, "the version does not exist", ""),
@@ -24,5 +26,12 @@ _REFUSALS: Final[dict[str, tuple[type[CloudlessError], str, str]]] = {
 
 def refusal(reason: str) -> CloudlessError:
     """A newer coordinator may have recorded a reason that is unknown here."""
+    if reason == NAMESPACE_QUOTA:
+        return FailedPrecondition(
+            "the write exceeds the namespace's quota for bucket-storage",
+            reason="QuotaExceeded",  # which is an S3 error code
+            remedy="delete objects, old versions or incomplete uploads, or ask an administrator to raise the quota; "
+            "see `cloudlessctl get quotas`",
+        )
     error, message, remedy = _REFUSALS.get(reason, (FailedPrecondition, "the request was refused", ""))
     return error(message, reason=reason, remedy=remedy)

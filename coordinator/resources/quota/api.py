@@ -12,6 +12,7 @@ from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.core.quotas.usage import namespace_use
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.resources.quota.state import TABLE, DeleteQuota, PutQuota
+from cloudless.coordinator.resources.run.records import WorkflowVersion
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import (
     CLUSTER_ADMIN,
@@ -30,7 +31,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.core.validation import validate_metadata
 from cloudless.errors import NotFound
-from cloudless.resources.quota.model import Quota, QuotaSpec, QuotaStatus, format_amount, validate_quota
+from cloudless.resources.quota.model import RUNS, Quota, QuotaSpec, QuotaStatus, format_amount, validate_quota
 
 _QUOTAS: Final = Collection.of(TABLE)
 
@@ -102,6 +103,9 @@ def _key(request: Any) -> tuple[str, str]:
 
 def _to_proto(state: State, quota: Quota) -> Any:
     use = namespace_use(state, quota.metadata.namespace, quota.spec.hard)
+    if RUNS in quota.spec.hard:
+        versions = state.table(WorkflowVersion).values()
+        use[RUNS] = sum(each.live_runs for each in versions if each.namespace == quota.metadata.namespace)
     status = QuotaStatus({name: format_amount(name, use[name]) for name in quota.spec.hard})
     return to_proto(replace(quota, status=status), quota_pb2.Quota)
 

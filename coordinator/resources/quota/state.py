@@ -13,7 +13,7 @@ from cloudless.coordinator.core.transition import Transition
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata
 from cloudless.errors import NotFound, ResourceExhausted
-from cloudless.resources.quota.model import Quota, QuotaSpec
+from cloudless.resources.quota.model import OF_SCHEMA_17, Quota, QuotaSpec
 
 QUOTAS_MAX: Final = 1000  # every coordinator holds all records in memory
 
@@ -31,7 +31,13 @@ class DeleteQuota(Command):
     name: str = ""
 
 
-TABLE: Final = Table(kind="quota", record=Quota, field="quotas", since=9)
+def _needs_schema_17(spec: QuotaSpec) -> bool:
+    return any(name in spec.hard for name in OF_SCHEMA_17)
+
+
+TABLE: Final = Table(
+    kind="quota", record=Quota, field="quotas", since=9, needs=lambda quota: 11 if _needs_schema_17(quota.spec) else 9
+)
 
 
 def put_quota(t: Transition, command: PutQuota) -> ApplyResult:
@@ -56,6 +62,6 @@ def delete_quota(t: Transition, command: DeleteQuota) -> ApplyResult:
 
 
 COMMANDS: Final = (
-    CommandType(PutQuota, put_quota, since=15),
+    CommandType(PutQuota, put_quota, since=15, needs=lambda put: 17 if _needs_schema_17(put.spec) else 15),
     CommandType(DeleteQuota, delete_quota, since=15),
 )

@@ -8,6 +8,7 @@ from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import expect_revision
+from cloudless.coordinator.core.quotas.pools import share_excess
 from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.resources.run import versions
@@ -63,13 +64,21 @@ def put_workflow(t: Transition, command: PutWorkflow) -> ApplyResult:
     if before is None and len(workflows) >= WORKFLOWS_MAX:
         raise ResourceExhausted(f"the limit of {WORKFLOWS_MAX} workflows is reached", reason="TooManyWorkflows")
     kept = (each for at, each in t.state.table(WorkflowVersion).items() if at != key or each.live_runs)
-    kept_bytes = sum(len(each.spec) + len(each.graph) for each in kept)
+    sizes = [(each.namespace, len(each.spec) + len(each.graph)) for each in kept]
+    kept_bytes = sum(size for _, size in sizes)
     if kept_bytes + len(command.spec) + len(command.graph) > VERSIONS_BYTES_MAX:
         raise ResourceExhausted(
             f"the workflows of the fabric would take more than {VERSIONS_BYTES_MAX // 2**20} MiB",
             reason="TooManyWorkflows",
             remedy="delete workflows, or cancel the runs of old versions",
         )
+    why = share_excess(t.state, namespace, sizes, pool=VERSIONS_BYTES_MAX, what="memory for workflows")
+    if before is None and not why:
+        counts = ((holder, 1) for holder, _ in workflows)
+        why = share_excess(t.state, namespace, counts, pool=WORKFLOWS_MAX, what=f"{WORKFLOWS_MAX} workflows")
+    if why:
+        remedy = "delete workflows, or cancel the runs of old versions"
+        raise ResourceExhausted(why, reason="TooManyWorkflows", remedy=remedy)
     generation, created_at_ms = (1, t.now_ms) if before is None else (before.generation + 1, before.created_at_ms)
     version = versions.publish(
         t,

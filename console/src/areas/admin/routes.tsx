@@ -2,6 +2,7 @@ import { Route, Switch } from "wouter";
 import { NotFound } from "@/ui";
 import { AuditPage } from "./audit";
 import { PoliciesPage, PolicyPage } from "./policies";
+import { QuotasPage } from "./quotas";
 import { SecretsPage } from "./secrets";
 import { TokensPage } from "./tokens";
 import { UsersPage } from "./users";
@@ -14,6 +15,7 @@ export default function Routes() {
       <Route path="/policies" component={PoliciesPage} />
       <Route path="/policies/:name">{({ name }) => <PolicyPage namespace="" name={name} />}</Route>
       <Route path="/policies/:namespace/:name">{(params) => <PolicyPage {...params} />}</Route>
+      <Route path="/quotas" component={QuotasPage} />
       <Route path="/secrets" component={SecretsPage} />
       <Route path="/audit" component={AuditPage} />
       <Route component={NotFound} />

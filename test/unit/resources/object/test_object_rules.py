@@ -8,6 +8,7 @@ import pytest
 from cloudless.api.v1 import object_pb2 as pb
 from cloudless.api.v1.bucket_pb2 import BucketTag
 from cloudless.coordinator.core.object_store import horizon_of, ledger_of
+from cloudless.coordinator.core.quotas.usage import namespace_use
 from cloudless.coordinator.etcd.layout import ENTRY_BYTES_MAX
 from cloudless.coordinator.fsm import log_entry
 from cloudless.coordinator.resources.bucket.state import DeleteBucket
@@ -15,11 +16,14 @@ from cloudless.coordinator.resources.object import limits
 from cloudless.coordinator.resources.object.apply import WINDOW_ENTRIES
 from cloudless.coordinator.resources.object.cleanup import TRASH_S, Cleanup
 from cloudless.coordinator.resources.object.commands import ChangeObjects
+from cloudless.coordinator.resources.quota.state import PutQuota
 from cloudless.coordinator.resources.repair.state import BeginSweep
 from cloudless.core.quick import replace
+from cloudless.core.spec import Metadata
 from cloudless.errors import CloudlessError
 from cloudless.identity.channel import MAX_MESSAGE_BYTES
 from cloudless.resources.bucket.model import BucketSpec
+from cloudless.resources.quota.model import QuotaSpec
 from cloudless.testing.object_store import MIB, NODES, ObjectClient, etag_of, on_virtual_time
 
 VERSIONED = BucketSpec(versioning="enabled")
@@ -244,6 +248,33 @@ async def test_the_quota_counts_parts_and_concurrent_writes_but_never_prevents_s
     await client.put("a", size=50)
     await client.call("CompleteUpload", key="c", upload_id=upload, parts=[{"number": 1, "etag": etag_of("x")}])
     assert client.usage.size_bytes == 90
+
+
+@scenario(VERSIONED)
+async def test_a_namespace_quota_counts_all_buckets_versions_and_parts_and_never_prevents_a_deletion(client):
+    async def limit(amount):
+        await client.propose(PutQuota(Metadata("q", "default"), QuotaSpec({"bucket-storage": amount})))
+
+    second = ObjectClient(client.store, "second")
+    await second.configure(BucketSpec())
+    await limit("100")
+    outcomes = await asyncio.gather(client.put("a", size=60), second.put("a", size=60), return_exceptions=True)
+    assert (outcomes[1].reason, "namespace's quota" in outcomes[1].message) == ("QuotaExceeded", True)
+    assert await reason(client.put("a", size=41)) == "QuotaExceeded"  # the old version stays
+    upload = await second.start_upload("c")
+    await second.put_part("c", upload, 1, "x", 40)
+    assert await reason(second.put_part("c", upload, 2, "y", 1)) == "QuotaExceeded"
+    await limit("0")
+    await second.call("CompleteUpload", key="c", upload_id=upload, parts=[{"number": 1, "etag": etag_of("x")}])
+    assert namespace_use(client.store.snapshot.state, "default", ["bucket-storage"]) == {"bucket-storage": 100}
+    for each, key, named in (
+        (client, "a", {}),
+        (client, "a", {"version_id": outcomes[0].version_id}),
+        (second, "c", {}),
+    ):
+        assert not (await each.delete(key, **named)).error
+    assert namespace_use(client.store.snapshot.state, "default", ["bucket-storage"]) == {"bucket-storage": 0}
+    assert await reason(client.put("a", size=1)) == "QuotaExceeded"
 
 
 @scenario()

@@ -1,0 +1,25 @@
+"""Keeps a part of each table with a fabric-wide limit for the other namespaces, by the rule of `core.shares`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.state import State
+from cloudless.core import shares
+
+_SCHEMA: Final = 17
+
+
+def share_excess(state: State, namespace: str, held: Iterable[tuple[str, int]], *, pool: int, what: str) -> str:
+    """Why the namespace may take no more of a pool; empty if it may. `held` has the namespace and the amount of each
+    record. For apply: it is empty until every coordinator decides in the same way."""
+    if versions.level(state) < _SCHEMA:
+        return ""
+    used = own = 0
+    for holder, amount in held:
+        used, own = used + amount, own + amount * (holder == namespace)
+    if shares.room(pool, used=used, own=own):
+        return ""
+    return f"namespace {namespace} has its share of the fabric's {what}; the rest is kept for other namespaces"

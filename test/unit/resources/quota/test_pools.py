@@ -1,0 +1,50 @@
+"""The fabric's own limits keep room for other namespaces, and new quota resources wait for the end of an upgrade."""
+
+import itertools
+
+import pytest
+
+from cloudless.coordinator.core.commands import AnnounceCoordinator
+from cloudless.coordinator.fsm.registry import COMMANDS
+from cloudless.coordinator.resources.bucket import state as buckets
+from cloudless.coordinator.resources.quota.state import PutQuota
+from cloudless.coordinator.resources.workflow import state as workflows
+from cloudless.core.spec import Metadata
+from cloudless.resources.quota.model import QuotaSpec
+from cloudless.testing.buckets import put_bucket
+from cloudless.testing.fakes.volume_fabric import VolumeFabric
+
+
+def bucket(name, namespace):
+    return put_bucket(name, namespace=namespace)
+
+
+def workflow(name, namespace):
+    return workflows.PutWorkflow(Metadata(name, namespace), b"spec", None, b"graph!")
+
+
+@pytest.mark.parametrize(
+    ("module", "limit", "pool", "put"),
+    [
+        (buckets, "BUCKETS_MAX", 8, bucket),
+        (workflows, "WORKFLOWS_MAX", 8, workflow),
+        (workflows, "VERSIONS_BYTES_MAX", 80, workflow),
+    ],
+)
+@pytest.mark.parametrize(("schema", "alone"), [(16, 8), (17, 6)])
+def test_a_namespace_leaves_a_part_of_a_table_once_every_coordinator_agrees(
+    module, limit, pool, put, schema, alone, monkeypatch
+):
+    monkeypatch.setattr(module, limit, pool)
+    fabric = VolumeFabric("a")
+    assert fabric.apply(AnnounceCoordinator("c1", "1.0", schema)).result.accepted
+    results = (fabric.apply(put(f"name-{number}", "busy")).result for number in range(20))
+    assert len(list(itertools.takewhile(lambda result: result.accepted, results))) == alone
+    assert fabric.apply(put("other", "other")).result.accepted == (schema == 17)
+
+
+@pytest.mark.parametrize(
+    ("name", "schema"), [("cpu", 15), ("runs", 17), ("bucket-storage", 17), ("snapshot-storage", 17)]
+)
+def test_a_quota_that_an_older_coordinator_would_ignore_needs_the_new_schema(name, schema):
+    assert COMMANDS[PutQuota].needs(PutQuota(Metadata("q"), QuotaSpec({name: "0"}))) == schema
