@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from cloudless.core.labels import BIND_DIRECTORY, BIND_FILE, COMPOSE_PROJECT, COMPOSE_SERVICE, COMPOSE_UPLOAD
+from cloudless.core.labels import BIND_DIRECTORY, BIND_FILE, COMPOSE_SERVICE, COMPOSE_UPLOAD
 from cloudless.deployed import Deployed
 from cloudless.errors import Conflict
 
@@ -20,7 +20,7 @@ _SAME_SOURCE: Final = {
 
 
 def check(deployed: Deployed, read: Parsed, *, consequence: str) -> None:
-    """Raises Conflict, which ends with `consequence`, if a service would lose its data or get another project's.
+    """Raises Conflict, which ends with `consequence`, if a service would lose its data.
     Warns about workloads that an earlier release created."""
     ours = {each.key: each for each in read.manifests if COMPOSE_SERVICE in each.metadata.labels}
     if not ours:
@@ -28,7 +28,6 @@ def check(deployed: Deployed, read: Parsed, *, consequence: str) -> None:
     from cloudless.api.v1.convert import from_proto
     from cloudless.core.spec import WorkloadSpec
 
-    _check_volumes(deployed, read, consequence)
     for there in deployed.listed("Workload", ours, COMPOSE_SERVICE):
         if (mine := ours.get(_key(there))) is not None:
             stored = from_proto(there.spec, WorkloadSpec)
@@ -38,21 +37,6 @@ def check(deployed: Deployed, read: Parsed, *, consequence: str) -> None:
 
 def _key(resource: Any) -> tuple[str, str]:
     return resource.metadata.namespace, resource.metadata.name
-
-
-def _check_volumes(deployed: Deployed, read: Parsed, consequence: str) -> None:
-    ours = {
-        each.key: each for each in read.others if each.kind.name == "Volume" and COMPOSE_PROJECT in each.metadata.labels
-    }
-    for there in deployed.listed("Volume", ours, COMPOSE_PROJECT):
-        mine, theirs = ours.get(_key(there)), there.metadata.labels[COMPOSE_PROJECT]
-        if mine is not None and mine.metadata.labels[COMPOSE_PROJECT] != theirs:
-            raise Conflict(
-                f"{mine.file}:{mine.line}: volume/{mine.metadata.name} belongs to the Compose project {theirs!r}"
-                f"{consequence}",
-                reason="OtherProject",
-                remedy="rename the volume, or write external: true to share it",
-            )
 
 
 def _mounts(spec: WorkloadSpec) -> dict[tuple[str, str], tuple[str, str, str]]:

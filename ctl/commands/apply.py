@@ -25,7 +25,7 @@ from cloudless.ctl.resources.schema_check import check_coordinators
 from cloudless.ctl.resources.workload import status as verdicts
 from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.ctl.resources.workload.deployed import DeployedResources
-from cloudless.deployed import compose_projects, compose_updates, kubernetes_kinds
+from cloudless.deployed import compose_updates, kubernetes_kinds
 from cloudless.errors import BY_CODE, CloudlessError, Internal
 from cloudless.request_size import check_request_size
 from cloudless.resources import KINDS, NAMESPACE, WORKLOAD
@@ -63,6 +63,14 @@ def apply(
     no_build: Annotated[
         bool, typer.Option("--no-build", help="Keep the deployed images of Compose services with `build:`.")
     ] = False,
+    take_over: Annotated[
+        bool,
+        typer.Option(
+            "--take-over",
+            help="Replace resources of the same name that belong to another Compose project, or to none, and use "
+            "their volumes. Without it, the apply is refused and lists them.",
+        ),
+    ] = False,
     format: Annotated[
         str, typer.Option("-o", "--output", metavar="FORMAT", help="table, name, json or yaml.")
     ] = "table",
@@ -95,7 +103,7 @@ def apply(
     server = dry_run == "server"
     check_coordinators(app, read.documents, consequence=_NOTHING)
     deployed = DeployedResources(app)
-    compose_projects.check_projects(deployed, read.manifests, consequence=_NOTHING)
+    deployed.check_owners(read, consequence=_NOTHING, take_over=take_over)
     kubernetes_kinds.check_kinds(deployed, read.manifests, consequence=_NOTHING, applying=True)
     if read.builds:
         from cloudless.ctl.commands.image import compose_builds

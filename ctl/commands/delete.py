@@ -26,7 +26,7 @@ from cloudless.ctl.resources.volume import wait as volume_wait
 from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.ctl.resources.workload.deployed import DeployedResources
 from cloudless.ctl.resources.workload.resource import WORKLOAD
-from cloudless.deployed import compose_projects, compose_updates, kubernetes_kinds
+from cloudless.deployed import compose_updates, kubernetes_kinds
 from cloudless.errors import CloudlessError, NotFound
 
 if TYPE_CHECKING:
@@ -139,7 +139,7 @@ def run(
     if files:
         found = manifests.read_all(app, files, recursive=recursive, compose=compose, consequence=_NOTHING)
         deployed = DeployedResources(app)
-        compose_projects.check_projects(deployed, found.manifests, consequence=_NOTHING)
+        deployed.check_owners(found, consequence=_NOTHING, deleting=True)
         kubernetes_kinds.check_kinds(deployed, found.manifests, consequence=_NOTHING)
         superseded = compose_updates.superseded(deployed, found, keep_used=False)
         spaces = found.namespaces

@@ -227,6 +227,7 @@ def _workload(project: Project, service: _Service) -> None:
     annotate(target, {key: each for key, each in labels.items() if not _HASHES.fullmatch(key)})
     if project.name and not project.is_named:
         set_entry(target, "metadata.annotations", COMPOSE_UNNAMED, "true", at)
+    project.record_directory(target, at)
     deployed(source, target, container, deploy)
     _names(service)
     resolver(source, target, service.attachment)

@@ -7,7 +7,7 @@ import re
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from cloudless.core.labels import COMPOSE_PROJECT, NAME_LENGTH_MAX, is_label_value
+from cloudless.core.labels import COMPOSE_DIRECTORY, COMPOSE_PROJECT, NAME_LENGTH_MAX, is_label_value
 from cloudless.manifest.foreign.compose_origins import At, scope_of
 from cloudless.manifest.foreign.compose_values import document, set_entry
 from cloudless.manifest.foreign.field_table import Table
@@ -64,12 +64,21 @@ class Project:
             self.documents[kind, name] = target = document(kind, name, at)
             if not shared:
                 self.label(target, at)
+            if kind == "Volume" and not shared:
+                self.record_directory(target, at)
         return self.documents[kind, name]
 
     def label(self, target: Writer, at: At) -> None:
         if self.name:
             self.translation.count(at, self.name)
             set_entry(target, "metadata.labels", COMPOSE_PROJECT, label_value(self.name), at)
+
+    def record_directory(self, target: Writer, at: At) -> None:
+        """Tells a project that is named after its directory from one in another directory of the same name."""
+        if self.name and not self.is_named:
+            text = str(self.directory).encode(errors="replace").decode()
+            self.translation.count(at, text)
+            set_entry(target, "metadata.annotations", COMPOSE_DIRECTORY, text, at)
 
     def definition(self, section: str, name: str, table: Table, at: At) -> Reader | None:
         """An entry of a top-level section. None, and a problem at `at`, if it is missing."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import partial
@@ -12,6 +13,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.client.client import gather
 from cloudless.ctl.resources import Query
 from cloudless.ctl.resources.workload.resource import WORKLOAD
+from cloudless.deployed.compose_projects import check_projects
 from cloudless.deployed.compose_routes import former_routes
 from cloudless.errors import CloudlessError, NotFound
 from cloudless.resources import registered
@@ -38,6 +40,17 @@ class DeployedResources:
     def note(self, text: str) -> None:
         self._app.note(text)
 
+    def check_owners(self, read: Parsed, *, consequence: str, deleting: bool = False, take_over: bool = False) -> None:
+        """Raises Conflict."""
+        check_projects(
+            self,
+            read.documents,
+            consequence=consequence,
+            deleting=deleting,
+            take_over=take_over,
+            are_two_directories=_are_two_directories,
+        )
+
     def remove(self, config_maps: list[tuple[str, str]]) -> None:
         for namespace, name in config_maps:
             delete = resources.load(registered("ConfigMap")).delete
@@ -52,3 +65,10 @@ class DeployedResources:
             with suppress(NotFound):
                 delete(self._app, namespace, name, False)
                 self.note(f"note: {kind.lower()}/{name} is deleted, because no label states its route any more")
+
+
+def _are_two_directories(one: str, other: str) -> bool:
+    try:
+        return not os.path.samefile(one, other)
+    except (OSError, ValueError):
+        return False

@@ -30,9 +30,10 @@ def test_the_workload_of_another_project_is_left_alone(control: FakeControl, ctl
     outcome = ctl(*words, "-f", "-", stdin=WIKI)
     assert (outcome.code, outcome.out) == (1, "")
     done = "deleted" if words == ["delete"] else "applied"
-    assert outcome.err == (
-        "error: stdin:3: workload/db in namespace default belongs to the Compose project 'shop', not 'wiki'; "
-        f"nothing was {done}\nhint: give each project a namespace of its own, such as -n wiki\n"
+    assert outcome.err.startswith(
+        "error: stdin:3: workload/db in namespace default belongs to the Compose project 'shop', not 'wiki' "
+        f"(also in conflict: service/db); nothing was {done}\n"
+        "hint: give each project a namespace of its own, such as -n wiki; "
     )
     assert images(control) == {"default/db": "postgres:16"}
 
@@ -84,11 +85,63 @@ def test_which_files_are_read(
     assert note in outcome.err
 
 
-def test_a_project_without_a_name_or_data_may_be_applied_from_another_directory(ctl: Ctl, project: Path) -> None:
-    assert ctl("apply", "-f", "compose.yaml").code == 0
-    outcome = ctl("apply", "-f", "compose.yaml", "--project-directory", str(project.parent))
-    assert outcome.code == 0
-    assert "belongs to the Compose project 'shop'" in outcome.err
+NATIVE = {
+    "workload/db": "kind: Workload, metadata: {name: db}, spec: {containers: [{name: main, image: 'postgres:15'}]}",
+    "service/db": "kind: Service, metadata: {name: db}, spec: {workload: other, ports: [{port: 80}]}",
+}
+
+
+@pytest.mark.parametrize("name", NATIVE)
+@pytest.mark.parametrize("native_first", [True, False])
+def test_a_project_and_a_native_resource_replace_each_other_only_on_request(
+    ctl: Ctl, name: str, native_first: bool
+) -> None:
+    native = b"{apiVersion: cloudless.dev/v1, %s}" % NATIVE[name].encode()
+    first, second = (native, SHOP) if native_first else (SHOP, native)
+    assert ctl("apply", "-f", "-", stdin=first).code == 0
+    before = ctl("get", "workloads,services", "-o", "json").out
+    for verb in ("apply", "delete"):
+        outcome = ctl(verb, "-f", "-", stdin=second)
+        assert (outcome.code, f"{name} in namespace default" in outcome.err) == (1, True)
+    assert ctl("get", "workloads,services", "-o", "json").out == before
+    outcome = ctl("apply", "-f", "-", "--take-over", stdin=second)
+    assert (outcome.code, f"warning: {name} " in outcome.err, f"{name} configured" in outcome.out) == (0, True, True)
+    assert ctl("apply", "-f", "-", stdin=second).err == ""
+
+
+def directory(path: Path, image: str = "db:1") -> str:
+    path.mkdir(parents=True, exist_ok=True)
+    (path / "compose.yaml").write_text(f"services: {{db: {{image: '{image}'}}}}")
+    return str(path)
+
+
+@pytest.mark.parametrize(("other", "name"), [("a/photos", "wiki"), ("b/wiki", "wiki")])
+@pytest.mark.parametrize("verb", ["apply", "delete"])
+def test_projects_in_two_directories_are_kept_apart(
+    control: FakeControl, ctl: Ctl, tmp_path: Path, other: str, name: str, verb: str
+) -> None:
+    assert ctl("apply", "-f", directory(tmp_path / "a/wiki")).code == 0
+    outcome = ctl(verb, "-f", directory(tmp_path / other, "db:2"))
+    assert (outcome.code, images(control)) == (1, {"default/db": "db:1"})
+    assert f"add --project-name {name}" in outcome.err
+    assert ctl(verb, "-f", str(tmp_path / other), "--project-name", name).code == 0
+
+
+def test_a_directory_that_was_moved_or_is_linked_is_the_same_project(ctl: Ctl, tmp_path: Path) -> None:
+    assert ctl("apply", "-f", directory(tmp_path / "a/wiki")).code == 0
+    assert ctl("apply", "-f", directory(tmp_path / "a/wiki", "other:1")).err == ""
+    (tmp_path / "a").rename(tmp_path / "b")
+    outcome = ctl("apply", "-f", directory(tmp_path / "b/wiki", "other:2"))
+    assert (outcome.code, "is taken to be the same project" in outcome.err) == (0, True)
+    (tmp_path / "link").symlink_to("b")
+    assert ctl("apply", "-f", str(tmp_path / "link/wiki")).code == 0
+
+
+def test_a_project_whose_directory_was_not_recorded_is_known_by_its_images(ctl: Ctl, tmp_path: Path) -> None:
+    assert ctl("apply", "-f", directory(tmp_path / "a/wiki"), "--project-name", "wiki").code == 0
+    outcome = ctl("apply", "-f", directory(tmp_path / "b/wiki", "other:1"))
+    assert (outcome.code, "runs db:1, and may be of another Compose project" in outcome.err) == (1, True)
+    assert ctl("apply", "-f", directory(tmp_path / "a/wiki", "mirror.example/db:2")).code == 0
 
 
 def test_a_project_with_data_keeps_its_name(ctl: Ctl, project: Path) -> None:
