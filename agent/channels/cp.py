@@ -23,7 +23,9 @@ from cloudless import linux
 from cloudless.agent.channels.frames import Stream, Window, receive, send, until_hung_up
 from cloudless.agent.copier import Plan
 from cloudless.agent.runtime_api import FileAccess, Runtime
+from cloudless.agent.volumes import copy_from
 from cloudless.api.v1 import session_pb2 as pb
+from cloudless.archive.tarstream import BadArchive
 from cloudless.archive.unpacking import Owners
 from cloudless.errors import FailedPrecondition, Internal, InvalidArgument, from_code
 from cloudless.flow import Receipts
@@ -37,6 +39,7 @@ _STOP_TIMEOUT_S: Final = 5.0
 _WITH_CONTAINER_S: Final = 1.0
 KILLED: Final = "CopyKilled"
 _PATH_MAX: Final = 4096
+_COMPARED_MAX: Final = 4096
 _FILE_CAPABILITIES: Final = (0, 1, 3, 4)  # CHOWN, DAC_OVERRIDE, FOWNER, FSETID
 
 OpenVolume = Callable[[pb.CopyOpen], contextlib.AbstractAsyncContextManager[Path]]
@@ -87,7 +90,27 @@ async def copy_volume(open_volume: OpenVolume, asked: pb.CopyOpen, stream: Strea
     and resolves every path within the volume. An upload is on the disk when its report is sent."""
     _check_path(asked.path)
     async with open_volume(asked) as root:
-        await _copy_volume(root, asked, stream)
+        await (
+            _compare(root, asked.compare, stream) if asked.HasField("compare") else _copy_volume(root, asked, stream)
+        )
+
+
+async def _compare(root: Path, asked: pb.FileComparison, stream: Stream) -> None:
+    if len(asked.digests) > _COMPARED_MAX:
+        raise InvalidArgument(f"at most {_COMPARED_MAX} files can be compared", reason="TooManyFiles")
+    for path in asked.digests:
+        _check_path(path)
+    try:
+        verdicts = await asyncio.to_thread(copy_from.compare, root, dict(asked.digests), workload=asked.workload)
+    except BadArchive as error:
+        raise InvalidArgument(str(error), reason="BadPath") from None
+    except OSError as error:
+        raise FailedPrecondition(f"cannot read the volume: {error.strerror}", reason="CannotRead") from None
+    replaced, kept = (
+        sorted(name for name, verdict in verdicts.items() if verdict is wanted)
+        for wanted in (copy_from.Verdict.REPLACE, copy_from.Verdict.KEEP)
+    )
+    await _tell(stream, pb.CopyReport(compared=pb.ComparedFiles(replaced=replaced, kept=kept)))
 
 
 async def _copy_volume(root: Path, asked: pb.CopyOpen, stream: Stream) -> None:

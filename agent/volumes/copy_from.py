@@ -1,62 +1,186 @@
 """Copies the files of a file volume into a persistent one (`copyFrom`).
 
-A file is copied when it is new or has changed in the source, and never otherwise: what the application changed or
-deleted stays so. Nothing is deleted. The digests of the copied files are kept in the volume, out of containers' sight.
+A file is copied when it is new or has changed in the source, unless the application has changed, created or deleted it
+in the volume. Nothing is deleted. The digests of the copied files are kept in the volume, out of containers' sight; a
+file that has none of them is the application's.
 """
 
 from __future__ import annotations
 
-import hashlib
+import enum
+import errno
+import fcntl
 import json
 import os
+import signal
 import stat
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Final
 
 from cloudless import linux
-from cloudless.archive.tarstream import END, Entry, Kind, header, padding
+from cloudless.archive.digests import content_digests, upload_digest
+from cloudless.archive.tarstream import END, Entry, Kind, header, padding, parts
 from cloudless.archive.unpacking import Owners, Unpacker
 from cloudless.identity.files import write_private
 
 _LEDGER: Final = "copied.json"
-_NEWEST: Final = ""  # in the ledger, beside the workloads' names: the last copy by any of them
+# In the ledger, beside the workloads' names: the last copy by any of them, and the last version that was not copied,
+# which the user may then copy by hand.
+_NEWEST, _WITHHELD = "", ":withheld"
+_FILE_BYTES_MAX: Final = 2 * 2**20  # more than any source of a file volume holds
+_SAFELY: Final = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
+# SQLite and DuckDB keep committed rows in such a file while the database itself is unchanged.
+_JOURNALS: Final = ("-wal", "-journal", ".wal")
+
+_Ledger = dict[str, dict[str, str]]
 
 
-def copy_changed(source: Path, data: Path, *, workload: str, uid: int, gid: int) -> list[str]:
-    """`source` is written by the agent alone; `data` is as `VolumeStore.open` returns it. The copies belong to `uid`
-    and `gid`. Returns the files that something in the volume was in the way of. Blocks. Raises OSError."""
-    ledger_path = data.parent / _LEDGER
-    ledger: dict[str, dict[str, str]] = json.loads(ledger_path.read_bytes()) if ledger_path.exists() else {}
-    own, newest = ledger.setdefault(workload, {}), ledger.setdefault(_NEWEST, {})
-    before, blocked = dict(own), []
+class Verdict(enum.Enum):
+    """What becomes of a file that is new or has changed in the source."""
+
+    CREATE = "create"
+    REPLACE = "replace"
+    PRESENT = "present"  # the volume has that content already
+    KEEP = "keep"  # the application has changed, created or deleted it
+
+
+def compare(data: Path, digests: Mapping[str, str], *, workload: str) -> dict[str, Verdict]:
+    """What `copy_changed` would do now with a source of these files. Blocks. Raises OSError, BadArchive."""
+    with _opened(data) as root:
+        return _verdicts(root, _ledger(data), digests, workload=workload)
+
+
+def copy_changed(source: Path, data: Path, *, workload: str, uid: int, gid: int, is_new: bool = False) -> list[str]:
+    """`source` is written by the agent alone; `data` is as `VolumeStore.open` returns it. `is_new`: it has only the
+    image's files, which are replaced. The copies belong to `uid` and `gid`. Returns the files that were not copied
+    because of what the application did. Blocks. Raises OSError."""
+    files = {path.relative_to(source).as_posix(): path for path in sorted(source.rglob("*")) if path.is_file()}
+    digests = {name: upload_digest(path.read_bytes(), path.stat().st_mode) for name, path in files.items()}
+    ledger, kept = _ledger(data), []
+    before = json.dumps(ledger)
+    own, newest, withheld = (ledger.setdefault(key, {}) for key in (workload, _NEWEST, _WITHHELD))
+    with _opened(data) as root:
+        verdicts = _verdicts(root, ledger, digests, workload=workload)
+        for name, digest in digests.items():
+            verdict = Verdict.CREATE if is_new else verdicts.get(name)
+            if verdict is Verdict.REPLACE and _is_open_for_writing(root, name):
+                verdict = Verdict.KEEP  # another container would go on writing to the replaced file
+            if verdict in (Verdict.CREATE, Verdict.REPLACE) and not _place(root, name, files[name], uid=uid, gid=gid):
+                verdict = Verdict.KEEP
+            if verdict is Verdict.KEEP:
+                kept.append(name)
+                withheld[name] = digest
+                continue
+            own[name] = digest
+            if verdict is not None:
+                newest[name] = digest
+                withheld.pop(name, None)
+    if json.dumps(ledger) != before:
+        linux.sync_filesystem(str(data))
+        write_private(data.parent / _LEDGER, json.dumps(ledger).encode())
+    return kept
+
+
+def _ledger(data: Path) -> _Ledger:
+    path = data.parent / _LEDGER
+    return json.loads(path.read_bytes()) if path.exists() else {}
+
+
+def _verdicts(root: int, ledger: _Ledger, digests: Mapping[str, str], *, workload: str) -> dict[str, Verdict]:
+    def is_uploaded(name: str, found: frozenset[str]) -> bool:
+        return any(files.get(name) in found for files in ledger.values())
+
+    def is_applications(name: str) -> bool:
+        found = _stored(root, name)
+        if found is None or digests.get(name) in found or is_uploaded(name, found):
+            return False
+        return upload_digest(b"", 0) not in found
+
+    verdicts = {}
+    own, newest = ledger.get(workload, {}), ledger.get(_NEWEST, {})
+    for name, digest in digests.items():
+        # Workloads that share the volume may bring the same files, or different ones under one name.
+        if digest in (own.get(name), newest.get(name)):
+            continue
+        found = _stored(root, name)
+        if found is None:
+            verdict = Verdict.KEEP if name in newest else Verdict.CREATE
+        elif is_uploaded(name, found) and ledger.get(_WITHHELD, {}).get(name) not in found & {digest}:
+            verdict = Verdict.REPLACE
+        else:
+            verdict = Verdict.PRESENT if digest in found else Verdict.KEEP
+        if verdict is not Verdict.PRESENT and any(map(is_applications, _same_database(name))):
+            verdict = Verdict.KEEP
+        verdicts[name] = verdict
+    return verdicts
+
+
+def _same_database(name: str) -> list[str]:
+    """The other files that are only consistent together with this one."""
+    base = next((name.removesuffix(each) for each in (*_JOURNALS, "-shm") if name.endswith(each)), name)
+    return [each for each in (base, *(base + suffix for suffix in _JOURNALS)) if each != name and parts(each)]
+
+
+def _stored(root: int, name: str) -> frozenset[str] | None:
+    """The digests that the volume's file may have been uploaded with: none for a link or a directory. None if nothing
+    is there."""
+    try:
+        with _file(root, name) as file, open(file, "rb", closefd=False) as stream:
+            content = stream.read(_FILE_BYTES_MAX + 1)
+    except FileNotFoundError:
+        return None
+    except OSError as error:
+        if error.errno not in (errno.ELOOP, errno.ENOTDIR, errno.ENXIO, errno.EAGAIN, errno.ENAMETOOLONG):
+            raise
+        return None if error.errno == errno.ENAMETOOLONG else frozenset()
+    return content_digests(content) if len(content) <= _FILE_BYTES_MAX else frozenset()
+
+
+def _is_open_for_writing(root: int, name: str) -> bool:
+    """The kernel refuses a read lease on such a file; see fcntl(2)."""
+    try:
+        with _file(root, name) as file:
+            fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGURG)  # a broken lease sends SIGIO, which would end the agent
+            fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_RDLCK)
+            fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_UNLCK)
+    except OSError as error:
+        return error.errno not in (errno.EINVAL, errno.EACCES)  # those two: leases are not available
+    return False
+
+
+@contextmanager
+def _opened(data: Path) -> Iterator[int]:
     root = os.open(data, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        for file in sorted(path for path in source.rglob("*") if path.is_file()):
-            name, content, status = file.relative_to(source).as_posix(), file.read_bytes(), file.stat()
-            mode = stat.S_IMODE(status.st_mode) | stat.S_IRUSR | stat.S_IWUSR
-            digest = hashlib.sha256(b"%o\0%s" % (mode & 0o111, content)).hexdigest()
-            # Workloads that share the volume may bring the same files, or different ones under one name.
-            if digest not in (own.get(name), newest.get(name)):
-                entry = Entry(name, Kind.FILE, mode, len(content), int(status.st_mtime), uid=uid, gid=gid)
-                if not _place(root, entry, content):
-                    blocked.append(name)
-                    continue
-                newest[name] = digest
-            own[name] = digest
+        yield root
     finally:
         os.close(root)
-    if own != before:
-        linux.sync_filesystem(str(data))
-        write_private(ledger_path, json.dumps(ledger).encode())
-    return blocked
 
 
-def _place(root: int, entry: Entry, content: bytes) -> bool:
+@contextmanager
+def _file(root: int, name: str) -> Iterator[int]:
+    """A regular file, reached through no link."""
+    names, here = parts(name), root
+    with ExitStack() as stack:
+        for depth, each in enumerate(names, 1):
+            here = os.open(each, _SAFELY | (os.O_DIRECTORY if depth < len(names) else 0), dir_fd=here)
+            stack.callback(os.close, here)
+        if not stat.S_ISREG(os.fstat(here).st_mode):
+            raise OSError(errno.ENXIO, "not a regular file")
+        yield here
+
+
+def _place(root: int, name: str, file: Path, *, uid: int, gid: int) -> bool:
     """Through the unpacker, which follows no link and replaces a file in one step."""
+    content, status = file.read_bytes(), file.stat()
+    mode = stat.S_IMODE(status.st_mode) | stat.S_IRUSR | stat.S_IWUSR
+    entry = Entry(name, Kind.FILE, mode, len(content), int(status.st_mtime), uid=uid, gid=gid)
     unpacker = Unpacker(root, owners=Owners.ARCHIVE)
     try:
-        for parent in reversed(Path(entry.path).parents[:-1]):
-            unpacker.feed(header(Entry(parent.as_posix(), Kind.DIRECTORY, 0o755, uid=entry.uid, gid=entry.gid)))
+        for parent in reversed(Path(name).parents[:-1]):
+            unpacker.feed(header(Entry(parent.as_posix(), Kind.DIRECTORY, 0o755, uid=uid, gid=gid)))
         unpacker.feed(header(entry) + content + padding(len(content)) + END)
         return unpacker.finish().files == 1
     finally:

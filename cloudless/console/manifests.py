@@ -32,7 +32,7 @@ from cloudless.manifest import Parsed, Source, parse
 from cloudless.manifest.problem import Problem
 from cloudless.manifest.workstation import Workstation
 from cloudless.request_size import check_request_size
-from cloudless.resources import NAMESPACE, WORKLOAD
+from cloudless.resources import NAMESPACE, WORKLOAD, registered
 from cloudless.transcoding.statuses import words_of
 
 BODY_BYTES_MAX: Final = 2**20
@@ -75,7 +75,9 @@ def _no_files() -> OSError:
 
 def read(pasted: Pasted, namespace: str) -> tuple[Parsed, list[Problem], list[Problem]]:
     """The documents, the problems and the warnings."""
-    workstation = NoFiles(Path("/console"), pasted.variables, ComposeSettings(project_name=pasted.project))
+    workstation = NoFiles(
+        Path(compose_projects.PASTED_DIRECTORY), pasted.variables, ComposeSettings(project_name=pasted.project)
+    )
     parsed = parse([Source(_FILE, pasted.text)], namespace=namespace, workstation=workstation)
     problems, warnings = list(parsed.problems), list(parsed.warnings)
     problems += [_at(each.line, "the console does not apply Node manifests", _USE_THE_CLI) for each in parsed.nodes]
@@ -103,16 +105,17 @@ class _Deployed:
 
     def check(self, parsed: Parsed) -> None:
         """Raises Conflict."""
-        compose_projects.check_projects(self, parsed.manifests, consequence=_NOTHING)
+        compose_projects.check_projects(self, parsed.documents, consequence=_NOTHING)
         kubernetes_kinds.check_kinds(self, parsed.manifests, consequence=_NOTHING, applying=True)
         compose_updates.check(self, parsed, consequence=_NOTHING)
 
     def listed(self, kind: str, keys: Iterable[tuple[str, str]], label: str) -> Iterator[Any]:
-        plural = "Ingresses" if kind == "Ingress" else f"{kind}s"
+        plural = (WORKLOAD if kind == WORKLOAD.name else registered(kind)).plural_name
         for namespace in sorted({namespace for namespace, _ in keys}):
             options = {"namespace": namespace, "label_selector": label}
             while True:
-                asked = asyncio.run_coroutine_threadsafe(ask(self._api, f"List{plural}", options=options), self._loop)
+                fields: dict[str, Any] = options if kind == "Secret" else {"options": options}
+                asked = asyncio.run_coroutine_threadsafe(ask(self._api, f"List{plural}", **fields), self._loop)
                 page = asked.result(_LIST_TIMEOUT_S)
                 yield from getattr(page, plural.lower())
                 if not page.next_page_token:

@@ -49,7 +49,7 @@ def check_projects(
     """Raises Conflict, which ends with the `consequence`, if a document has the name of another owner's resource. With
     `take_over`, notes each of these instead.
 
-    `workloads` may be of any kind. `are_two_directories`: whether both paths exist on the user's machine, and differ."""
+    `workloads` may be of any kind. `are_two_directories`: whether both paths exist on this machine, and differ."""
     documents = sorted(
         (each for each in workloads if each.kind.name in _KINDS), key=lambda each: _KINDS.index(each.kind.name)
     )

@@ -17,6 +17,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.cp import changed_files
 from cloudless.ctl.output import formats
 from cloudless.ctl.resources import manifests
 from cloudless.ctl.resources.namespace import manifests as namespaces
@@ -113,6 +114,7 @@ def apply(
     for batch in batches:  # before the first write
         check_request_size(batch)
     compose_updates.check(deployed, read, consequence=_NOTHING)
+    changed_files.note_changes(app, read)
     superseded = compose_updates.superseded(deployed, read)
     changes = nodes.changes(app, read.nodes, consequence=_NOTHING)
     if server and any(change.is_due for change in changes):

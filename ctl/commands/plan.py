@@ -16,6 +16,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
+from cloudless.ctl.commands.cp import changed_files
 from cloudless.ctl.output import formats, table
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources import manifests
@@ -23,7 +24,8 @@ from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.namespace import manifests as namespaces
 from cloudless.ctl.resources.stub import fill_spec
 from cloudless.ctl.resources.volume.resource import VOLUME
-from cloudless.errors import InvalidArgument
+from cloudless.ctl.resources.workload.deployed import DeployedResources
+from cloudless.errors import Conflict, InvalidArgument, PermissionDenied
 
 LINES_MAX: Final = 200  # of changes; above it the rest is counted
 _VERBS: Final = {
@@ -142,6 +144,13 @@ def _read(
         *first, last = sorted({other.kind.plural for other in others}, reverse=True)
         skipped = f"{', '.join(first)} and {last}" if first else last
         app.note(f"{skipped} are skipped because they have no replicas: `cloudlessctl diff` shows what would change")
+    try:
+        DeployedResources(app).check_owners(parsed, consequence=", so `apply` will refuse")
+    except Conflict as conflict:
+        app.note(f"warning: {conflict.message}")
+    except PermissionDenied:  # a viewer may plan, but not list secrets
+        app.note("note: your role cannot check whether the resources belong to another Compose project")
+    changed_files.note_changes(app, parsed)
     return parsed.manifests, volumes
 
 

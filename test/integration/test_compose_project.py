@@ -55,16 +55,22 @@ def test_a_project_runs_and_keeps_its_data(container_fabric: LocalFabric, tmp_pa
         return container_fabric.wait_for(command, what=script, timeout_s=60, retry=(CloudlessError,)).stdout
 
     try:
-        deploy(1, {"compose.yaml": COMPOSE, "password.txt": "hunter2", "data/seed": "seeded"})
+        deploy(1, {"compose.yaml": COMPOSE, "password.txt": "hunter2", "data/seed": "seeded", "data/db": "1"})
         assert run("client", "for n in the_store pages; do wget -qO- $n:8000/docs/a.txt || exit; done") == "page 1" * 2
         run(
             "outsider",
             "nslookup -type=a pages 127.0.0.11 | grep -q Name && ! timeout 2 wget -qO- pages:8000/docs/a.txt",
         )
         assert run("the-store", "ls -A /site; cat /run/secrets/password /data/seed") == "docs\nhunter2seeded"
-        run("the-store", "echo kept > /data/new && echo too > /cache/new")
+        run("the-store", "echo kept > /data/new && echo too > /cache/new && echo rows >> /data/db")
 
+        (tmp_path / "data/db").write_text("stale")
+        (tmp_path / "data/seed").write_text("edited")
+        planned = ctl("plan", "-f", str(tmp_path)).stderr
+        assert "keeps its version of db, which" in planned
+        assert "gets your version of seed, unchanged" in planned
         deploy(2, {})
+        assert run("the-store", "cat /data/db /data/seed") == "1rows\nedited"
         found = run("the-store", "echo $VERSION; cat /state/runs /data/new /cache/new /site/docs/a.txt")
         assert found == "2\nran\nkept\ntoo\npage 2"
         assert "configured" not in deploy(2, {})

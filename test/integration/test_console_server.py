@@ -181,6 +181,12 @@ async def test_pasted_text_is_planned_and_applied_with_its_own_variables(coordin
         assert coordinator.state.workloads["default", "web"].spec.containers[0].image.endswith(image)
     other = await console.json("POST", "/console/manifests:apply", {**pasted, "project": "blog"}, status=409)
     assert other["reason"] == "OtherProject"
+    owned = "{name: own, labels: {com.docker.compose.project: shop}}"
+    for body in ("kind: Secret, stringData: {a: b}", "kind: ConfigMap, spec: {}", "kind: Volume, spec: {}",
+                 "kind: NetworkPolicy, spec: {selector: {}, ingress: {allow: []}}"):  # fmt: skip
+        for metadata, status in ((owned, 200), ("{name: own}", 409)):
+            text = f"{{apiVersion: cloudless.dev/v1, metadata: {metadata}, {body}}}"
+            await console.json("POST", "/console/manifests:apply", {"text": text}, status=status)
     await console.json("POST", "/console/manifests:plan", {"text": "#" * 2**20}, status=413)
 
 

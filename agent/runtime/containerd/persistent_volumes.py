@@ -103,6 +103,7 @@ class PersistentVolumes:
         assert source is not None
         async with self._locks[uid]:
             data = await asyncio.to_thread(self._store.open, uid, name=name)
+            was_empty = await asyncio.to_thread(_is_empty, data)
             changed = await asyncio.to_thread(_finish_seed, data)
             whole = [
                 m for m in container.volume_mounts if m.name == volume.name and not (m.sub_path or m.sub_path_expr)
@@ -113,16 +114,17 @@ class PersistentVolumes:
             group = fs_group_of(sandbox.spec) if _is_written(sandbox, volume) else None
             if source.copy_from:
                 files = sources[source.copy_from] / _FILES
-                blocked = await asyncio.to_thread(
+                kept = await asyncio.to_thread(
                     copy_from.copy_changed,
                     files if await asyncio.to_thread(files.exists) else files.parent,
                     data,
                     workload=sandbox.workload,
                     uid=user[0],
                     gid=user[1] if group is None else group,
+                    is_new=was_empty and changed,
                 )
-                if blocked:
-                    log.warning("volume.not_copied", volume=name, files=blocked[:10], cause="the path is taken")
+                if kept:
+                    log.warning("volume.not_copied", volume=name, files=kept[:10], cause="changed in the volume")
             if group is not None:
                 marker = self._storage.seed_marker(sandbox.replica_id, f"_group-{volume.name}")
                 await asyncio.to_thread(apply_group_once, data, group, marker, force=changed)
@@ -175,6 +177,11 @@ def seed(data: Path, image: RootFilesystem, path: str) -> bool:
         _stage(data.parent, image, source)
         return _finish_seed(data)
     return adopted
+
+
+def _is_empty(data: Path) -> bool:
+    with os.scandir(data) as entries:
+        return next(entries, None) is None
 
 
 def _stage(top: Path, image: RootFilesystem, source: Entry) -> None:

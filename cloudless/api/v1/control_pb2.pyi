@@ -698,7 +698,7 @@ class CopyRequest(_message.Message):
     def __init__(self, start: _Optional[_Union[CopyStart, _Mapping]] = ..., data: _Optional[bytes] = ..., data_end: bool = ..., received_bytes: _Optional[int] = ...) -> None: ...
 
 class CopyStart(_message.Message):
-    __slots__ = ("namespace", "replica_id", "container", "path", "upload", "contents", "volume", "keep_owners")
+    __slots__ = ("namespace", "replica_id", "container", "path", "upload", "contents", "volume", "keep_owners", "compare")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
     CONTAINER_FIELD_NUMBER: _ClassVar[int]
@@ -707,6 +707,7 @@ class CopyStart(_message.Message):
     CONTENTS_FIELD_NUMBER: _ClassVar[int]
     VOLUME_FIELD_NUMBER: _ClassVar[int]
     KEEP_OWNERS_FIELD_NUMBER: _ClassVar[int]
+    COMPARE_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     replica_id: str
     container: str
@@ -715,7 +716,8 @@ class CopyStart(_message.Message):
     contents: bool
     volume: str
     keep_owners: bool
-    def __init__(self, namespace: _Optional[str] = ..., replica_id: _Optional[str] = ..., container: _Optional[str] = ..., path: _Optional[str] = ..., upload: bool = ..., contents: bool = ..., volume: _Optional[str] = ..., keep_owners: bool = ...) -> None: ...
+    compare: _session_pb2.FileComparison
+    def __init__(self, namespace: _Optional[str] = ..., replica_id: _Optional[str] = ..., container: _Optional[str] = ..., path: _Optional[str] = ..., upload: bool = ..., contents: bool = ..., volume: _Optional[str] = ..., keep_owners: bool = ..., compare: _Optional[_Union[_session_pb2.FileComparison, _Mapping]] = ...) -> None: ...
 
 class CopyResponse(_message.Message):
     __slots__ = ("started", "data", "data_end", "report", "received_bytes")

@@ -544,7 +544,7 @@ class PortOpen(_message.Message):
     def __init__(self, replica_id: _Optional[str] = ..., port: _Optional[int] = ...) -> None: ...
 
 class CopyOpen(_message.Message):
-    __slots__ = ("replica_id", "container", "path", "upload", "contents", "volume", "volume_uid", "keep_owners")
+    __slots__ = ("replica_id", "container", "path", "upload", "contents", "volume", "volume_uid", "keep_owners", "compare")
     REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
     CONTAINER_FIELD_NUMBER: _ClassVar[int]
     PATH_FIELD_NUMBER: _ClassVar[int]
@@ -553,6 +553,7 @@ class CopyOpen(_message.Message):
     VOLUME_FIELD_NUMBER: _ClassVar[int]
     VOLUME_UID_FIELD_NUMBER: _ClassVar[int]
     KEEP_OWNERS_FIELD_NUMBER: _ClassVar[int]
+    COMPARE_FIELD_NUMBER: _ClassVar[int]
     replica_id: str
     container: str
     path: str
@@ -561,19 +562,45 @@ class CopyOpen(_message.Message):
     volume: str
     volume_uid: str
     keep_owners: bool
-    def __init__(self, replica_id: _Optional[str] = ..., container: _Optional[str] = ..., path: _Optional[str] = ..., upload: bool = ..., contents: bool = ..., volume: _Optional[str] = ..., volume_uid: _Optional[str] = ..., keep_owners: bool = ...) -> None: ...
+    compare: FileComparison
+    def __init__(self, replica_id: _Optional[str] = ..., container: _Optional[str] = ..., path: _Optional[str] = ..., upload: bool = ..., contents: bool = ..., volume: _Optional[str] = ..., volume_uid: _Optional[str] = ..., keep_owners: bool = ..., compare: _Optional[_Union[FileComparison, _Mapping]] = ...) -> None: ...
+
+class FileComparison(_message.Message):
+    __slots__ = ("workload", "digests")
+    class DigestsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    WORKLOAD_FIELD_NUMBER: _ClassVar[int]
+    DIGESTS_FIELD_NUMBER: _ClassVar[int]
+    workload: str
+    digests: _containers.ScalarMap[str, str]
+    def __init__(self, workload: _Optional[str] = ..., digests: _Optional[_Mapping[str, str]] = ...) -> None: ...
+
+class ComparedFiles(_message.Message):
+    __slots__ = ("replaced", "kept")
+    REPLACED_FIELD_NUMBER: _ClassVar[int]
+    KEPT_FIELD_NUMBER: _ClassVar[int]
+    replaced: _containers.RepeatedScalarFieldContainer[str]
+    kept: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, replaced: _Optional[_Iterable[str]] = ..., kept: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class CopyReport(_message.Message):
-    __slots__ = ("files", "bytes", "left_out", "left_out_count")
+    __slots__ = ("files", "bytes", "left_out", "left_out_count", "compared")
     FILES_FIELD_NUMBER: _ClassVar[int]
     BYTES_FIELD_NUMBER: _ClassVar[int]
     LEFT_OUT_FIELD_NUMBER: _ClassVar[int]
     LEFT_OUT_COUNT_FIELD_NUMBER: _ClassVar[int]
+    COMPARED_FIELD_NUMBER: _ClassVar[int]
     files: int
     bytes: int
     left_out: _containers.RepeatedScalarFieldContainer[str]
     left_out_count: int
-    def __init__(self, files: _Optional[int] = ..., bytes: _Optional[int] = ..., left_out: _Optional[_Iterable[str]] = ..., left_out_count: _Optional[int] = ...) -> None: ...
+    compared: ComparedFiles
+    def __init__(self, files: _Optional[int] = ..., bytes: _Optional[int] = ..., left_out: _Optional[_Iterable[str]] = ..., left_out_count: _Optional[int] = ..., compared: _Optional[_Union[ComparedFiles, _Mapping]] = ...) -> None: ...
 
 class MeetOpen(_message.Message):
     __slots__ = ("node_id",)

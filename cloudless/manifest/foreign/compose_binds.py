@@ -201,7 +201,7 @@ def _in_volume(mounter: Mounter, mount: Mount, project: Project, place: _Place, 
             at = f"{scope_of(mount.at).file}:{mount.at[0]}"
             project.uploads.append(VolumeUpload(at, "", name, place.path, content.size_bytes))
     elif content.files:
-        what += "; a file is copied there when it changes here, and nothing is copied back"
+        what += "; a file is copied there when it changes only here, and nothing is copied back"
         kind, _ = uploads.packed(mounter, project, name, content.files, mount.at)
         source = mounter.volume(f"seed-{digest(place.identity)}", kind, mount.at)
     elif not place.exists and _HAS_SUFFIX.search(place.path.name):

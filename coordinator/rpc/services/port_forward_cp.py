@@ -67,6 +67,8 @@ class Inside(Interactive):
                 )
             node_id, asked.volume, asked.volume_uid = status.node_id, start.volume, status.uid
             asked.keep_owners = start.keep_owners
+            if start.HasField("compare"):
+                asked.compare.CopyFrom(start.compare)
         else:
             replica = self._placed(self._exact_replica(start.namespace, start.replica_id))
             node_id, asked.replica_id, asked.container = replica.node_id, replica.id, start.container

@@ -7,7 +7,7 @@ import os
 import queue
 import sys
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from pathlib import Path
 from typing import Any, Final
 
@@ -114,6 +114,46 @@ def download(app: App, source: Place, to: str, *, container: str) -> int:
             sys.stdout.buffer.flush()
     files = report.files if to == STREAM else own.files
     return _told(app, files, [*report.left_out, *own.left_out], report.left_out_count + own.left_out_count)
+
+
+def compare(app: App, start: Any) -> Any | None:
+    """The node's answer to `start.compare`. None if it, or the coordinator, is of a release that does not know the
+    request and downloads `start.path` instead. Raises CloudlessError."""
+    try:
+        with contextlib.closing(_answers(app, start)) as messages:
+            for message in messages:
+                if message.report.HasField("compared"):
+                    return message.report.compared
+                if message.WhichOneof("message") != "started":
+                    break
+    except NotFound as error:
+        if error.reason != "PathNotFound":
+            raise
+    return None
+
+
+def is_empty(app: App, namespace: str, volume: str) -> bool:
+    """Whether a volume has no entry at all. Reads only the beginning of its archive. Raises CloudlessError."""
+    start = control_pb2.CopyStart(namespace=namespace, volume=volume, path="/", contents=True)
+    with contextlib.closing(_answers(app, start)) as messages:
+        for message in messages:
+            if message.data.strip(b"\0") or message.report.left_out_count:
+                return False
+            if message.HasField("report"):
+                return True
+    raise Unavailable("the copy ended without a result", reason="CopyInterrupted")
+
+
+def _answers(app: App, start: Any) -> Generator[Any, None, None]:
+    """To a download that acknowledges nothing."""
+    outgoing: queue.SimpleQueue[Any] = queue.SimpleQueue()
+    outgoing.put(control_pb2.CopyRequest(start=start))
+    messages, cancel = app.client.stream("Workload", "Copy", iter(outgoing.get, None))
+    try:
+        yield from messages
+    finally:
+        outgoing.put(None)
+        cancel()
 
 
 def _start(app: App, place: Place, container: str, namespace: str, *, upload: bool, contents: bool) -> Any:

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+import shlex
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from cloudless.api.v1 import control_pb2, convert
 from cloudless.ctl.app import App
-from cloudless.ctl.commands.cp.transfer import upload
+from cloudless.ctl.commands.cp.transfer import is_empty, upload
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.stub import fill_spec
 from cloudless.ctl.resources.volume import wait
-from cloudless.ctl.resources.volume.resource import STUB, VOLUME
+from cloudless.ctl.resources.volume.resource import STUB, VOLUME, phase
 from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.resources.volume.manifest import VolumeManifest
 from cloudless.resources.volume.model import INITIAL_BYTES
@@ -21,20 +22,24 @@ if TYPE_CHECKING:
     from cloudless.manifest.local_work import VolumeUpload
 
 _AGAIN: Final = "apply again; no workload was applied"
+_UPLOADING: Final = "compose.cloudless.dev/uploading"  # annotation, until `apply` writes the volume's own manifest
 
 
 def upload_all(app: App, parsed: Parsed, *, timeout_ms: int) -> None:
-    """A volume that was never attached is filled again, so an interrupted upload is completed by the next `apply`.
-    One that was attached holds the application's data, and is left alone. Raises CloudlessError."""
+    """Fills the volumes that hold nothing yet, and completes an upload that was interrupted. Any other volume holds
+    the data of an application, a restore or `cp`, and is left alone. Raises CloudlessError."""
     volumes = {each.key: each for each in parsed.of(VolumeManifest)}
-    due = {(each.namespace, each.volume): each for each in parsed.uploads if _is_due(app, each)}
+    due = {(each.namespace, each.volume): each for each in parsed.uploads if _is_due(app, each, timeout_ms)}
     for key, each in due.items():
         room_bytes = volumes[key].spec.size_bytes or INITIAL_BYTES * (1 + 2 * each.size_bytes // INITIAL_BYTES)
         volumes[key] = replace(volumes[key], spec=replace(volumes[key].spec, size_bytes=room_bytes))
     for key, each in due.items():
         node = _node_for(app, parsed, list(volumes.values()), each)
         assert VOLUME.put is not None
-        VOLUME.put(app, [replace(volumes[key], spec=replace(volumes[key].spec, node=node))], dry_run=False)
+        metadata = replace(volumes[key].metadata, annotations={**volumes[key].metadata.annotations, _UPLOADING: "true"})
+        VOLUME.put(
+            app, [replace(volumes[key], metadata=metadata, spec=replace(volumes[key].spec, node=node))], dry_run=False
+        )
         wait.created(app, *key, timeout_ms=timeout_ms, bound=True)
         app.note(f"copying {each.directory} ({rough_bytes(each.size_bytes)}) to volume/{each.volume} on node/{node}")
         source = f"{each.directory}/." if each.directory.is_dir() else str(each.directory)
@@ -43,11 +48,23 @@ def upload_all(app: App, parsed: Parsed, *, timeout_ms: int) -> None:
             raise FailedPrecondition(what, reason="UploadIncomplete", remedy=f"correct or remove them, and {_AGAIN}")
 
 
-def _is_due(app: App, wanted: VolumeUpload) -> bool:
+def _is_due(app: App, wanted: VolumeUpload, timeout_ms: int) -> bool:
     try:
-        return bool(STUB.get(app, wanted.namespace, wanted.volume).status.epoch == 0)
+        volume = STUB.get(app, wanted.namespace, wanted.volume)
     except NotFound:
         return True
+    if volume.status.epoch or volume.spec.HasField("source"):
+        return False
+    if _UPLOADING in volume.metadata.annotations or not volume.status.node_id:
+        return True
+    wait.created(app, wanted.namespace, wanted.volume, timeout_ms=timeout_ms)
+    if phase(volume) != "Unclaimed" and is_empty(app, wanted.namespace, wanted.volume):
+        return True
+    source = f"{wanted.directory}/." if wanted.directory.is_dir() else str(wanted.directory)
+    app.note(f"warning: volume/{wanted.volume} already has files, so {wanted.directory} is not copied")
+    command = f"cloudlessctl -n {wanted.namespace} cp -a {shlex.quote(source)} volume/{wanted.volume}:/"
+    app.note(f"hint: to overwrite them: {command}")
+    return False
 
 
 def _node_for(app: App, parsed: Parsed, volumes: list[VolumeManifest], wanted: VolumeUpload) -> str:
