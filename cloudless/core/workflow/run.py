@@ -12,10 +12,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any, Final, TypeAlias
+from typing import Annotated, Any, Final, TypeAlias
 
 import msgspec
 
+from cloudless.core.since import Since
 from cloudless.core.workflow import json_values
 from cloudless.core.workflow.graph import Stored
 
@@ -152,7 +153,7 @@ class Origin(Stored, frozen=True):
     parent: Parent | None = None
     traceparent: str = ""
     at: tuple[str, ...] = ()  # nodes of the root where it begins; empty: the usual start
-    utc_offset_ms: int = 0  # of the schedule's time zone at `date_ms`
+    utc_offset_ms: Annotated[int, Since(17)] = 0  # of the schedule's time zone at `date_ms`
 
 
 class Header(Stored, frozen=True):
@@ -172,7 +173,9 @@ class Header(Stored, frozen=True):
     variable_bytes: int = 0
     value_bytes: int = 0
     warnings: int = 0  # checks that warned, and hooks that failed
-    undelivered: tuple[Failure, ...] = ()  # the latest failed hooks, one for each step; no `node`: a lineage event
+    # The latest failed hooks, one for each step; no `node`: a lineage event. An older member that advances the run
+    # drops them from the text that it proposes, so members still agree, and `warnings` keeps their number.
+    undelivered: Annotated[tuple[Failure, ...], Since(17)] = ()
 
 
 class _Effect(Stored, frozen=True, tag=True):
