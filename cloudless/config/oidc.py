@@ -13,7 +13,7 @@ from cloudless import kinds
 from cloudless.config.fields import setting
 from cloudless.core.labels import is_dns_label
 
-_ROLES: Final = ("viewer", "operator", "admin")
+_ROLES: Final = ("tasks", "viewer", "operator", "admin")
 _URL_LENGTH_MAX: Final = 2048
 _TOKEN_TTL_MS_MAX: Final = 30 * 24 * 3_600_000
 

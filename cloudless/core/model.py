@@ -12,7 +12,7 @@ from enum import StrEnum
 from typing import Annotated
 
 from cloudless.core.quick import quick_frozen
-from cloudless.core.since import Since
+from cloudless.core.since import Since, members_since
 from cloudless.core.spec import Metadata, Protocol, ResourceAmounts, TaintEffect, WorkloadSpec
 
 
@@ -77,10 +77,12 @@ class RunPhase(StrEnum):
     SKIPPED = "Skipped"
 
 
+@members_since(17, "TASKS")
 class Role(StrEnum):
     VIEWER = "viewer"
     OPERATOR = "operator"
     ADMIN = "admin"
+    TASKS = "tasks"  # the lowest: it answers the forms and approvals that name the user
 
 
 class Severity(StrEnum):

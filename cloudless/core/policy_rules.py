@@ -107,7 +107,7 @@ def _match(match: PolicyMatch, path: str) -> Iterator[Violation]:
         if not is_label_key(key):
             yield Violation(f"{path}.labels.{key[:80]}", "this is not a label key", "use prefix/name")
     yield from _words(match.types, tuple(WorkloadType), f"{path}.types", starred=False)
-    yield from _words(match.roles, tuple(Role), f"{path}.roles")
+    yield from _words(match.roles, (Role.VIEWER, Role.OPERATOR, Role.ADMIN), f"{path}.roles")
     for index, actor in enumerate(match.actors):
         if "/" not in actor and "*" not in actor:
             remedy = "write user/NAME; * matches any text"

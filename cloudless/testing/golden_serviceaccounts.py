@@ -28,3 +28,4 @@ def commands() -> Iterator[tuple[str, Command]]:
     yield "anonymous", CreateApiToken(ApiToken("04", "oidc/bob", "login", admin, "44" * 32), 60_000)
     yield alice, RevokeApiToken("02")
     yield alice, RevokeApiToken("02")  # rejected: it is gone
+    yield "user/admin", PutUser(User("tina", (RoleBinding(Role.TASKS, "team"),)))

@@ -8,7 +8,7 @@ from typing import Final
 from cloudless.core.model import Role, RoleBinding, User
 
 EVERYWHERE: Final = "*"
-_RANK: Final[Mapping[Role, int]] = {Role.VIEWER: 1, Role.OPERATOR: 2, Role.ADMIN: 3}
+_RANK: Final[Mapping[Role, int]] = {Role.TASKS: 0, Role.VIEWER: 1, Role.OPERATOR: 2, Role.ADMIN: 3}
 
 
 def grants(bindings: Iterable[RoleBinding], role: Role, namespace: str) -> bool:

@@ -105,6 +105,11 @@ def view_visible(namespaces: Namespaces) -> Rule:
     return Rule(_USERS, Role.VIEWER, Scope.VISIBLE, namespaces)
 
 
+def answer_tasks(namespaces: Namespaces, scope: Scope = Scope.NAMED) -> Rule:
+    """Admits every role. The handler must show a caller who is no viewer only the tasks that name them."""
+    return Rule(_USERS, Role.TASKS, scope, namespaces)
+
+
 def operate(namespaces: Namespaces) -> Rule:
     return Rule(_USERS, Role.OPERATOR, Scope.NAMED, namespaces)
 

@@ -61,7 +61,7 @@ def user_violations(user: User, *, ttl_ms: int) -> Iterator[Violation]:
         yield Violation("bindings", f"{len(user.bindings)} bindings are too many", f"use at most {BINDINGS_MAX}")
     for number, binding in enumerate(user.bindings):
         if binding.role is None:
-            yield Violation(f"bindings[{number}].role", "a role is required", "use viewer, operator or admin")
+            yield Violation(f"bindings[{number}].role", "a role is required", "use tasks, viewer, operator or admin")
         if binding.namespace != EVERYWHERE and not is_dns_label(binding.namespace):
             yield Violation(
                 f"bindings[{number}].namespace",

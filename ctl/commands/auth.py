@@ -126,7 +126,7 @@ def create(
         typer.Option(
             "--role",
             metavar="ROLE[@NAMESPACE]",
-            help="viewer, operator or admin; repeatable. Without a namespace, it applies to all.",
+            help="tasks, viewer, operator or admin; repeatable. Without a namespace, it applies to all.",
         ),
     ],
     ttl: Annotated[

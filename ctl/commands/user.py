@@ -24,6 +24,7 @@ from cloudless.errors import InvalidArgument
 
 user = group("user", "Manage users and role bindings.")
 _ROLES: Final = {
+    "tasks": types_pb2.ROLE_TASKS,
     "viewer": types_pb2.ROLE_VIEWER,
     "operator": types_pb2.ROLE_OPERATOR,
     "admin": types_pb2.ROLE_ADMIN,
@@ -36,7 +37,7 @@ def _binding(text: str) -> Any:
     if role not in _ROLES or (at and not namespace):
         raise usage(
             f"--role: {text!r} is not a valid role",
-            "use viewer, operator or admin, optionally with a namespace: operator@shop",
+            "use tasks, viewer, operator or admin, optionally with a namespace: operator@shop",
         )
     return types_pb2.RoleBinding(role=_ROLES[role], namespace=namespace or "*")
 
@@ -63,7 +64,7 @@ def put(
         typer.Option(
             "--role",
             metavar="ROLE[@NAMESPACE]",
-            help="viewer, operator or admin; repeatable. Without a namespace, it applies to all.",
+            help="tasks, viewer, operator or admin; repeatable. Without a namespace, it applies to all.",
         ),
     ],
     out: Annotated[
@@ -90,6 +91,7 @@ def put(
 
     \b
     cloudlessctl user put ann --role operator@shop --out ann.yaml
+    cloudlessctl user put tina --role tasks@shop
     cloudlessctl user put prometheus --role viewer --pem prometheus/
     """
     request = control_pb2.PutUserRequest(

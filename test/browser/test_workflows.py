@@ -102,7 +102,7 @@ def shows_as_text(part: Locator, times: int = 1) -> None:
 
 def test_a_run_is_started_answered_on_a_phone_and_finishes(visit, fabric, workflows) -> None:
     if not (contexts := context_file(fabric, "tina")).exists():
-        fabric.ctl("user", "put", "tina", "--role", "viewer@default", "--out", str(contexts))
+        fabric.ctl("user", "put", "tina", "--role", "tasks@default", "--out", str(contexts))
     fields = {"amount": {"type": "number", "title": "Amount", "minimum": 1}, "kind": {"enum": ["Hotel", "Meals"]}}
     schema = {"type": "object", "required": ["amount"], "properties": fields}
     workflows.apply(
@@ -128,7 +128,7 @@ def test_a_run_is_started_answered_on_a_phone_and_finishes(visit, fabric, workfl
     run.get_by_label("City").press("Enter")
     expect(run.get_by_role("button", name="ask Waiting")).to_be_visible()
 
-    phone = visit("/", user="tina", size="phone")
+    phone = visit("/workloads", user="tina", size="phone")
     expect(phone.get_by_role("link", name="Costs in Turku")).to_be_visible()
     expect(alert(phone)).to_have_count(0)
     accessible(phone)

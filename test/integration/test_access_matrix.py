@@ -27,6 +27,7 @@ from cloudless.testing.coordinator import RunningCoordinator, running_coordinato
 
 # ROLE: that role or a higher one in the request's namespace. ROLE*: in all namespaces. `certificate`: not by token.
 EXPECTED = {
+    "tasks": "ListHumanTasks GetHumanTask ClaimHumanTask ReleaseHumanTask CompleteHumanTask DecideHumanTask",
     "viewer": """
         GetWorkload ListWorkloads WatchWorkloads ListRevisions GetReplica ListReplicas WatchReplicas GetUsage
         ExplainPlacement ListEvents WatchEvents GetPolicy ListPolicies TestPolicies GetService ListServices
@@ -37,7 +38,6 @@ EXPECTED = {
         GetQuota ListQuotas WatchQuotas GetIngress ListIngresses WatchIngresses
         GetBucket ListBuckets WatchBuckets ListBucketKeys ListS3Endpoints GetBucketHealth
         GetWorkflowRun ListWorkflowRuns WatchWorkflowRun ListWorkflowRunHistory GetWorkflowRunContext ListIncidents
-        ListHumanTasks GetHumanTask ClaimHumanTask ReleaseHumanTask CompleteHumanTask DecideHumanTask
         GetWorkflow ListWorkflows WatchWorkflows ListWorkflowVersions GetWorkflowVersion
         GetTriggers ListBackfills ListDatasets GetLineage ListDags SearchDagRuns ListTaskInstances
     """,
@@ -88,7 +88,8 @@ EXPECTED = {
 NEEDS = {name: set(needs.split()) for needs, names in EXPECTED.items() for name in names.split()}
 # An empty request starts a CA rotation, which must not affect the other calls.
 PATHS = sorted(METHODS, key=lambda path: path.endswith("/RotateAuthority"))
-INCLUDES = {"viewer": {"viewer"}, "operator": {"viewer", "operator"}, "admin": {"viewer", "operator", "admin"}}
+ROLES = ("tasks", "viewer", "operator", "admin")
+INCLUDES = {role: set(ROLES[: rank + 1]) for rank, role in enumerate(ROLES)}
 DENIALS = {"NotForThisCaller", "RoleRequired", "CertificateRequired"}
 OWN, FOREIGN = "own", "foreign"
 

@@ -7,6 +7,7 @@ import itertools
 import json
 import os
 
+import aiohttp
 import httpx
 import pytest
 from camunda_orchestration_sdk import CamundaAsyncClient, WorkerConfig, errors
@@ -42,11 +43,14 @@ ORDER = f"""<?xml version="1.0" encoding="UTF-8"?>
 </definitions>"""
 FORM = json.dumps({"id": "f", "type": "default", "components": []})
 
-# The access matrix of the routes, stated by hand. A task decides itself which viewers may act on it.
+# The access matrix of the routes, stated by hand. A task decides itself which users may see it and act on it.
+TASKS = """
+    POST:/user-tasks/search GET:/user-tasks/{key} GET:/user-tasks/{key}/form POST:/user-tasks/{key}/assignment
+    POST:/user-tasks/{key}/completion
+"""
 VIEWER = """
     GET:/topology POST:/process-definitions/search GET:/process-definitions/{key}/xml POST:/process-instances/search
-    GET:/process-instances/{key} POST:/user-tasks/search GET:/user-tasks/{key} GET:/user-tasks/{key}/form
-    POST:/user-tasks/{key}/assignment POST:/user-tasks/{key}/completion POST:/incidents/search POST:/variables/search
+    GET:/process-instances/{key} POST:/incidents/search POST:/variables/search
 """
 OPERATOR = """
     POST:/deployments POST:/process-instances POST:/process-instances/{key}/cancellation
@@ -249,9 +253,45 @@ async def test_a_deployment_with_odd_headers_or_a_repeated_form_is_refused(c):
             assert (answer.status, words in answer.json["detail"]) == (400, True), answer.text
 
 
+async def test_the_tasks_role_sees_and_answers_only_its_own_tasks(c):
+    def user_task(name):
+        assignment = f'<z:formDefinition formId="f"/><z:assignmentDefinition candidateUsers="{name}"/>'
+        flow = f'<sequenceFlow id="to-{name}" sourceRef="start" targetRef="{name}"/>'
+        return (
+            f'<userTask id="{name}"><extensionElements><z:userTask/>{assignment}</extensionElements></userTask>{flow}'
+        )
+
+    process = f'<process id="P" isExecutable="true"><startEvent id="start"/>{user_task("tina")}{user_task("bob")}'
+    xml = f"{ORDER.partition('<error')[0]}{process}</process></definitions>"
+    files = aiohttp.FormData()
+    files.add_field("resources", xml, filename="p.bpmn")
+    files.add_field("resources", FORM, filename="f.form")
+
+    async def ask(session, verb, path, status=200, **more):
+        async with session.request(verb, path, timeout=120, **more) as response:
+            assert response.status == status, await response.text()
+            return await response.json() if status == 200 else None
+
+    search = f"{BASE}/user-tasks/search"
+    async with c.http(c.admin) as admin, c.http(await c.user("tina", (Role.TASKS, "shop"))) as tina:
+        await ask(admin, "POST", f"{BASE}/deployments", data=files)
+        await ask(admin, "POST", f"{BASE}/process-instances", json={"processDefinitionId": "P"})
+        every = {each["elementId"]: each for each in (await ask(admin, "POST", search, json={}))["items"]}
+        own, other = (f"{BASE}/user-tasks/{every[name]['userTaskKey']}" for name in ("tina", "bob"))
+        assert (await ask(tina, "POST", search, json={}))["items"] == [await ask(tina, "GET", own)] == [every["tina"]]
+        assert [each["step"] for each in (await ask(tina, "GET", "/v1/tasks?all_namespaces=true"))["tasks"]] == ["tina"]
+        assert (await ask(tina, "GET", f"{own}/form"))["schema"] == FORM
+        await ask(tina, "GET", other, 404)
+        await ask(tina, "POST", f"{other}/completion", 404, json={})
+        await ask(tina, "POST", f"{own}/assignment", 204, json={"assignee": "tina"})
+        await ask(tina, "POST", f"{own}/completion", 204, json={"variables": {"ok": True}})
+        assert [each["elementId"] for each in (await ask(admin, "POST", search, json={}))["items"]] == ["bob"]
+
+
 async def test_each_route_admits_exactly_the_expected_callers(c, monkeypatch):
     monkeypatch.setattr(failure_limit, "BURST", 10_000)
     needs = dict.fromkeys(VIEWER.split(), "viewer") | dict.fromkeys(OPERATOR.split(), "operator")
+    needs |= dict.fromkeys(TASKS.split(), "tasks")
     assert sorted(needs) == sorted(f"{route.verb}:{route.path}" for route in API.routes)
     assert len(needs) == 25
 
@@ -263,8 +303,15 @@ async def test_each_route_admits_exactly_the_expected_callers(c, monkeypatch):
                 found[name] = response.status if response.status in (401, 403) or response.status >= 500 else "admitted"
         return found
 
-    for role, namespace in ((Role.VIEWER, "shop"), (Role.OPERATOR, "shop"), (Role.ADMIN, "other")):
-        held = {"viewer", role.lower()} if namespace == "shop" else set()
+    for role, namespace in (
+        (Role.TASKS, "shop"),
+        (Role.VIEWER, "shop"),
+        (Role.OPERATOR, "shop"),
+        (Role.ADMIN, "other"),
+    ):
+        held = (
+            {"tasks", role.lower() if role is Role.TASKS else "viewer", role.lower()} if namespace == "shop" else set()
+        )
         expected = {name: "admitted" if need in held else 403 for name, need in needs.items()}
         async with c.http(await c.user(role.lower() + "-1", (role, namespace))) as session:
             assert await statuses(session) == expected

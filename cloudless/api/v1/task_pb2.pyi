@@ -7,7 +7,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class HumanTask(_message.Message):
-    __slots__ = ("namespace", "run_id", "token", "key", "workflow", "step", "name", "type", "assignee", "candidates", "created_ms", "deadline_ms", "title", "version", "may_complete", "may_release", "input_json", "schema_json", "headers")
+    __slots__ = ("namespace", "run_id", "token", "key", "workflow", "step", "name", "type", "assignee", "candidates", "created_ms", "deadline_ms", "title", "version", "may_complete", "may_release", "input_json", "schema_json", "headers", "process")
     class HeadersEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -34,6 +34,7 @@ class HumanTask(_message.Message):
     INPUT_JSON_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_JSON_FIELD_NUMBER: _ClassVar[int]
     HEADERS_FIELD_NUMBER: _ClassVar[int]
+    PROCESS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     run_id: int
     token: int
@@ -53,10 +54,23 @@ class HumanTask(_message.Message):
     input_json: str
     schema_json: str
     headers: _containers.ScalarMap[str, str]
-    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., key: _Optional[str] = ..., workflow: _Optional[str] = ..., step: _Optional[str] = ..., name: _Optional[str] = ..., type: _Optional[str] = ..., assignee: _Optional[str] = ..., candidates: _Optional[_Iterable[str]] = ..., created_ms: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., title: _Optional[str] = ..., version: _Optional[int] = ..., may_complete: bool = ..., may_release: bool = ..., input_json: _Optional[str] = ..., schema_json: _Optional[str] = ..., headers: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    process: HumanTaskProcess
+    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., key: _Optional[str] = ..., workflow: _Optional[str] = ..., step: _Optional[str] = ..., name: _Optional[str] = ..., type: _Optional[str] = ..., assignee: _Optional[str] = ..., candidates: _Optional[_Iterable[str]] = ..., created_ms: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., title: _Optional[str] = ..., version: _Optional[int] = ..., may_complete: bool = ..., may_release: bool = ..., input_json: _Optional[str] = ..., schema_json: _Optional[str] = ..., headers: _Optional[_Mapping[str, str]] = ..., process: _Optional[_Union[HumanTaskProcess, _Mapping]] = ...) -> None: ...
+
+class HumanTaskProcess(_message.Message):
+    __slots__ = ("id", "name", "generation", "form")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
+    FORM_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    name: str
+    generation: int
+    form: str
+    def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., generation: _Optional[int] = ..., form: _Optional[str] = ...) -> None: ...
 
 class ListHumanTasksRequest(_message.Message):
-    __slots__ = ("namespace", "all_namespaces", "workflow", "run_id", "mine", "page_size", "page_token")
+    __slots__ = ("namespace", "all_namespaces", "workflow", "run_id", "mine", "page_size", "page_token", "with_process")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     ALL_NAMESPACES_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
@@ -64,6 +78,7 @@ class ListHumanTasksRequest(_message.Message):
     MINE_FIELD_NUMBER: _ClassVar[int]
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    WITH_PROCESS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     all_namespaces: bool
     workflow: str
@@ -71,7 +86,8 @@ class ListHumanTasksRequest(_message.Message):
     mine: bool
     page_size: int
     page_token: str
-    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., workflow: _Optional[str] = ..., run_id: _Optional[int] = ..., mine: bool = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
+    with_process: bool
+    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., workflow: _Optional[str] = ..., run_id: _Optional[int] = ..., mine: bool = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., with_process: bool = ...) -> None: ...
 
 class ListHumanTasksResponse(_message.Message):
     __slots__ = ("tasks", "next_page_token")
@@ -82,18 +98,20 @@ class ListHumanTasksResponse(_message.Message):
     def __init__(self, tasks: _Optional[_Iterable[_Union[HumanTask, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class GetHumanTaskRequest(_message.Message):
-    __slots__ = ("namespace", "run_id", "token", "step", "key")
+    __slots__ = ("namespace", "run_id", "token", "step", "key", "with_process")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     RUN_ID_FIELD_NUMBER: _ClassVar[int]
     TOKEN_FIELD_NUMBER: _ClassVar[int]
     STEP_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
+    WITH_PROCESS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     run_id: int
     token: int
     step: str
     key: str
-    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., key: _Optional[str] = ...) -> None: ...
+    with_process: bool
+    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., step: _Optional[str] = ..., key: _Optional[str] = ..., with_process: bool = ...) -> None: ...
 
 class GetHumanTaskResponse(_message.Message):
     __slots__ = ("task",)

@@ -26,8 +26,8 @@ if _version_not_supported:
 
 
 class HumanTaskServiceStub(object):
-    """Only a task's assignee and candidates may act on it, and they need only the viewer role. Any operator may act on a
-    task that names nobody.
+    """Only a task's assignee and candidates may act on it, and they need only the tasks role. Any operator may act on a
+    task that names nobody. Viewers see every task; the tasks role sees only those that name the caller.
     """
 
     def __init__(self, channel):
@@ -69,8 +69,8 @@ class HumanTaskServiceStub(object):
 
 
 class HumanTaskServiceServicer(object):
-    """Only a task's assignee and candidates may act on it, and they need only the viewer role. Any operator may act on a
-    task that names nobody.
+    """Only a task's assignee and candidates may act on it, and they need only the tasks role. Any operator may act on a
+    task that names nobody. Viewers see every task; the tasks role sees only those that name the caller.
     """
 
     def ListHumanTasks(self, request, context):
@@ -156,8 +156,8 @@ def add_HumanTaskServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class HumanTaskService(object):
-    """Only a task's assignee and candidates may act on it, and they need only the viewer role. Any operator may act on a
-    task that names nobody.
+    """Only a task's assignee and candidates may act on it, and they need only the tasks role. Any operator may act on a
+    task that names nobody. Viewers see every task; the tasks role sees only those that name the caller.
     """
 
     @staticmethod

@@ -21,6 +21,14 @@ export function useSession(): Session {
   return session;
 }
 
+/** Whether the user has no role but `tasks`, and so may see only the inbox and their own tokens. */
+export function useOnlyTasks(): boolean {
+  const { bindings } = useSession().user;
+  return bindings.length > 0 && bindings.every(({ role }) => role === "ROLE_TASKS");
+}
+
+export const TASK_ROLE_SEGMENTS = ["tasks", "tokens", "docs"];
+
 export interface NamespaceSelection {
   /** Empty: all namespaces. */
   namespace: string;

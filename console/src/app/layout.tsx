@@ -1,7 +1,7 @@
 import { Menu, X } from "lucide-react";
 import { Component, type ReactNode, Suspense, useEffect, useLayoutEffect, useRef, useState } from "react";
 import { useLocation } from "wouter";
-import { useSession } from "@/api/session";
+import { TASK_ROLE_SEGMENTS, useOnlyTasks, useSession } from "@/api/session";
 import { Button } from "@/ui/button";
 import { useModal } from "@/ui/dialog";
 import { navigate } from "@/ui/navigation";
@@ -47,9 +47,16 @@ function Drawer({ onClose }: { onClose(): void }) {
 function useLanding(): void {
   const { bindings } = useSession().user;
   useLayoutEffect(() => {
-    const onlyTasks = bindings.every(({ role, namespace }) => role === "ROLE_VIEWER" && namespace !== "*");
+    const onlyTasks = bindings.every(
+      ({ role, namespace }) => role === "ROLE_TASKS" || (role === "ROLE_VIEWER" && namespace !== "*"),
+    );
     if (onlyTasks && location.pathname === "/") navigate("/tasks", { replace: true });
   }, []);
+}
+
+function ToTasks() {
+  useEffect(() => navigate("/tasks", { replace: true }), []);
+  return null;
 }
 
 export function Layout() {
@@ -64,7 +71,9 @@ export function Layout() {
     scrollTo(0, 0);
     main.current?.focus({ preventScroll: true });
   }, [path]);
-  const Routes = AREAS.find(({ segments }) => segments.includes(path.split("/")[1] ?? ""))?.Routes ?? NotFound;
+  const segment = path.split("/")[1] ?? "";
+  const forbidden = useOnlyTasks() && !TASK_ROLE_SEGMENTS.includes(segment);
+  const Routes = forbidden ? ToTasks : (AREAS.find(({ segments }) => segments.includes(segment))?.Routes ?? NotFound);
   return (
     <div className="layout">
       <a className="skip-link" href="#main">

@@ -30,7 +30,15 @@ import {
 } from "lucide-react";
 import { useLocation } from "wouter";
 import { request, setCsrfToken } from "@/api/client";
-import { type Permission, useNamespace, useNamespaces, usePermissions, useSession } from "@/api/session";
+import {
+  type Permission,
+  TASK_ROLE_SEGMENTS,
+  useNamespace,
+  useNamespaces,
+  useOnlyTasks,
+  usePermissions,
+  useSession,
+} from "@/api/session";
 import { useStore } from "@/api/store";
 import { Button, LinkButton } from "@/ui/button";
 import { Select } from "@/ui/form";
@@ -105,6 +113,10 @@ export function Sidebar() {
   const current = useStore(theme);
   const [themeIcon, nextTheme] = NEXT_THEME[current];
   const section = `/${location.split("/")[1]}`;
+  const onlyTasks = useOnlyTasks();
+  const shown = ([, href, , needs]: Entry) =>
+    onlyTasks ? TASK_ROLE_SEGMENTS.includes(href.slice(1)) : !needs || allowed?.has(needs);
+  const sections = Object.entries(SECTIONS).filter(([, entries]) => entries.some(shown));
   return (
     <div className="sidebar">
       <div className="sidebar-top">
@@ -117,21 +129,18 @@ export function Sidebar() {
         />
       </div>
       <nav aria-label="Main">
-        {Object.entries(SECTIONS).map(([title, entries]) => (
+        {sections.map(([title, entries]) => (
           <div key={title}>
             <p className="nav-title">{title}</p>
             <ul aria-label={title}>
-              {entries.map(
-                ([label, href, Icon, needs]) =>
-                  (!needs || allowed?.has(needs)) && (
-                    <li key={href}>
-                      <Link href={href} aria-current={href === section ? "page" : undefined}>
-                        <Icon />
-                        {label}
-                      </Link>
-                    </li>
-                  ),
-              )}
+              {entries.filter(shown).map(([label, href, Icon]) => (
+                <li key={href}>
+                  <Link href={href} aria-current={href === section ? "page" : undefined}>
+                    <Icon />
+                    {label}
+                  </Link>
+                </li>
+              ))}
             </ul>
           </div>
         ))}

@@ -36,12 +36,17 @@ class Definition:
 
     @property
     def fields(self) -> Item:
-        return {
-            "processDefinitionId": self.view.spec.bpmn.process_id or self.view.name,
-            "processDefinitionKey": str(self.view.version),
-            "processDefinitionVersion": self.view.generation,
-            "tenantId": TENANT,
-        }
+        view = self.view
+        return process_fields(view.spec.bpmn.process_id or view.name, version=view.version, generation=view.generation)
+
+
+def process_fields(process_id: str, *, version: int, generation: int) -> Item:
+    return {
+        "processDefinitionId": process_id,
+        "processDefinitionKey": str(version),
+        "processDefinitionVersion": generation,
+        "tenantId": TENANT,
+    }
 
 
 class Definitions:
@@ -138,10 +143,9 @@ def _deployment(content_type: str, data: bytes) -> tuple[dict[str, tuple[str, Wo
     return workflows, {form_id: file for form_id, (file, _) in forms.items()}
 
 
-def form_fields(form_id: str, workflow: Any) -> Item:
+def form_fields(form_id: str, *, version: int, generation: int) -> Item:
     """A form has no versions of its own: it is part of a version of its workflow."""
-    key = keys.derived(workflow.version, form_id)
-    return {"formId": form_id, "formKey": key, "version": workflow.generation, "tenantId": TENANT}
+    return {"formId": form_id, "formKey": keys.derived(version, form_id), "version": generation, "tenantId": TENANT}
 
 
 async def deploy(exchange: Exchange) -> Reply:
@@ -167,7 +171,8 @@ async def deploy(exchange: Exchange) -> Reply:
         }
         deployed.append({**nothing, "processDefinition": process})
         for form_id in sorted(workflow.spec.bpmn.forms):
-            deployed.append({**nothing, "form": {**form_fields(form_id, workflow), "resourceName": forms[form_id]}})
+            form = form_fields(form_id, version=workflow.version, generation=workflow.generation)
+            deployed.append({**nothing, "form": {**form, "resourceName": forms[form_id]}})
     key = str(max(workflow.version for workflow in stored.values()))
     return Reply({"deploymentKey": key, "tenantId": TENANT, "deployments": deployed})
 

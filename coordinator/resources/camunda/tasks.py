@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator
 from typing import Any, Final
 
-from cloudless.api.v1 import convert
 from cloudless.api.v1 import task_pb2 as pb
 from cloudless.coordinator.resources.camunda import keys, searching
-from cloudless.coordinator.resources.camunda.definitions import Definition, Definitions, form_fields, workflow_in
+from cloudless.coordinator.resources.camunda.definitions import form_fields, process_fields, workflow_in
 from cloudless.coordinator.resources.camunda.fields import body, date, unsupported
 from cloudless.coordinator.resources.camunda.instances import DONE, run_in
 from cloudless.coordinator.resources.camunda.searching import Item
 from cloudless.coordinator.rpc.gateway.foreign import Exchange, Reply
-from cloudless.resources.workflow.bpmn import files
 from cloudless.resources.workflow.bpmn.tasks import FORM_ID, FORM_KEY
-from cloudless.resources.workflow.model import WorkflowSpec
 
 TASKS: Final = "HumanTaskService/"
 _GROUP: Final = "group/"
@@ -33,17 +29,20 @@ def _form_id(headers: Any) -> str:
     return str(key.removeprefix(_EMBEDDED) if key.startswith(_EMBEDDED) else headers.get(FORM_ID, ""))
 
 
-def _task(task: Any, definition: Definition) -> Item:
-    work, key = definition.graph.nodes[task.step].work, keys.inner(task.run_id, task.token)
-    headers = dict(work.headers if work else {})
+def _form(task: Any) -> Item:
+    return form_fields(_form_id(task.headers), version=task.version, generation=task.process.generation)
+
+
+def _task(task: Any) -> Item:
+    headers, key = dict(task.headers), keys.inner(task.run_id, task.token)
     form_id = _form_id(headers)
     return {
-        **definition.fields,
+        **process_fields(task.process.id, version=task.version, generation=task.process.generation),
         **dict.fromkeys(("completionDate", "followUpDate", "dueDate", "rootProcessInstanceKey", "businessId")),
         "userTaskKey": key,
         "elementInstanceKey": key,
         "processInstanceKey": str(task.run_id),
-        "processName": definition.name,
+        "processName": task.process.name or None,
         "elementId": task.step,
         "name": task.name or None,
         "state": "CREATED",
@@ -51,7 +50,7 @@ def _task(task: Any, definition: Definition) -> Item:
         "candidateUsers": [each for each in task.candidates if not each.startswith(_GROUP)],
         "candidateGroups": [each.removeprefix(_GROUP) for each in task.candidates if each.startswith(_GROUP)],
         "creationDate": date(task.created_ms),
-        "formKey": form_fields(form_id, definition.view)["formKey"] if form_id else None,
+        "formKey": _form(task)["formKey"] if form_id else None,
         "externalFormReference": None if form_id else headers.get(FORM_KEY),
         "customHeaders": {name: value for name, value in headers.items() if name not in (FORM_ID, FORM_KEY)},
         "tags": [],
@@ -65,33 +64,33 @@ async def search(exchange: Exchange) -> Reply:
     wanted = await searching.read(exchange, ("creationDate", "name"), **dict.fromkeys((*names, *by_key), str))
     if wanted.filter.get("state", "CREATED") != "CREATED":
         raise unsupported("a search of user tasks that are not CREATED")
-    definitions = Definitions(exchange)
 
     async def items() -> AsyncIterator[Item]:
         request = pb.ListHumanTasksRequest(
-            namespace=exchange.namespace, workflow=workflow_in(wanted), run_id=run_in(wanted), page_size=1000
+            namespace=exchange.namespace,
+            workflow=workflow_in(wanted),
+            run_id=run_in(wanted),
+            page_size=1000,
+            with_process=True,
         )
         async for task in searching.listed(exchange, TASKS + "ListHumanTasks", request, "tasks"):
-            yield _task(task, await definitions.by_key(task.version))
+            yield _task(task)
 
     return Reply(await wanted.answer(items()))
 
 
-async def _get(exchange: Exchange) -> tuple[Any, Definition]:
-    task = (await exchange.call(TASKS + "GetHumanTask", pb.GetHumanTaskRequest(**_named(exchange)))).task
-    return task, await Definitions(exchange).by_key(task.version)
+async def _get(exchange: Exchange) -> Any:
+    request = pb.GetHumanTaskRequest(**_named(exchange), with_process=True)
+    return (await exchange.call(TASKS + "GetHumanTask", request)).task
 
 
 async def get(exchange: Exchange) -> Reply:
-    return Reply(_task(*await _get(exchange)))
+    return Reply(_task(await _get(exchange)))
 
 
 async def form(exchange: Exchange) -> Reply:
-    task, definition = await _get(exchange)
-    schema = await asyncio.to_thread(
-        files.form_of, convert.from_proto(definition.view.spec, WorkflowSpec), task.headers
-    )
-    return DONE if schema is None else Reply({**form_fields(_form_id(task.headers), definition.view), "schema": schema})
+    task = await _get(exchange)
+    return Reply({**_form(task), "schema": task.process.form}) if task.process.form else DONE
 
 
 async def assign(exchange: Exchange) -> Reply:

@@ -13,6 +13,7 @@ from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Service
 _VIEW: Final = access.view(access.in_namespace)
 _LIST: Final = access.view_visible(access.in_filter)
 _OPERATE: Final = access.operate(access.in_namespace)
+_ANSWER: Final = access.answer_tasks(access.in_namespace)
 _RUN: Final = "/v1/executions/{id}"
 _TASK: Final = "/v1/executions/{run_id}"
 
@@ -36,17 +37,19 @@ SERVICERS: Final = (
             Method("MoveWorkflowRun", _OPERATE, WRITE, f"POST {_RUN}/move"),
         ),
     ),
-    # `people` decides who may act on a task: a viewer may, if the task names them.
+    # `people` decides who may act on a task: any role may, if the task names them.
     Servicer(
         task_pb2.DESCRIPTOR.services_by_name["HumanTaskService"],
         HumanTaskService,
         (
-            Method("ListHumanTasks", _LIST, READ, "GET /v1/tasks"),
-            Method("GetHumanTask", _VIEW, READ, f"GET {_TASK}/task"),
-            Method("ClaimHumanTask", _VIEW, WRITE, f"POST {_TASK}/claim"),
-            Method("ReleaseHumanTask", _VIEW, WRITE, f"POST {_TASK}/release"),
-            Method("CompleteHumanTask", _VIEW, WRITE, f"POST {_TASK}/resume"),
-            Method("DecideHumanTask", _VIEW, WRITE, f"POST {_TASK}/decide"),
+            Method(
+                "ListHumanTasks", access.answer_tasks(access.in_filter, access.Scope.VISIBLE), READ, "GET /v1/tasks"
+            ),
+            Method("GetHumanTask", _ANSWER, READ, f"GET {_TASK}/task"),
+            Method("ClaimHumanTask", _ANSWER, WRITE, f"POST {_TASK}/claim"),
+            Method("ReleaseHumanTask", _ANSWER, WRITE, f"POST {_TASK}/release"),
+            Method("CompleteHumanTask", _ANSWER, WRITE, f"POST {_TASK}/resume"),
+            Method("DecideHumanTask", _ANSWER, WRITE, f"POST {_TASK}/decide"),
         ),
     ),
     # These are too frequent for the audit log. The run's history names the caller of each result.

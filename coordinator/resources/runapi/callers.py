@@ -34,11 +34,12 @@ def target_of(engine: Engine, request: Message, namespace: str, run_id: int) -> 
 
 def person_in(namespace: str) -> Person:
     caller = current().caller
-    return Person(caller.actor, caller.groups, caller.may(Role.OPERATOR, namespace), caller.may(Role.ADMIN, namespace))
+    operator, admin, viewer = (caller.may(role, namespace) for role in (Role.OPERATOR, Role.ADMIN, Role.VIEWER))
+    return Person(caller.actor, caller.groups, operator, admin, viewer)
 
 
-def is_listed(namespace: str, *, asked: str, all_namespaces: bool) -> bool:
-    return current().caller.may(Role.VIEWER, namespace) if all_namespaces else namespace == namespace_or_default(asked)
+def is_listed(namespace: str, *, asked: str, all_namespaces: bool, role: Role = Role.VIEWER) -> bool:
+    return current().caller.may(role, namespace) if all_namespaces else namespace == namespace_or_default(asked)
 
 
 def short_text(text: str, field: str) -> str:

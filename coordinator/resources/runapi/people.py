@@ -22,12 +22,13 @@ _PERSONAL: Final = ("user/", "oidc/")
 
 @dataclass(frozen=True, slots=True)
 class Person:
-    """`operator` and `admin`: their roles in the task's namespace."""
+    """`operator`, `admin` and `viewer`: their roles in the task's namespace."""
 
     actor: str
     groups: Collection[str] = ()
     operator: bool = False
     admin: bool = False
+    viewer: bool = False
 
     def is_named(self, name: str) -> bool:
         """A name without a prefix, as BPMN has them, stands for a user or a login of that name."""
@@ -37,6 +38,9 @@ class Person:
 
     def is_candidate(self, token: Token) -> bool:
         return any(map(self.is_named, token.candidates)) if token.candidates else self.operator
+
+    def may_see(self, token: Token) -> bool:
+        return self.viewer or self.is_candidate(token) or self.may_complete(token)
 
     def may_complete(self, token: Token) -> bool:
         if not token.holder:
@@ -54,19 +58,19 @@ class Person:
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """Chooses one of the open tasks of a run. Empty fields match all."""
+    """Chooses one of the open tasks of a run that a person may see. Empty fields match all."""
 
     token: int = 0
     step: str = ""
     key: str = ""
 
-    def of(self, graph: Graph, run: Run) -> Token:
+    def of(self, graph: Graph, run: Run, person: Person) -> Token:
         found = [
             token
             for token in run.tokens.values()
             if token.status is Status.WAITING and self.token in (0, token.id) and self.step in ("", token.node)
             if (work := graph.nodes[token.node].work) is not None and work.executor is Executor.HUMAN
-            if self.key in ("", run.step_key(token))
+            if self.key in ("", run.step_key(token)) and person.may_see(token)
         ]
         if not found:
             raise self.missing(run.header.origin.namespace, run.id)
@@ -99,11 +103,13 @@ def _refusal(person: Person, token: Token) -> PermissionDenied | FailedPrecondit
     return PermissionDenied(f"task {token.node} is for {whom}, not for {person.actor}", reason="NotYourTask")
 
 
-async def _act(engine: Engine, target: Target, choice: Choice, decide: Callable[[Token], events.Event]) -> Done:
+async def _act(
+    engine: Engine, target: Target, choice: Choice, person: Person, decide: Callable[[Token], events.Event]
+) -> Done:
     """The answer is the task's token and step, with a space between them."""
 
     def act(transaction: Transaction, run: Run) -> str:
-        token = choice.of(transaction.graph(run), run)
+        token = choice.of(transaction.graph(run), run, person)
         transaction.send(target.namespace, run.id, decide(token))
         return f"{token.id} {token.node}"
 
@@ -131,7 +137,7 @@ async def claim(
             raise FailedPrecondition(f"{name} is not an approver of {token.node}", reason="NotAnApprover")
         return events.Assign(token.id, name, actor=person.actor)
 
-    return await _act(engine, target, choice, decide)
+    return await _act(engine, target, choice, person, decide)
 
 
 def _may_approve(name: str, token: Token, person: Person, *, own: bool) -> bool:
@@ -145,7 +151,7 @@ def _may_approve(name: str, token: Token, person: Person, *, own: bool) -> bool:
 async def release(engine: Engine, target: Target, choice: Choice, person: Person) -> Done:
     def act(transaction: Transaction, run: Run) -> str:
         graph = transaction.graph(run)
-        token = choice.of(graph, run)
+        token = choice.of(graph, run, person)
         if not person.admin and not person.may_complete(token):
             raise _refusal(person, token)
         if not person.may_release(graph, token):
@@ -186,7 +192,7 @@ async def complete(
         info = json_values.encode({"comment": comment}) if comment else json_values.NULL
         return events.Complete(token.id, 0, output, info, actor=person.actor)
 
-    return await _act(engine, target, choice, decide)
+    return await _act(engine, target, choice, person, decide)
 
 
 def _decision(given: Any, comment: str, person: Person) -> dict[str, Any]:

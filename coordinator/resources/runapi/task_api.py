@@ -13,12 +13,14 @@ from cloudless.coordinator.resources.run import index
 from cloudless.coordinator.resources.run.decoding import graph_of
 from cloudless.coordinator.resources.run.engine import engine_of
 from cloudless.coordinator.resources.run.polling import Poll
+from cloudless.coordinator.resources.run.records import WorkflowVersion, find_version
 from cloudless.coordinator.resources.runapi import callers, listing, people, reading, views, workers
 from cloudless.coordinator.resources.runapi.callers import in_range, person_in, short_text
 from cloudless.coordinator.resources.runapi.operations import Done, Target
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.backend import Backend, required
 from cloudless.coordinator.rpc.call import current, note_for_audit
+from cloudless.core.model import Role
 from cloudless.core.workflow import events, json_values
 from cloudless.core.workflow.graph import Graph
 from cloudless.core.workflow.masking import Mask, mask_of
@@ -56,6 +58,19 @@ def _camunda_schema(spec: bytes, headers: dict[str, str]) -> str:
     return schema_text(from_proto(workflow_pb2.WorkflowSpec.FromString(spec), WorkflowSpec), headers)
 
 
+def _camunda_form(spec: bytes, headers: dict[str, str]) -> str:
+    from cloudless.resources.workflow.bpmn.files import form_of
+
+    return form_of(from_proto(workflow_pb2.WorkflowSpec.FromString(spec), WorkflowSpec), headers) or ""
+
+
+def _process(version: WorkflowVersion) -> pb.HumanTaskProcess:
+    spec = workflow_pb2.WorkflowSpec.FromString(version.spec)
+    return pb.HumanTaskProcess(
+        id=spec.bpmn.process_id or version.name, name=spec.description, generation=version.generation
+    )
+
+
 def _task_of(done: Done) -> pb.HumanTask | None:
     """None: it has ended since an earlier copy of the request."""
     token = done.run.tokens.get(int(done.answer.partition(" ")[0]))
@@ -72,18 +87,30 @@ class HumanTaskService:
 
     async def ListHumanTasks(self, request: pb.ListHumanTasksRequest, _: Any) -> pb.ListHumanTasksResponse:
         masks: dict[int, Mask] = {}
+        processes: dict[int, pb.HumanTaskProcess] = {}
 
         def show(graph: Graph, run: Run, token: Token) -> pb.HumanTask | None:
-            if request.mine and not person_in(run.header.origin.namespace).may_complete(token):
+            origin, work = run.header.origin, graph.nodes[token.node].work
+            person = person_in(origin.namespace)
+            if not (person.may_complete(token) if request.mine else person.may_see(token)):
                 return None
-            return _shown(graph, run, token, whole=False, masks=masks)
+            task = _shown(graph, run, token, whole=False, masks=masks)
+            if request.with_process:
+                if origin.version not in processes:
+                    state = self._engine.store.snapshot.state
+                    if (version := find_version(state, origin.namespace, origin.workflow, origin.version)) is None:
+                        return None  # its last run has ended meanwhile
+                    processes[origin.version] = _process(version)
+                task.process.CopyFrom(processes[origin.version])
+                task.headers.update(work.headers if work else {})
+            return task
 
         found, next_page_token = await listing.tokens(
             self._engine,
             index.HUMAN,
             show,
             visible=lambda each: callers.is_listed(
-                each, asked=request.namespace, all_namespaces=request.all_namespaces
+                each, asked=request.namespace, all_namespaces=request.all_namespaces, role=Role.TASKS
             ),
             workflow=request.workflow,
             run_id=request.run_id,
@@ -95,9 +122,12 @@ class HumanTaskService:
     async def GetHumanTask(self, request: pb.GetHumanTaskRequest, _: Any) -> pb.GetHumanTaskResponse:
         version, run = await reading.load(self._engine, namespace_or_default(request.namespace), request.run_id)
         graph = graph_of(version)
-        task = _shown(graph, run, _choice(request).of(graph, run), whole=True)
+        task = _shown(graph, run, _choice(request).of(graph, run, person_in(version.namespace)), whole=True)
         if task.type == "user" and task.headers:  # an embedded form needs the whole file parsed
             task.schema_json = await asyncio.to_thread(_camunda_schema, version.spec, dict(task.headers))
+        if request.with_process:
+            task.process.CopyFrom(_process(version))
+            task.process.form = await asyncio.to_thread(_camunda_form, version.spec, dict(task.headers))
         return pb.GetHumanTaskResponse(task=task)
 
     async def ClaimHumanTask(self, request: pb.ClaimHumanTaskRequest, _: Any) -> pb.ClaimHumanTaskResponse:

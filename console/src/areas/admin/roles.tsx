@@ -5,6 +5,7 @@ import { Button, type Column, enumLabel, type Option, SelectField, Tag, TextFiel
 export type Binding = Schema<"RoleBinding">;
 
 const ROLES: Option[] = [
+  ["ROLE_TASKS", "Tasks"],
   ["ROLE_VIEWER", "Viewer"],
   ["ROLE_OPERATOR", "Operator"],
   ["ROLE_ADMIN", "Admin"],

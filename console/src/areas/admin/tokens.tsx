@@ -1,6 +1,6 @@
 import { Ban, KeyRound, Plus } from "lucide-react";
 import { useState } from "react";
-import { call, type Schema, useCan, useList, useSession } from "@/api";
+import { call, type Schema, useCan, useList, useOnlyTasks, useSession } from "@/api";
 import {
   Badge,
   Button,
@@ -58,7 +58,8 @@ function Revoke({ rpc, id }: { rpc: "RevokeApiToken" | "RevokeToken"; id: string
 function TokenForm({ onCreated, onClose }: { onCreated(secret: string): void; onClose(): void }) {
   const namespace = useSession().user.bindings[0]?.namespace ?? "*";
   const [description, setDescription] = useState("");
-  const [bindings, setBindings] = useState<Binding[]>([{ role: "ROLE_VIEWER", namespace }]);
+  const role = useOnlyTasks() ? "ROLE_TASKS" : "ROLE_VIEWER";
+  const [bindings, setBindings] = useState<Binding[]>([{ role, namespace }]);
   const [days, setDays] = useState("30");
   const create = async () => {
     onCreated((await call("CreateApiToken", { description, bindings, ttlMs: `${Number(days) * DAY_MS}` })).bearerToken);

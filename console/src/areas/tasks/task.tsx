@@ -1,6 +1,6 @@
 import { Check, CircleCheck, Hand, Undo2, X } from "lucide-react";
 import { lazy, Suspense, useId, useState } from "react";
-import { ApiError, useAction, useApi } from "@/api";
+import { ApiError, useAction, useApi, useCan } from "@/api";
 import {
   Async,
   Button,
@@ -121,6 +121,8 @@ function Assignment({ task }: { task: Task }) {
 }
 
 function Body({ task }: { task: Task }) {
+  const run = `${task.workflow} #${task.runId}`;
+  const mayOpenRun = useCan("GetWorkflowRun", task.namespace);
   // A BPMN task shows the variables; the others have their title beside the input.
   const shown = task.type === "user" ? task.input : (task.input as { input?: unknown } | undefined)?.input;
   return (
@@ -134,7 +136,7 @@ function Body({ task }: { task: Task }) {
       {task.mayComplete &&
         (task.type === "approval" ? <Approval key={task.key} task={task} /> : <Answer key={task.key} task={task} />)}
       <p className="hint">
-        Part of <Link href={path`/runs/${task.namespace}/${task.runId}`}>{`${task.workflow} #${task.runId}`}</Link>
+        Part of {mayOpenRun ? <Link href={path`/runs/${task.namespace}/${task.runId}`}>{run}</Link> : run}
       </p>
     </>
   );
