@@ -58,6 +58,7 @@ class Plan:
     capabilities: tuple[int, ...] = ()
     owners: str = Owners.PROCESS.value  # of an upload. With any other, a download has its files' numeric owners
     durable: bool = False  # an upload ends by syncing its file system
+    exact: bool = False  # the archive has all that a snapshot keeps
 
 
 def main() -> None:
@@ -94,7 +95,7 @@ def _stop(_number: int, _frame: object) -> None:
 
 def upload(plan: Plan, root: int) -> Report:
     base, rename = _destination(plan, root)
-    unpacker = Unpacker(base, rename=rename, owners=Owners(plan.owners))
+    unpacker = Unpacker(base, rename=rename, owners=Owners(plan.owners), exact=plan.exact)
     # Whoever stops it closes its standard input as well: that end is met where nothing is half done.
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
     try:
@@ -109,9 +110,11 @@ def upload(plan: Plan, root: int) -> Report:
 
 
 def download(plan: Plan, root: int) -> Report:
-    descriptor = resolve(root, inside(plan), os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY)
+    descriptor = resolve(
+        root, inside(plan), os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY | (os.O_NOATIME if plan.exact else 0)
+    )
     name = last_name(plan.path)  # as it was asked for, which the other end insists on
-    packer = Packer(owners=Owners(plan.owners) is not Owners.PROCESS)
+    packer = Packer(owners=Owners(plan.owners) is not Owners.PROCESS, exact=plan.exact)
     folder = stat.S_ISDIR(os.fstat(descriptor).st_mode)
     for piece in packer.stream(descriptor, name or "root", contents=folder and (plan.contents or not name)):
         view = memoryview(piece)

@@ -41,6 +41,7 @@ KILLED: Final = "CopyKilled"
 _PATH_MAX: Final = 4096
 _COMPARED_MAX: Final = 4096
 _FILE_CAPABILITIES: Final = (0, 1, 3, 4)  # CHOWN, DAC_OVERRIDE, FOWNER, FSETID
+_XATTR_CAPABILITIES: Final = (21, 31)  # SYS_ADMIN for trusted.overlay.*, SETFCAP for security.capability
 
 OpenVolume = Callable[[pb.CopyOpen], contextlib.AbstractAsyncContextManager[Path]]
 """The directory of the volume, for the length of this copy. Raises FailedPrecondition."""
@@ -114,9 +115,10 @@ async def _compare(root: Path, asked: pb.FileComparison, stream: Stream) -> None
 
 
 async def _copy_volume(root: Path, asked: pb.CopyOpen, stream: Stream) -> None:
-    access = FileAccess(root=str(root), uid=0, capabilities=_FILE_CAPABILITIES)
+    capabilities = _FILE_CAPABILITIES + (_XATTR_CAPABILITIES if asked.keep_owners else ())
+    access = FileAccess(root=str(root), uid=0, capabilities=capabilities)
     owners = Owners.ARCHIVE if asked.keep_owners else Owners.DIRECTORY
-    process = await _start(replace(_plan(access, asked), owners=owners.value, durable=True))
+    process = await _start(replace(_plan(access, asked), owners=owners.value, durable=True, exact=asked.keep_owners))
     try:
         await _until_opened(process)
         log.info("copy.started", volume=asked.volume, uid=asked.volume_uid, upload=asked.upload)

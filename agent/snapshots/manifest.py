@@ -20,6 +20,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from cloudless.agent.storage.chunks.cipher import CHUNK_BYTES, STORED_BYTES_MAX
+from cloudless.archive.metadata import XATTR_PREFIXES
 from cloudless.errors import Corrupt
 
 ENTRIES_MAX: Final = 2_000_000
@@ -29,7 +30,6 @@ PACK: Final = re.compile(r"[0-9]{19}-[0-9a-f]{16}")
 DIGEST: Final = re.compile(r"[0-9a-f]{64}")
 # The only device that is kept is 0:0, with which overlayfs marks a deleted file.
 _TYPES: Final = (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK, stat.S_IFIFO, stat.S_IFSOCK, stat.S_IFCHR)
-_XATTRS: Final = (b"user.", b"system.posix_acl_", b"security.capability", b"trusted.overlay.")
 _OFFSET_MAX: Final = 2**63 - 1
 _TIME_NS_MAX: Final = 2**62 * 10**9
 
@@ -75,7 +75,7 @@ ROOT: Final = b"data"  # the directory of a volume's file system that containers
 
 def is_kept(xattr: bytes) -> bool:
     """Security labels belong to a node's policy, not to the data."""
-    return xattr.startswith(_XATTRS)
+    return xattr.startswith(XATTR_PREFIXES)
 
 
 def damaged(cause: str) -> Corrupt:

@@ -13,6 +13,7 @@ from typing import Final
 
 from cloudless.agent.snapshots import manifest
 from cloudless.agent.snapshots.manifest import Parents
+from cloudless.archive import metadata
 from cloudless.errors import FailedPrecondition
 
 _SAFELY: Final = os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOATIME | os.O_NOCTTY
@@ -97,15 +98,7 @@ class Tree:
 
 def data_ranges(descriptor: int, size: int) -> list[Range]:
     """The parts of the first `size` bytes that are not holes."""
-    ranges, end = [], 0
-    try:
-        while end < size and (start := os.lseek(descriptor, end, os.SEEK_DATA)) < size:
-            end = min(size, os.lseek(descriptor, start, os.SEEK_HOLE))
-            ranges.append((start, end))
-    except OSError as error:
-        if error.errno != errno.ENXIO:  # only a hole follows
-            raise
-    return ranges
+    return [(start, start + length) for start, length in metadata.data_ranges(descriptor, size)]
 
 
 def without(ranges: list[Range], removed: list[Range]) -> list[Range]:

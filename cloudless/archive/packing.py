@@ -5,9 +5,12 @@ from __future__ import annotations
 import os
 import stat
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from typing import Final
 
+from cloudless.archive import metadata
 from cloudless.archive.report import Report
+from cloudless.archive.sparse import Range, Sparse, coalesced
 from cloudless.archive.tarstream import END, BadArchive, Entry, Kind, header, padding
 
 DEPTH_MAX: Final = 256
@@ -17,12 +20,18 @@ _FOLDER: Final = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_DIRECTORY
 
 
 class Packer:
-    """`stream` yields the archive. What cannot be read is left out and named in `report`; so are sockets, pipes and
-    devices. Links are stored as links, never followed."""
+    """`stream` yields the archive. What cannot be read is left out and named in `report`; so are devices, and
+    without `exact` sockets and pipes. Links are stored as links, never followed."""
 
-    def __init__(self, *, told: Callable[[int], None] = lambda count: None, owners: bool = False) -> None:
-        """`told` hears of content as it is read, in bytes. Without `owners`, everything belongs to root."""
-        self._owners = owners
+    def __init__(
+        self, *, told: Callable[[int], None] = lambda count: None, owners: bool = False, exact: bool = False
+    ) -> None:
+        """`told` hears of content as it is read, in bytes. Without `owners`, everything belongs to root. `exact`, for
+        root on Linux: the archive has all that a snapshot keeps."""
+        self._owners = owners or exact
+        self._exact = exact
+        self._no_atime = os.O_NOATIME if exact else 0
+        self._linked: dict[tuple[int, int], tuple[str, int]] = {}  # by inode: its first name, and how many may follow
         self.report = Report()
         self._told = told
 
@@ -34,8 +43,8 @@ class Packer:
             yield from self._file(descriptor, name, status)
         elif stat.S_ISDIR(status.st_mode):
             prefix = "" if contents else f"{name}/"
-            if not contents:
-                yield header(self._entry(name, Kind.DIRECTORY, status))
+            if self._exact or not contents:
+                yield header(self._entry("." if contents else name, Kind.DIRECTORY, status, descriptor))
             yield from self._tree(descriptor, prefix)
         else:
             self.report.leave_out(name, "not a file or directory")
@@ -60,8 +69,8 @@ class Packer:
                     elif len(levels) >= DEPTH_MAX:
                         self.report.leave_out(path, f"directories are nested more than {DEPTH_MAX} levels deep")
                     else:
-                        head = header(self._entry(path, Kind.DIRECTORY, status))
-                        below = os.open(item.name, _FOLDER, dir_fd=folder)
+                        head = header(self._entry(path, Kind.DIRECTORY, status, metadata.path_in(folder, item.name)))
+                        below = os.open(item.name, _FOLDER | self._no_atime, dir_fd=folder)
                         try:
                             levels.append((below, f"{path}/", os.scandir(below)))
                         except OSError:
@@ -76,12 +85,17 @@ class Packer:
                 os.close(folder)
 
     def _leaf(self, folder: int, name: str, path: str, status: os.stat_result) -> Iterator[bytes]:
-        if stat.S_ISLNK(status.st_mode):
-            entry = self._entry(path, Kind.SYMLINK, status, target=os.readlink(name, dir_fd=folder))
-            yield header(entry)
-            self.report.files += 1
+        inode, place = (status.st_dev, status.st_ino), metadata.path_in(folder, name)
+        first, left = self._linked.pop(inode, ("", status.st_nlink))
+        before = self.report.files
+        if first and status.st_nlink > 1:
+            yield from self._bare(self._entry(path, Kind.HARDLINK, status, place, target=first))
+        elif stat.S_ISLNK(status.st_mode):
+            yield from self._bare(
+                self._entry(path, Kind.SYMLINK, status, place, target=os.readlink(name, dir_fd=folder))
+            )
         elif stat.S_ISREG(status.st_mode):
-            file = os.open(name, _FILE, dir_fd=folder)
+            file = os.open(name, _FILE | self._no_atime, dir_fd=folder)
             try:
                 opened = os.fstat(file)
                 if not stat.S_ISREG(opened.st_mode):
@@ -89,37 +103,45 @@ class Packer:
                 yield from self._file(file, path, opened)
             finally:
                 os.close(file)
+        elif self._exact and not status.st_rdev and not stat.S_ISBLK(status.st_mode):
+            entry = self._entry(path, Kind.OTHER, status, place)
+            yield from self._bare(replace(entry, special=stat.S_IFMT(status.st_mode)))
         else:
             self.report.leave_out(path, "not a file, directory or link")
+        if self._exact and min(left, status.st_nlink) > 1 and self.report.files > before:
+            self._linked[inode] = (first or path, left - 1)
+
+    def _bare(self, entry: Entry) -> Iterator[bytes]:
+        yield header(entry)
+        self.report.files += 1
 
     def _file(self, file: int, path: str, status: os.stat_result) -> Iterator[bytes]:
         if not status.st_size and os.read(file, 1):
             self.report.leave_out(path, "the file does not report its size; read it with `exec -- cat`")
             return
-        yield header(self._entry(path, Kind.FILE, status))
-        left = status.st_size
-        while left:
-            try:
-                data = os.read(file, min(_READ_BYTES, left))
-                cause = "shrank while it was read"
-            except OSError as error:
-                data, cause = b"", error.strerror or str(error)
-            if not data:  # its header says how long it is: the rest is filled up
-                self.report.leave_out(path, cause)
-                while left:
-                    yield bytes(min(_READ_BYTES, left))
-                    left -= min(_READ_BYTES, left)
-                break
-            left -= len(data)
-            self.report.bytes += len(data)
-            self._told(len(data))
-            yield data
-        else:
+        entry = self._entry(path, Kind.FILE, status, file)
+        ranges: tuple[Range, ...] = ((0, entry.size),)
+        if self._exact and entry.size and (found := coalesced(metadata.data_ranges(file, entry.size))) != ranges:
+            ranges, sparse = found, Sparse(entry.size, found)
+            entry = replace(entry, size=sparse.stored_bytes, sparse=sparse)
+        yield header(entry)
+        left = entry.size
+        try:
+            for data in _read(file, ranges):
+                left -= len(data)
+                self.report.bytes += len(data)
+                self._told(len(data))
+                yield data
             self.report.files += 1
-        yield padding(status.st_size)
+        except OSError as error:  # its header says how long it is: the rest is filled up
+            self.report.leave_out(path, error.strerror or str(error))
+            for start in range(0, left, _READ_BYTES):
+                yield bytes(min(_READ_BYTES, left - start))
+        yield padding(entry.size)
 
-    def _entry(self, path: str, kind: Kind, status: os.stat_result, *, target: str = "") -> Entry:
-        return Entry(
+    def _entry(self, path: str, kind: Kind, status: os.stat_result, place: int | str, *, target: str = "") -> Entry:
+        """`place`: a descriptor or path of the file."""
+        entry = Entry(
             path,
             kind,
             mode=stat.S_IMODE(status.st_mode),
@@ -129,3 +151,16 @@ class Packer:
             uid=status.st_uid if self._owners else 0,
             gid=status.st_gid if self._owners else 0,
         )
+        if not self._exact:
+            return entry
+        return replace(entry, mtime_ns=status.st_mtime_ns, atime_ns=status.st_atime_ns, xattrs=metadata.xattrs(place))
+
+
+def _read(file: int, ranges: tuple[Range, ...]) -> Iterator[bytes]:
+    for start, length in ranges:
+        offset, end = start, start + length
+        while offset < end:
+            if not (data := os.pread(file, min(_READ_BYTES, end - offset), offset)):
+                raise OSError(0, "shrank while it was read")
+            offset += len(data)
+            yield data

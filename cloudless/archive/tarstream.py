@@ -1,4 +1,5 @@
-"""Reads and writes tar as a stream (POSIX.1-2001 ustar and pax; GNU long names when reading).
+"""Reads and writes tar as a stream (POSIX.1-2001 ustar and pax, with GNU tar's sparse files and extended attributes;
+GNU long names when reading).
 
 Input is untrusted: every number is checked, every buffer is bounded regardless of the headers, and every step makes
 progress. Names are strings with surrogate escapes, so any file name round-trips.
@@ -8,9 +9,13 @@ from __future__ import annotations
 
 import dataclasses
 import enum
+import re
+import stat
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Final
+
+from cloudless.archive.sparse import RANGES_MAX, Sparse
 
 BLOCK: Final = 512
 END: Final = bytes(2 * BLOCK)
@@ -22,6 +27,11 @@ _OCTAL_ID_MAX: Final = 8**7 - 1
 _ID_MAX: Final = 2**32 - 2
 _SIZE_MAX: Final = 1 << 62
 _LONG_NAME, _LONG_LINK, _PAX, _PAX_GLOBAL, _SPARSE = b"L", b"K", b"x", b"g", b"S"
+_SPECIAL: Final = {b"3": stat.S_IFCHR, b"6": stat.S_IFIFO}
+_KEYS: Final = ("path", "linkpath", "size", "mtime", "atime", "uid", "gid")
+_XATTR: Final = "SCHILY.xattr."
+_GNU_SPARSE: Final = "GNU.sparse."
+_TIME: Final = re.compile(r"(-?)([0-9]{1,18})(?:\.([0-9]{0,9})[0-9]*)?")
 
 
 class BadArchive(ValueError):
@@ -43,7 +53,8 @@ _KINDS: Final = {b"0": Kind.FILE, b"\0": Kind.FILE, b"7": Kind.FILE, b"1": Kind.
 @dataclass(frozen=True, slots=True)
 class Entry:
     """`size` is that of the content that follows, 0 for all but files. `mode` is the permissions alone. `target` is
-    where a link leads."""
+    where a link leads. `special` is the type of a pipe, a socket, or the character device 0:0 with which overlayfs
+    marks a deleted file; else 0. `mtime_ns` and `atime_ns` are None where the archive has only `mtime_s`."""
 
     path: str
     kind: Kind
@@ -53,6 +64,11 @@ class Entry:
     target: str = ""
     uid: int = dataclasses.field(default=0, compare=False)
     gid: int = dataclasses.field(default=0, compare=False)
+    special: int = dataclasses.field(default=0, compare=False)
+    mtime_ns: int | None = dataclasses.field(default=None, compare=False)
+    atime_ns: int | None = dataclasses.field(default=None, compare=False)
+    xattrs: tuple[tuple[bytes, bytes], ...] = ()
+    sparse: Sparse | None = None
 
 
 class Done(enum.Enum):
@@ -87,22 +103,46 @@ def header(entry: Entry) -> bytes:
         name += b"/"
     if not 0 < len(name) <= NAME_BYTES_MAX or len(target) > NAME_BYTES_MAX or b"\0" in name + target:
         raise BadArchive(f"the name {entry.path[:80]!r} is too long")
-    records = b""
+    records, holes = _metadata_records(entry), b""
+    if entry.sparse is not None:
+        records += _record(b"GNU.sparse.major", b"1") + _record(b"GNU.sparse.minor", b"0")
+        records += _record(b"GNU.sparse.name", name) + _record(b"GNU.sparse.realsize", b"%d" % entry.sparse.size)
+        # A reader that does not know the format must not put the map and the ranges in the file's place.
+        name = (b"GNUSparseFile.0/" + name.rpartition(b"/")[2])[:_NAME]
+        holes = entry.sparse.encoded()
+        holes += padding(len(holes))
+    elif entry.size > _OCTAL_MAX:
+        records += _record(b"size", str(entry.size).encode())
     if len(name) > _NAME:
         records += _record(b"path", name)
     if len(target) > _NAME:
         records += _record(b"linkpath", target)
-    if entry.size > _OCTAL_MAX:
-        records += _record(b"size", str(entry.size).encode())
-    for key, number in ((b"uid", entry.uid), (b"gid", entry.gid)):
-        if number > _OCTAL_ID_MAX:
-            records += _record(key, str(number).encode())
-    owner = entry.uid, entry.gid
-    block = _block(name, target, entry.kind.value, mode=entry.mode, size=entry.size, mtime_s=entry.mtime_s, owner=owner)
+    if len(records) > _META_BYTES_MAX:
+        raise BadArchive("its extended attributes are too large")
+    kind, mode = entry.kind.value, entry.mode & 0o7777
+    if entry.special:
+        # Tar has no type for a socket. Other readers make a pipe of it, and ignore the type in the mode.
+        kind = b"3" if entry.special == stat.S_IFCHR else b"6"
+        mode |= stat.S_IFSOCK if entry.special == stat.S_IFSOCK else 0
+    size, owner = len(holes) + entry.size, (entry.uid, entry.gid)
+    block = _block(name, target, kind, mode=mode, size=size, mtime_s=entry.mtime_s, owner=owner)
     if not records:
         return block
     extra = _block(b"pax", b"", _PAX, mode=0o644, size=len(records), mtime_s=0)
-    return extra + records + padding(len(records)) + block
+    return extra + records + padding(len(records)) + block + holes
+
+
+def _metadata_records(entry: Entry) -> bytes:
+    records = b""
+    for key, number in ((b"uid", entry.uid), (b"gid", entry.gid)):
+        if number > _OCTAL_ID_MAX:
+            records += _record(key, str(number).encode())
+    for key, time_ns in ((b"mtime", entry.mtime_ns), (b"atime", entry.atime_ns)):
+        if time_ns is not None:
+            records += _record(key, b"%s%d.%09d" % (b"-" * (time_ns < 0), *divmod(abs(time_ns), 10**9)))
+    for name, value in entry.xattrs:
+        records += _record(_XATTR.encode() + name.replace(b"%", b"%25").replace(b"=", b"%3D"), value)
+    return records
 
 
 def padding(size: int) -> bytes:
@@ -131,9 +171,9 @@ def _block(
 ) -> bytes:
     fields = (
         name[:_NAME].ljust(_NAME, b"\0"),
-        _octal(mode & 0o7777, 8),
+        _octal(mode, 8),
         *(_octal(number if number <= _OCTAL_ID_MAX else 0, 8) for number in owner),
-        _octal(size if size <= _OCTAL_MAX else 0, 12),
+        _octal(size, 12) if size <= _OCTAL_MAX else b"\x80" + size.to_bytes(11, "big"),
         _octal(min(max(mtime_s, 0), _OCTAL_MAX), 12),
         b" " * 8,
         kind,
@@ -148,7 +188,10 @@ class Decoder:
     """Feed it the stream in any pieces: it gives entries, the content of files in pieces, and DONE after each file's.
     Holds at most one block, or one bounded header, at a time."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, sparse: bool = False) -> None:
+        """`sparse`: the caller heeds `Entry.sparse`. Otherwise a sparse file is an error."""
+        self._takes_sparse = sparse
+        self._map: _Map | None = None  # of the entry that is given when this is complete
         self.ended = False  # the archive's own end was seen; what follows it is ignored
         self._buffer = bytearray()
         self._wanted = BLOCK
@@ -193,6 +236,9 @@ class Decoder:
                             yield DONE
 
     def _take(self, collected: bytes) -> Entry | None:
+        if self._map is not None:
+            self._map.add(collected)
+            return self._mapped(self._map)
         if self._meta:
             kind, self._meta = self._meta, b""
             self._remember(kind, collected[: self._meta_size])
@@ -215,12 +261,24 @@ class Decoder:
             self._meta, self._meta_size = kind, size
             self._wanted = size + len(padding(size))
             return None
-        if kind == _SPARSE:
-            raise BadArchive("sparse files are not supported")
-        return self._entry(block, kind, size)
-
-    def _entry(self, block: bytes, kind: bytes, size: int) -> Entry:
         said, self._next = self._next, {}
+        entry = self._entry(block, kind, size, said)
+        if kind != _SPARSE and not any(key.startswith(_GNU_SPARSE) for key in said):
+            return self._begun(entry)
+        if not self._takes_sparse or entry.kind is not Kind.FILE:
+            raise BadArchive("sparse files are not supported")
+        return self._mapped(_Map(entry, block, said))
+
+    def _mapped(self, found: _Map) -> Entry | None:
+        self._map = None if found.is_complete else found
+        return self._begun(found.entry()) if found.is_complete else None
+
+    def _begun(self, entry: Entry) -> Entry:
+        self._content, self._skip = entry.size, len(padding(entry.size))
+        self._in_file = entry.kind is Kind.FILE
+        return entry if self._in_file else replace(entry, size=0)
+
+    def _entry(self, block: bytes, kind: bytes, size: int, said: dict[str, str]) -> Entry:
         if "size" in said:
             size = _decimal(said["size"])
         before_1970 = said.get("mtime", "").startswith("-")
@@ -229,27 +287,28 @@ class Decoder:
             mtime_s = 0 if before_1970 else _decimal(said["mtime"].partition(".")[0])
         if size > _SIZE_MAX:
             raise BadArchive(f"a file is too large: {size} bytes")
-        path = said.get("path") or _ustar_name(block)
+        path = said.get("GNU.sparse.name") or said.get("path") or _ustar_name(block)
         target = said.get("linkpath") or _text(block[157:257])
         if not path or len(_bytes(path)) > NAME_BYTES_MAX or len(_bytes(target)) > NAME_BYTES_MAX:
             raise BadArchive("a name is empty or too long")
         if "\0" in path + target:
             raise BadArchive("a name contains a NUL byte")
-        self._content, self._skip = size, len(padding(size))
+        mode = _number(block[100:108], "mode")
         entry = Entry(
             path,
-            _KINDS.get(kind, Kind.OTHER),
-            mode=_number(block[100:108], "mode") & 0o7777,
+            Kind.FILE if kind == _SPARSE else _KINDS.get(kind, Kind.OTHER),
+            mode=mode & 0o7777,
             size=size,
             mtime_s=min(mtime_s, _OCTAL_MAX),
             target=target,
             uid=_id(said.get("uid"), block[108:116]),
             gid=_id(said.get("gid"), block[116:124]),
+            special=_special(kind, mode, block),
+            mtime_ns=_time_ns(said.get("mtime", "")),
+            atime_ns=_time_ns(said.get("atime", "")),
+            xattrs=tuple((_xattr_name(key), _bytes(value)) for key, value in said.items() if key.startswith(_XATTR)),
         )
-        if entry.kind is Kind.FILE and path.endswith("/"):
-            entry = replace(entry, kind=Kind.DIRECTORY)
-        self._in_file = entry.kind is Kind.FILE
-        return entry if self._in_file else replace(entry, size=0)
+        return replace(entry, kind=Kind.DIRECTORY) if entry.kind is Kind.FILE and path.endswith("/") else entry
 
     def _remember(self, kind: bytes, content: bytes) -> None:
         if kind == _LONG_NAME:
@@ -257,11 +316,92 @@ class Decoder:
         elif kind == _LONG_LINK:
             self._next["linkpath"] = _text(content)
         elif kind == _PAX:
+            numbers = []
             for key, value in _records(content):
-                if key.startswith("GNU.sparse"):
-                    raise BadArchive("sparse files are not supported")
-                if key in ("path", "linkpath", "size", "mtime", "uid", "gid"):
+                if key in ("GNU.sparse.offset", "GNU.sparse.numbytes"):  # format 0.0 repeats them
+                    numbers.append(value)
+                elif key in _KEYS or key.startswith((_XATTR, _GNU_SPARSE)):
                     self._next[key] = value
+            if numbers:
+                self._next["GNU.sparse.map"] = ",".join(numbers)
+            if sum(len(key) + len(value) for key, value in self._next.items()) > 2 * _META_BYTES_MAX:
+                raise BadArchive("the extended headers of a file are too large")
+
+
+class _Map:
+    """Collects the map of a sparse file. It is in the pax header (formats 0.0 and 0.1), in the first blocks of the
+    content (1.0), or in the header and the blocks after it (old GNU)."""
+
+    def __init__(self, entry: Entry, block: bytes, said: dict[str, str]) -> None:
+        self.is_complete = False
+        self._entry, self._stored_bytes = entry, entry.size
+        self._numbers: list[int] = []  # offset, length, offset, ...
+        self._count: int | None = None
+        self._digits = b""
+        self._is_old = block[156:157] == _SPARSE
+        if self._is_old:
+            self._size = _number(block[483:495], "size")
+            self._add_old(block[386:483])
+            return
+        self._size = _decimal(said.get("GNU.sparse.realsize") or said.get("GNU.sparse.size", ""))
+        if "GNU.sparse.map" in said:
+            self._numbers, self.is_complete = [_decimal(each) for each in said["GNU.sparse.map"].split(",")], True
+        elif said.get("GNU.sparse.major") != "1":
+            raise BadArchive("the format of a sparse file is not known")
+
+    def add(self, block: bytes) -> None:
+        if self._is_old:
+            self._add_old(block[:505])
+        else:
+            self._add_lines(block)
+        if len(self._numbers) > 2 * RANGES_MAX:
+            raise BadArchive(f"a sparse file has more than {RANGES_MAX} ranges")
+
+    def entry(self) -> Entry:
+        sparse = Sparse(self._size, tuple(zip(self._numbers[::2], self._numbers[1::2], strict=False)))
+        if self._size > _SIZE_MAX or not sparse.is_ordered() or sparse.stored_bytes != self._stored_bytes:
+            raise BadArchive("the map of a sparse file is damaged")
+        return replace(self._entry, size=self._stored_bytes, sparse=sparse)
+
+    def _add_old(self, fields: bytes) -> None:
+        """Numbers of 12 bytes, then a byte that says whether another block follows."""
+        numbers = (fields[at : at + 12] for at in range(0, len(fields) - 1, 12))
+        self._numbers += [_number(each, "sparse") for each in numbers if any(each)]
+        self.is_complete = not fields[-1]
+
+    def _add_lines(self, block: bytes) -> None:
+        self._stored_bytes -= BLOCK
+        *lines, self._digits = (self._digits + block).split(b"\n")
+        for line in lines:
+            if self._count is None:
+                self._count = _decimal(line.decode("latin-1"))
+            else:
+                self._numbers.append(_decimal(line.decode("latin-1")))
+            if len(self._numbers) == 2 * self._count:
+                self.is_complete = True
+                return
+        if self._stored_bytes <= 0 or len(self._digits) > 20:
+            raise BadArchive("the map of a sparse file is damaged")
+
+
+def _special(kind: bytes, mode: int, block: bytes) -> int:
+    found = _SPECIAL.get(kind, 0)
+    if found == stat.S_IFCHR and block[329:345].strip(b"0 \0"):  # the numbers of a real device
+        return 0
+    return stat.S_IFSOCK if found == stat.S_IFIFO and mode & 0o170000 == stat.S_IFSOCK else found
+
+
+def _time_ns(text: str) -> int | None:
+    if (match := _TIME.fullmatch(text)) is None:
+        return None
+    time_ns = int(match[2]) * 10**9 + int((match[3] or "").ljust(9, "0"))
+    return -time_ns if match[1] else time_ns
+
+
+def _xattr_name(key: str) -> bytes:
+    if "\0" in key:
+        raise BadArchive("a name contains a NUL byte")
+    return _bytes(key.removeprefix(_XATTR)).replace(b"%3D", b"=").replace(b"%25", b"%")
 
 
 def _records(content: bytes) -> Iterator[tuple[str, str]]:

@@ -15,6 +15,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
+from cloudless.archive import metadata
 from cloudless.archive.report import Report
 from cloudless.archive.tarstream import BadArchive, Decoder, Done, Entry, Kind, parts
 
@@ -23,6 +24,8 @@ _READABLE_FOLDER: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CL
 _NEW: Final = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 _PRESENT: Final = os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
 _SHARED: Final = stat.S_ISGID | stat.S_IWGRP  # a directory whose group may write all that is in it
+_ITSELF: Final = getattr(os, "O_PATH", 0) | os.O_NOFOLLOW | os.O_CLOEXEC
+_PAGE_BYTES: Final = 4096
 _COPY_BYTES: Final = 1 << 20
 _CLOSED_FOLDERS_MAX: Final = 100_000
 # What concerns one name only: it is left out, and the rest is copied.
@@ -30,7 +33,7 @@ _OF_THE_NAME: Final = frozenset(
     {
         errno.EACCES, errno.EPERM, errno.EROFS, errno.EEXIST, errno.EISDIR, errno.ENOTDIR, errno.ENOTEMPTY,
         errno.ELOOP, errno.ENAMETOOLONG, errno.EINVAL, errno.ETXTBSY, errno.EBUSY, errno.ENOENT, errno.ENXIO,
-        errno.EXDEV, errno.EMLINK,
+        errno.EXDEV, errno.EMLINK, errno.ENOTSUP, errno.ERANGE, errno.E2BIG,
     }
 )  # fmt: skip
 
@@ -49,7 +52,8 @@ class Unpacker:
     `rename`: all entries must be below one first component, which is replaced by this; None: names are taken as they
     are. `only`: that first component must be this one; empty: any. `mode_mask` is what of the permissions is kept.
     `inward`, for an archive of strangers: symbolic links that could lead out of what is unpacked are left out, and hard
-    links, which could be to anything that was there before.
+    links, which could be to anything that was there before. `exact`, for root on Linux: restores all that a snapshot
+    keeps.
     """
 
     def __init__(
@@ -61,6 +65,7 @@ class Unpacker:
         mode_mask: int = 0o7777,
         inward: bool = False,
         owners: Owners = Owners.PROCESS,
+        exact: bool = False,
     ) -> None:
         """`base`: an open folder, which stays open."""
         self.report = Report()
@@ -70,7 +75,9 @@ class Unpacker:
         self._mode_mask = mode_mask
         self._inward = inward
         self._owners = owners
-        self._decoder = Decoder()
+        self._exact = exact
+        self._unfinished: list[tuple[tuple[str, ...], Entry]] = []  # with `exact`: folders above the present entry
+        self._decoder = Decoder(sparse=True)
         self._first = only
         self._file: _File | None = None
         self._held: tuple[tuple[str, ...], int] | None = None  # the last folder, open
@@ -90,6 +97,7 @@ class Unpacker:
         """At the stream's end. Raises BadArchive where the archive is not whole."""
         if not self._decoder.ended:
             raise BadArchive("the archive ended too early")
+        self._finish_folders(None)
         for path, mode in reversed(self._closed):
             try:
                 folder = self._open(path, make=False)
@@ -112,24 +120,55 @@ class Unpacker:
 
     def _begin(self, entry: Entry) -> None:
         path = self._renamed(parts(entry.path))
-        if not path:
-            return  # the folder itself
+        self._finish_folders(path)
+        if not path:  # the folder itself
+            self._unfinished += [(path, entry)] if self._updates_folder(entry) else []
+            return
         try:
             if entry.kind is Kind.DIRECTORY:
                 self._folder(path, entry)
             elif entry.kind is Kind.FILE:
                 parent = self._open(path[:-1])
-                self._file = _File(path[-1], entry, *self._access(parent, path[-1], entry))  # before it is opened
-                self._file.open(parent)
+                self._file = _File(path[-1], entry, *self._access(parent, path[-1], entry), exact=self._exact)
+                self._file.open(parent)  # after `abandon` can find it
             elif entry.kind is Kind.SYMLINK:
                 self._symlink(path, entry)
             elif entry.kind is Kind.HARDLINK:
                 self._hardlink(path, entry.target)
+            elif self._exact and entry.special:
+                self._special(path, entry)
             else:
                 self.report.leave_out("/".join(path), "not a file, directory or link")
         except OSError as error:
             self._file = None
             self._left_out("/".join(path), error)
+
+    def _updates_folder(self, entry: Entry) -> bool:
+        """Whether a folder that exists gets the entry's owner and mode. A backup has access times; a plain `tar c .`
+        has none, and must not take the volume from the user of its containers."""
+        return self._exact and entry.kind is Kind.DIRECTORY and entry.atime_ns is not None
+
+    def _finish_folders(self, following: tuple[str, ...] | None) -> None:
+        """A folder gets its times and its default ACL when all that is in it has been written."""
+        while self._unfinished:
+            path, entry = self._unfinished[-1]
+            if following is not None and len(following) > len(path) and following[: len(path)] == path:
+                return
+            self._unfinished.pop()
+            try:
+                metadata.restore(self._open(path, make=False), entry)
+            except OSError as error:
+                self._left_out("/".join(path) or ".", error)
+
+    def _special(self, path: tuple[str, ...], entry: Entry) -> None:
+        parent = self._open(path[:-1])
+
+        def make(temporary: str) -> None:
+            os.mknod(temporary, entry.special | 0o600, 0, dir_fd=parent)
+            _restore(parent, temporary, entry)
+
+        _place(parent, path[-1], make)
+        self.report.files += 1
 
     def _access(self, parent: int, name: str, entry: Entry) -> tuple[int, tuple[int, int] | None]:
         """The mode and the owner of a new entry; None: this process."""
@@ -182,7 +221,9 @@ class Unpacker:
             os.mkdir(path[-1], 0o700, dir_fd=parent)
         except FileExistsError:
             os.close(os.open(path[-1], _FOLDER, dir_fd=parent))  # raises where it is none, or a link to one
+            self._unfinished += [(path, entry)] if self._updates_folder(entry) else []
             return
+        self._unfinished += [(path, entry)] if self._exact else []
         made = os.open(path[-1], _READABLE_FOLDER, dir_fd=parent)
         try:
             if owner is not None:
@@ -201,7 +242,9 @@ class Unpacker:
         parent = self._open(path[:-1])
         _, owner = self._access(parent, path[-1], entry)
         _place(parent, path[-1], lambda temporary: os.symlink(target, temporary, dir_fd=parent))
-        if owner is not None:
+        if self._exact:
+            _restore(parent, path[-1], entry)
+        elif owner is not None:
             os.chown(path[-1], *owner, dir_fd=parent, follow_symlinks=False)
         self.report.files += 1
 
@@ -268,7 +311,14 @@ class _File:
     """A file that is being written: beside its place, and moved there when it is whole. Where the folder cannot be
     written but the file can (it is mounted, say), in its place."""
 
-    def __init__(self, name: str, entry: Entry, mode: int, owner: tuple[int, int] | None = None) -> None:
+    def __init__(
+        self, name: str, entry: Entry, mode: int, owner: tuple[int, int] | None = None, *, exact: bool = False
+    ) -> None:
+        self._entry, self._exact = entry, exact
+        self._ranges = iter(((0, entry.size),) if entry.sparse is None else entry.sparse.ranges)
+        self._offset = self._left = 0  # in the present range
+        # An archive without access times was not made by an exact packer, and has zeros where its files had holes.
+        self._finds_holes = exact and entry.sparse is None and entry.atime_ns is None
         self._owner = owner
         self.name = name
         self.size = entry.size
@@ -298,15 +348,22 @@ class _File:
     def write(self, data: bytes) -> None:
         view = memoryview(data)
         while view:
-            view = view[os.write(self._descriptor, view) :]
+            while not self._left:
+                self._offset, self._left = next(self._ranges)
+            count = min(len(view), self._left)
+            is_hole = False
+            if self._finds_holes:
+                count, is_hole = _run(view[:count], self._offset)
+            if not is_hole:
+                count = os.pwrite(self._descriptor, view[:count], self._offset)
+            view, self._offset, self._left = view[count:], self._offset + count, self._left - count
 
     def complete(self) -> None:
         try:
+            if self._entry.sparse is not None or self._finds_holes:
+                os.ftruncate(self._descriptor, self.size if self._entry.sparse is None else self._entry.sparse.size)
             if self._temporary:
-                if self._owner is not None:
-                    os.fchown(self._descriptor, *self._owner)
-                os.fchmod(self._descriptor, self._mode)
-                os.utime(self._descriptor, (self._mtime_s, self._mtime_s))
+                self._set_metadata()
                 try:
                     os.rename(self._temporary, self.name, src_dir_fd=self._parent, dst_dir_fd=self._parent)
                 except OSError as error:
@@ -329,6 +386,15 @@ class _File:
             if descriptor >= 0:
                 os.close(descriptor)
 
+    def _set_metadata(self) -> None:
+        if self._exact:
+            metadata.restore(self._descriptor, self._entry)
+            return
+        if self._owner is not None:
+            os.fchown(self._descriptor, *self._owner)
+        os.fchmod(self._descriptor, self._mode)
+        os.utime(self._descriptor, (self._mtime_s, self._mtime_s))
+
     def _into_place(self, busy: OSError) -> None:
         """Something is mounted on the name: its content is replaced instead."""
         target = _present(self._parent, self.name, busy)
@@ -341,6 +407,27 @@ class _File:
         finally:
             os.close(target)
         os.unlink(self._temporary, dir_fd=self._parent)
+
+
+def _run(data: memoryview, offset: int) -> tuple[int, bool]:
+    """How many of the first bytes are in pages of one kind, and whether that kind has only zeros."""
+    end = min(len(data), _PAGE_BYTES - offset % _PAGE_BYTES)
+    is_hole = _is_zero(data[:end])
+    while end < len(data) and _is_zero(data[end : end + _PAGE_BYTES]) is is_hole:
+        end += _PAGE_BYTES
+    return min(end, len(data)), is_hole
+
+
+def _is_zero(data: memoryview) -> bool:
+    return bytes(data) == bytes(len(data))
+
+
+def _restore(parent: int, name: str, entry: Entry) -> None:
+    itself = os.open(name, _ITSELF, dir_fd=parent)
+    try:
+        metadata.restore(itself, entry)
+    finally:
+        os.close(itself)
 
 
 def _present(parent: int, name: str, otherwise: OSError) -> int:

@@ -437,7 +437,8 @@ DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "per_replica": "Gives each replica its own Volume, named VOLUME-WORKLOAD-ORDINAL; needs ordinals.",
         "start_empty": "Whether a new volume stays empty, instead of starting as a copy of the image's directory.",
         "copy_from": (
-            "Name of another volume of the workload whose files are copied into this one, each again when it changes."
+            "Name of another volume of the workload whose files are copied into this one, each again when it changes, "
+            "unless the application has changed it."
         ),
     },
     spec.HostPathVolume: {

@@ -6,6 +6,7 @@ import io
 import json
 import os
 import shutil
+import stat
 import subprocess
 import sys
 import tarfile
@@ -168,10 +169,60 @@ def test_cp_reaches_a_volume_without_a_replica(fabric: LocalFabric, tmp_path: Pa
     with tarfile.open(fileobj=io.BytesIO(piped(fabric, "cp", "volume/restored:/", "-"))) as archive:
         owners = {member.name: (member.uid, member.gid) for member in archive}
         assert archive.getmember("owned").mode == 0o700
-    assert owners == {"up": (0, 0)} | dict.fromkeys(("owned", "owned/rows", "owned/added"), (999, 3_000_000))
+    assert owners == {".": (0, 0), "up": (0, 0)} | dict.fromkeys(
+        ("owned", "owned/rows", "owned/added"), (999, 3_000_000)
+    )
     fabric.ctl("cp", "volume/restored:owned/rows", str(tmp_path / "back"))
     assert (tmp_path / "back").read_text() == "rows"
     fabric.ctl("volume", "delete", "source", "restored")
+
+
+def test_the_archive_of_a_volume_fits_a_volume_of_the_same_size(fabric: LocalFabric, tmp_path: Path) -> None:
+    roots = []
+    for name in ("full", "same"):
+        fabric.ctl("volume", "create", name, "--size", "32Mi", "--node", "n1")
+        fabric.ctl("cp", f"volume/{name}:/", str(tmp_path))  # the node mounts it
+        (root,) = (fabric.directory / "agents/n1/persistent" / status(fabric, name)["uid"]).glob("*/data")
+        roots.append(root)
+    full, same = roots
+    with (full / "a").open("wb") as file:
+        file.write(os.urandom(12 * MIB))
+        file.truncate(3 * 2**30)
+    for name in "bc":
+        os.link(full / "a", full / name)
+    os.mknod(full / "deleted", stat.S_IFCHR | 0o600, 0)
+    os.chown(full, 999, 999)
+    attributes = {"trusted.overlay.opaque": b"y", "security.capability": b"\1\0\0\2\0\4" + bytes(14), "user.a": b"1"}
+    for name, value in attributes.items():
+        os.setxattr(full / "a", name, value)
+
+    archive = piped(fabric, "cp", "volume/full:/", "-")
+    assert len(archive) < 13 * MIB
+    piped(fabric, "cp", "-", "volume/same:/", stdin=archive)
+    for name in (".", "a", "c", "deleted"):
+        for fact in ("st_mode", "st_uid", "st_size", "st_nlink", "st_mtime_ns"):
+            assert getattr((same / name).stat(), fact) == getattr((full / name).stat(), fact), (name, fact)
+    assert {name: os.getxattr(same / "b", name) for name in attributes} == attributes
+    fabric.ctl("volume", "delete", "full", "same")
+
+
+def test_a_large_directory_is_not_uploaded_over_files_that_were_restored(fabric: LocalFabric, tmp_path: Path) -> None:
+    service = {"image": IMAGE, "command": "sleep 100000", "volumes": ["./data:/data"], "stop_grace_period": "0s"}
+    (tmp_path / "compose.yaml").write_text(json.dumps({"name": "big", "services": {"big": service}}))
+    (tmp_path / "data").mkdir()
+    for name, text in (("data/large", "x" * MIB), ("data/db", "stale"), ("db", "restored")):
+        (tmp_path / name).write_text(text)
+    names = fabric.ctl("apply", "-f", str(tmp_path), "--dry-run=client", "-o", "name").stdout.split()
+    (volume,) = (name for name in names if name.startswith("volume/"))
+    create = ("volume", "create", volume.partition("/")[2], "--size", "32Mi", "--node", "n1")
+    for is_restored, wanted in ((True, "restored"), (False, "stale")):
+        fabric.ctl(*create)
+        if is_restored:
+            fabric.ctl("cp", str(tmp_path / "db"), f"{volume}:/")
+        said = fabric.ctl("apply", "-f", str(tmp_path), "--take-over").stderr
+        fabric.ctl("cp", f"{volume}:/db", str(tmp_path / "found"))
+        assert ((tmp_path / "found").read_text(), "already has files" in said) == (wanted, is_restored)
+        fabric.ctl("delete", "-f", str(tmp_path), "--volumes", "--wait")
 
 
 def test_fs_group_copy_from_sub_path_and_read_only(fabric: LocalFabric) -> None:

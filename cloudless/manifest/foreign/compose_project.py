@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import hashlib
-import re
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from cloudless.core.labels import COMPOSE_DIRECTORY, COMPOSE_PROJECT, NAME_LENGTH_MAX, is_label_value
+from cloudless.core.compose_names import digest as digest
+from cloudless.core.compose_names import dns_label as dns_label
+from cloudless.core.labels import COMPOSE_DIRECTORY, COMPOSE_PROJECT, is_label_value
 from cloudless.manifest.foreign.compose_origins import At, scope_of
 from cloudless.manifest.foreign.compose_values import document, set_entry
 from cloudless.manifest.foreign.field_table import Table
@@ -15,20 +15,6 @@ from cloudless.manifest.foreign.reading import Reader, Translation, Writer
 from cloudless.manifest.loader import Mapping, Node
 from cloudless.manifest.local_work import ImageBuild, VolumeUpload
 from cloudless.manifest.workstation import Workstation
-
-
-def digest(text: str, length: int = 6) -> str:
-    return hashlib.sha256(text.encode(errors="replace")).hexdigest()[:length]
-
-
-def dns_label(text: str, *, unique_by: str = "", length_max: int = NAME_LENGTH_MAX) -> str:
-    """A valid resource name. It ends with a hash if `unique_by` is given, or if the text is too long or has no letters.
-
-    Volumes are found again by these names, so the result for a given text must never change."""
-    name = re.sub("[^a-z0-9-]+", "-", text.lower()).strip("-")
-    if name and len(name) <= length_max and not unique_by:
-        return name
-    return f"{name[: max(0, length_max - 7)].rstrip('-')}-{digest(unique_by or text)}".lstrip("-")
 
 
 def label_value(text: str) -> str:

@@ -31,7 +31,8 @@ def cp(
     written to stdout.
 
     A volume needs no running replica. Files that go into it get the owner of their destination, unless -a is given. Tar
-    streams from and to a volume keep numeric owners.
+    streams from and to a volume keep what a snapshot keeps: numeric owners, holes, hard links, extended attributes and
+    special files.
 
     Permissions and times are preserved, and links are copied as links. The image does not need tar. If some files
     cannot be copied, the command lists them and exits with status 1.

@@ -100,7 +100,9 @@ def download(app: App, source: Place, to: str, *, container: str) -> int:
             unpacker = Unpacker(base, rename=rename, only=name, mode_mask=_MODE, inward=True)
             stack.callback(unpacker.abandon)
             sink, finish = unpacker.feed, unpacker.finish
-        call = _Call(app, _start(app, (word, path), container, "", upload=False, contents=contents))
+        start = _start(app, (word, path), container, "", upload=False, contents=contents)
+        start.keep_owners = bool(start.volume) and to == STREAM
+        call = _Call(app, start)
         try:
             report = call.receive(sink, meter.add)
             own = finish()

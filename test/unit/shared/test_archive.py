@@ -246,7 +246,7 @@ def test_modes_are_masked_where_asked(tmp_path: Path) -> None:
         (tarstream._block(b"x", b"", b"L", mode=0, size=0, mtime_s=0), "an extended header has an invalid size"),
         (tarstream._block(b"x", b"", b"x", mode=0, size=9, mtime_s=0) + b"99 a=b\n".ljust(512, b"\0"), "pax"),
         (tarstream._block(b"x", b"", b"x", mode=0, size=9, mtime_s=0) + b"11 size=-1\n".ljust(512, b"\0"), "pax"),
-        (tarstream._block(b"x", b"", b"S", mode=0, size=0, mtime_s=0), "sparse"),
+        (tarstream._block(b"x", b"", b"S", mode=0, size=1, mtime_s=0), "sparse"),
         (tarstream._block(b"", b"", b"0", mode=0, size=0, mtime_s=0), "empty"),
     ],
 )
