@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.core.maintenance import ScrubResult
 from cloudless.coordinator.resources.repair import state
 from cloudless.coordinator.resources.repair.records import (
     BucketHealth,
@@ -12,7 +13,6 @@ from cloudless.coordinator.resources.repair.records import (
     ChunkCount,
     HolderHealth,
     RepairTask,
-    ScrubResult,
     StorageHealth,
 )
 

@@ -25,7 +25,7 @@ from cloudless.coordinator.wal.snapshots import Snapshots
 DOMAIN = "fabric.example"
 KILLED = 9
 _FILES = frozenset({"os.rename", "os.remove", "os.rmdir", "os.mkdir", "os.truncate", "shutil.rmtree"})
-FOUND = ["ca", "log", "restored.json", "tokens.key"]
+FOUND = ["ca", "log", "restored-at", "restored.json", "tokens.key"]
 
 
 def run(work: object, argument: CoordinatorConfig, *, kill_before: int = 0) -> int:

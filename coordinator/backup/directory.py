@@ -22,6 +22,7 @@ from cloudless.coordinator.backup.create import Contents
 from cloudless.coordinator.wal.files import OsFilesystem
 from cloudless.errors import Corrupt, DiskFull
 
+RESTORED_FILE: Final = "restored-at"  # in the data directory; its modification time is that of the restore
 _TIME: Final = "%Y%m%dT%H%M%SZ"
 _ROOT: Final = "ca/root.pem"
 
@@ -34,12 +35,31 @@ class StoredBackup:
     made_at_ms: int
 
 
+def restore_time_ms(data_dir: Path) -> int | None:
+    """When a backup was restored into this data directory; None: never. Raises OSError."""
+    try:
+        return (data_dir / RESTORED_FILE).stat().st_mtime_ns // 1_000_000
+    except FileNotFoundError:
+        return None
+
+
 class BackupFolder:
     """Every method blocks, and raises OSError where the folder cannot be used.
 
-    `ahead_ms`: a file from further ahead than this was named under a wrong clock, and counts as the oldest."""
+    `ahead_ms`: a file from further ahead than this was named under a wrong clock, and counts as the oldest.
+    `restored_at_ms` gives the time of a restore that an admin has not accepted yet, or None. Retention then spares the
+    files from before it, some of which are newer than the restored one."""
 
-    def __init__(self, directory: Path, coordinator_id: str, *, keep: int, ahead_ms: int) -> None:
+    def __init__(
+        self,
+        directory: Path,
+        coordinator_id: str,
+        *,
+        keep: int,
+        ahead_ms: int,
+        restored_at_ms: Callable[[], int | None] = lambda: None,
+    ) -> None:
+        self._restored_at_ms = restored_at_ms
         self.directory = directory
         self._id = coordinator_id
         self._keep = keep
@@ -75,6 +95,9 @@ class BackupFolder:
     def surplus(self, names: Iterable[str], *, newest: str, keep: int, now_ms: int) -> list[str]:
         """Those of this coordinator that are older than the newest `keep`. Reads nothing."""
         others = sorted((one for one in self._parsed(names) if one.path.name != newest), key=self._age_order(now_ms))
+        if (restored_at_ms := self._restored_at_ms()) is not None:
+            # One that is ahead may be from before a restore on a machine whose clock is behind.
+            others = [one for one in others if restored_at_ms < one.made_at_ms <= now_ms]
         return [old.path.name for old in others[: max(0, len(others) + 1 - keep)]]
 
     def _stored(self) -> list[StoredBackup]:

@@ -8,6 +8,7 @@ coordinator's first start finds it. The files appear in this order:
       .restoring/          the identity files and a store with only a snapshot and tables; discarded if incomplete
       .restored/           the same, complete; a start that finds it resumes from here
       ca/ tokens.key log/  moved up from .restored/
+      restored-at          stays; scheduled backups from before its time are kept until `storage resume`
       restored.json        exists until the old coordinators' records are removed (`after_restore`)
 
 restore.backup and .restored/ are then deleted. The directory now looks like a first start that was interrupted before
@@ -36,6 +37,7 @@ from cloudless import backup
 from cloudless.backup import FORCE_FILE, LOCK_FILE, REQUEST_FILE, STATE, TABLES, BackupInfo
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.backup import quorum_recovery
+from cloudless.coordinator.backup.directory import RESTORED_FILE
 from cloudless.coordinator.cluster import stale_members
 from cloudless.coordinator.cluster.join import AUTHORITY, IDENTITY_FILES, IDENTITY_OPTIONAL
 from cloudless.coordinator.core.commands import RecordEvent, RemoveCoordinator
@@ -104,6 +106,7 @@ def restore(path: Path, data_dir: Path, *, coordinator_id: str) -> BackupInfo:
     except BaseException:
         shutil.rmtree(draft, ignore_errors=True)
         raise
+    write_private(draft / RESTORED_FILE, b"")
     write_private(draft / PENDING_FILE, backup.encode_header(info))
     draft.rename(data_dir / _WHOLE)
     sync_directory(data_dir)

@@ -19,8 +19,9 @@ from cloudless.clock import Clock
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.backup import purge, upload
 from cloudless.coordinator.backup.create import Contents, ReadIdentity, read_contents
-from cloudless.coordinator.backup.directory import BackupFolder, holds
+from cloudless.coordinator.backup.directory import BackupFolder, holds, restore_time_ms
 from cloudless.coordinator.core.commands import RecordEvent
+from cloudless.coordinator.core.maintenance import maintenance_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store
 from cloudless.core.model import Severity
@@ -62,7 +63,9 @@ class ScheduledBackups:
     ) -> None:
         settings = config.backup
         directory = settings.directory if settings.directory != Path() else config.data_dir / FOLDER
-        self._folder = BackupFolder(directory, config.id, keep=settings.keep, ahead_ms=settings.interval_ms)
+        self._folder = BackupFolder(
+            directory, config.id, keep=settings.keep, ahead_ms=settings.interval_ms, restored_at_ms=self._restored_at_ms
+        )
         upload.check_settings(settings)
         self._uploads = upload.BackupUploads(settings, self._folder, clock, self._announce_failed_upload)
         self._s3 = settings.s3
@@ -128,6 +131,11 @@ class ScheduledBackups:
                 self._uploads.poke()
                 left.append(f"the earlier backups in s3://{self._s3.bucket}/{self._s3.prefix}")
             return [*left, f"the earlier backups in {own}"] if elsewhere else left
+
+    def _restored_at_ms(self) -> int | None:
+        """Of a restore that no admin has accepted yet. For any thread; blocks."""
+        snapshot = self._store.snapshot
+        return restore_time_ms(self._data_dir) if maintenance_of(snapshot.state).suspended(snapshot.index) else None
 
     async def _announce_failed_upload(self, cause: str) -> None:
         event = RecordEvent(

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Annotated, Any, Final
+
+import typer
 
 from cloudless.api.v1 import repair_pb2
 from cloudless.ctl.app import App
@@ -45,6 +47,8 @@ def status(app: App, *, format: options.DataOutput = "table") -> None:
             each["condition"] = condition(health)
         formats.print_data(app, format, data)
         return
+    if answer.sealed_repositories:
+        app.print(pair("Snapshots", _sealed(answer)))
     if not answer.buckets and not answer.holders:
         app.print("No node holds data. Holders start with the first bucket: `cloudlessctl bucket create NAME`.")
         return
@@ -144,22 +148,51 @@ def collect(app: App, *, format: options.DataOutput = "table") -> None:
 
 
 @command("resume")
-def resume(app: App, *, format: options.DataOutput = "table") -> None:
+def resume(
+    app: App,
+    *,
+    delete_newer_snapshots: Annotated[
+        bool,
+        typer.Option("--delete-newer-snapshots", help="Delete the external volume snapshots that the backup lacks."),
+    ] = False,
+    format: options.DataOutput = "table",
+) -> None:
     """Resume garbage collection after a restore.
 
-    A restored backup does not know the objects that were written after it, so collection discards their chunks. Resume
-    it when you are sure that you will not restore a newer backup.
+    A restored backup does not know the objects that were written after it, so collection discards their chunks, and
+    the retention of scheduled backups deletes those from before the restore. Resume it when every node that has volumes
+    has connected, and you are sure that you will not restore a newer backup.
+
+    Volume snapshots from before the restore stay in external buckets, even if you delete their records, until you add
+    --delete-newer-snapshots.
 
     \b
     cloudlessctl storage resume
+    cloudlessctl storage resume --delete-newer-snapshots
     """
-    answer = _start(app, format, "ResumeCollection")
-    _show(app, format, answer, "collection resumed" if answer.was_suspended else "collection was not suspended")
+    answer = _start(app, format, "ResumeCollection", delete_newer_snapshots=delete_newer_snapshots)
+    lines = ["collection resumed" if answer.was_suspended else "collection was not suspended"]
+    if answer.unsealed_repositories:
+        lines.append(f"newer snapshots are being deleted from {_repositories(answer.unsealed_repositories)}")
+    if answer.sealed_repositories:
+        lines.append(_sealed(answer))
+    _show(app, format, answer, "\n".join(lines))
 
 
-def _start(app: App, format: str, method: str) -> Any:
+def _repositories(count: int) -> str:
+    return counted(count, "external repository", "external repositories")
+
+
+def _sealed(answer: Any) -> str:
+    return (
+        f"since a restore, nothing is deleted from {_repositories(answer.sealed_repositories)}; to give up the "
+        "snapshots that the backup does not know, run `cloudlessctl storage resume --delete-newer-snapshots`"
+    )
+
+
+def _start(app: App, format: str, method: str, **fields: bool) -> Any:
     formats.check_data(format)
-    return app.client.call("Repair", method, getattr(repair_pb2, f"{method}Request")(), write=True)
+    return app.client.call("Repair", method, getattr(repair_pb2, f"{method}Request")(**fields), write=True)
 
 
 def _show(app: App, format: str, answer: Any, text: str) -> None:

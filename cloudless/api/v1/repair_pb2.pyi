@@ -188,7 +188,7 @@ class GetStorageStatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class GetStorageStatusResponse(_message.Message):
-    __slots__ = ("buckets", "holders", "work", "waiting", "surveyed_at_ms", "current", "paused", "collection_suspended", "collected_at_ms", "next_collection_at_ms")
+    __slots__ = ("buckets", "holders", "work", "waiting", "surveyed_at_ms", "current", "paused", "collection_suspended", "collected_at_ms", "next_collection_at_ms", "sealed_repositories")
     BUCKETS_FIELD_NUMBER: _ClassVar[int]
     HOLDERS_FIELD_NUMBER: _ClassVar[int]
     WORK_FIELD_NUMBER: _ClassVar[int]
@@ -199,6 +199,7 @@ class GetStorageStatusResponse(_message.Message):
     COLLECTION_SUSPENDED_FIELD_NUMBER: _ClassVar[int]
     COLLECTED_AT_MS_FIELD_NUMBER: _ClassVar[int]
     NEXT_COLLECTION_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    SEALED_REPOSITORIES_FIELD_NUMBER: _ClassVar[int]
     buckets: _containers.RepeatedCompositeFieldContainer[BucketHealth]
     holders: _containers.RepeatedCompositeFieldContainer[HolderStatus]
     work: _containers.RepeatedCompositeFieldContainer[ChunkCount]
@@ -209,7 +210,8 @@ class GetStorageStatusResponse(_message.Message):
     collection_suspended: bool
     collected_at_ms: int
     next_collection_at_ms: int
-    def __init__(self, buckets: _Optional[_Iterable[_Union[BucketHealth, _Mapping]]] = ..., holders: _Optional[_Iterable[_Union[HolderStatus, _Mapping]]] = ..., work: _Optional[_Iterable[_Union[ChunkCount, _Mapping]]] = ..., waiting: _Optional[_Iterable[_Union[ChunkCount, _Mapping]]] = ..., surveyed_at_ms: _Optional[int] = ..., current: bool = ..., paused: bool = ..., collection_suspended: bool = ..., collected_at_ms: _Optional[int] = ..., next_collection_at_ms: _Optional[int] = ...) -> None: ...
+    sealed_repositories: int
+    def __init__(self, buckets: _Optional[_Iterable[_Union[BucketHealth, _Mapping]]] = ..., holders: _Optional[_Iterable[_Union[HolderStatus, _Mapping]]] = ..., work: _Optional[_Iterable[_Union[ChunkCount, _Mapping]]] = ..., waiting: _Optional[_Iterable[_Union[ChunkCount, _Mapping]]] = ..., surveyed_at_ms: _Optional[int] = ..., current: bool = ..., paused: bool = ..., collection_suspended: bool = ..., collected_at_ms: _Optional[int] = ..., next_collection_at_ms: _Optional[int] = ..., sealed_repositories: _Optional[int] = ...) -> None: ...
 
 class GetBucketHealthRequest(_message.Message):
     __slots__ = ("namespace", "name")
@@ -254,14 +256,20 @@ class StartCollectionResponse(_message.Message):
     def __init__(self, holders: _Optional[int] = ...) -> None: ...
 
 class ResumeCollectionRequest(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("delete_newer_snapshots",)
+    DELETE_NEWER_SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
+    delete_newer_snapshots: bool
+    def __init__(self, delete_newer_snapshots: bool = ...) -> None: ...
 
 class ResumeCollectionResponse(_message.Message):
-    __slots__ = ("was_suspended",)
+    __slots__ = ("was_suspended", "sealed_repositories", "unsealed_repositories")
     WAS_SUSPENDED_FIELD_NUMBER: _ClassVar[int]
+    SEALED_REPOSITORIES_FIELD_NUMBER: _ClassVar[int]
+    UNSEALED_REPOSITORIES_FIELD_NUMBER: _ClassVar[int]
     was_suspended: bool
-    def __init__(self, was_suspended: bool = ...) -> None: ...
+    sealed_repositories: int
+    unsealed_repositories: int
+    def __init__(self, was_suspended: bool = ..., sealed_repositories: _Optional[int] = ..., unsealed_repositories: _Optional[int] = ...) -> None: ...
 
 class PollRepairRequest(_message.Message):
     __slots__ = ("wait", "batch", "sweep", "scrub")
@@ -412,14 +420,16 @@ class BeginSweep(_message.Message):
     def __init__(self, mark: _Optional[int] = ...) -> None: ...
 
 class RequestMaintenance(_message.Message):
-    __slots__ = ("scrub", "sweep", "resume")
+    __slots__ = ("scrub", "sweep", "resume", "delete_newer_snapshots")
     SCRUB_FIELD_NUMBER: _ClassVar[int]
     SWEEP_FIELD_NUMBER: _ClassVar[int]
     RESUME_FIELD_NUMBER: _ClassVar[int]
+    DELETE_NEWER_SNAPSHOTS_FIELD_NUMBER: _ClassVar[int]
     scrub: bool
     sweep: bool
     resume: bool
-    def __init__(self, scrub: bool = ..., sweep: bool = ..., resume: bool = ...) -> None: ...
+    delete_newer_snapshots: bool
+    def __init__(self, scrub: bool = ..., sweep: bool = ..., resume: bool = ..., delete_newer_snapshots: bool = ...) -> None: ...
 
 class RecordScrub(_message.Message):
     __slots__ = ("result",)

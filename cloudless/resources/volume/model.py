@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from enum import StrEnum
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
+from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
 from cloudless.core.stateful_rules import volume_size_violations
 from cloudless.core.validation import validate_metadata, validate_name
@@ -58,6 +59,7 @@ class VolumeStatus:
     copy_of: str = ""  # not empty: a transfer of that volume fills or discards this copy
     kept_from: str = ""  # not empty: a copy of that volume that was kept aside, as by a failover
     scheduled_until_ms: int = 0  # up to when scheduled snapshots were asked for
+    found_epoch: Annotated[int, Since(17)] = 0  # that of its copy when a node reported it without a record
 
 
 @quick_frozen

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from enum import StrEnum
+from typing import Annotated
 
 from cloudless.core.labels import is_dns_name
 from cloudless.core.quick import quick_frozen
+from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
 from cloudless.core.validation import validate_metadata
 from cloudless.core.violations import Violation
@@ -83,6 +85,7 @@ class VolumeRepository:
     prune_id: int = 0  # the log index at which it got the task
     failed_at_ms: int = 0  # of the latest prune that failed
     failures: int = 0  # of prunes in a row
+    known_at: Annotated[int, Since(17)] = 0  # a log index at which it held no wanted snapshot without a record
 
 
 def validate_snapshot(metadata: Metadata, spec: VolumeSnapshotSpec) -> Iterator[Violation]:

@@ -22,6 +22,7 @@ from cloudless.coordinator.core.commands import (
     ReportReplicas,
 )
 from cloudless.coordinator.core.fabric_time import Steadiness
+from cloudless.coordinator.core.object_store import RESTORE_GAP
 from cloudless.coordinator.core.reconcile import dirty_keys, in_order, reconcile
 from cloudless.coordinator.core.scheduler import Weights
 from cloudless.coordinator.core.schemas import SCHEMA
@@ -113,13 +114,28 @@ class Fabric:
         self.lingers: Callable[[Replica], bool] = lambda replica: False  # told to stop, and still there
         self.observers: list[Callable[[Applied], None]] = []
         self._seed = 0
+        self._skipped = 0  # log indexes, by restores
 
     # -- the log ------------------------------------------------------------------------------------------
+
+    @property
+    def index(self) -> int:
+        return len(self.log) + self._skipped
+
+    def backup(self) -> tuple[State, int]:
+        return self.state, self.index
+
+    def restore(self, backup: tuple[State, int]) -> None:
+        """The coordinators continue from a backup. The nodes keep their disks."""
+        self.state, index = backup
+        self._skipped = index + RESTORE_GAP - len(self.log)
+        self.dirty = set(self.state.workloads)
+        self.wake_at_ms.clear()
 
     def apply(self, command: Command, *, actor: str = "user/test", request_id: str = "") -> Applied:
         data = encode(Entry(SCHEMA, request_id, self.now_ms, actor, command))
         self.log.append(data)
-        applied = machine.apply(self.state, data, index=len(self.log), term=1, strict=True)
+        applied = machine.apply(self.state, data, index=self.index, term=1, strict=True)
         self.state = applied.state
         self.state.validate()
         self.dirty |= dirty_keys(applied.changes, self.state)
@@ -184,7 +200,7 @@ class Fabric:
         if plan.wake_at_ms is not None:
             assert plan.wake_at_ms > self.now_ms, "a deadline that has passed would spin"
             self.wake_at_ms[key] = plan.wake_at_ms
-        index = len(self.log)
+        index = self.index
         for command in plan.commands:
             if isinstance(command, ApplyPlan):
                 command = dataclasses.replace(command, planned_at_index=index)

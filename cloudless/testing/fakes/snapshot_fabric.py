@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from cloudless.coordinator.core.commands import Command, ReportNode, UpdateNode
+from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.volumes.tasks import assigned_tasks
 from cloudless.coordinator.fsm.machine import Applied
 from cloudless.coordinator.resources.volume.state import PutVolume
@@ -65,6 +66,10 @@ class SnapshotFabric(VolumeFabric):
     def drain(self, node_id: str) -> None:
         self.do(UpdateNode(node_id, draining=True))
 
+    def restore(self, backup: tuple[State, int]) -> None:
+        super().restore(backup)
+        self._subjects = set(controller.all_subjects(self.state))
+
     def set_state(self, node_id: str, state: NodeState) -> None:
         self.do(ReportNode(node_id, state, "test"))
 
@@ -93,7 +98,9 @@ class SnapshotFabric(VolumeFabric):
         plans = super().reconcile_dirty()
         subjects, self._subjects = sorted(self._subjects), set()
         for subject in subjects:
-            plan = controller.reconcile(self.state, subject, now_ms=self.now_ms, steadiness=self.steadiness)
+            plan = controller.reconcile(
+                self.state, subject, index=self.index, now_ms=self.now_ms, steadiness=self.steadiness
+            )
             self._due_ms.pop(subject, None)
             if plan.wake_at_ms is not None:
                 self._due_ms[subject] = plan.wake_at_ms

@@ -6,7 +6,7 @@ replica is placed. It therefore prefers a stable node, and one that suits the ot
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Final
 
@@ -15,13 +15,24 @@ from cloudless.coordinator.core.scheduler.filters import Filter, Part
 from cloudless.coordinator.core.scheduler.preferences import Preference
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.volumes.demand import VolumeDemand, volume_demand
-from cloudless.coordinator.core.volumes.inventory import claims, free_bytes, has_volumes, lent_bytes, takes_snapshots
+from cloudless.coordinator.core.volumes.inventory import (
+    claims,
+    free_bytes,
+    has_volumes,
+    lent_bytes,
+    mounting,
+    takes_snapshots,
+)
+from cloudless.coordinator.core.volumes.snapshots import origin_of
 from cloudless.coordinator.core.workloads import resources
 from cloudless.core.model import DeviceClass, Node, WorkloadRecord
 from cloudless.core.quantity import format_bytes
+from cloudless.resources.volume.model import PersistentVolume
 
 PINNED: Final = "volume"  # the names of the filters
 SPACE: Final = "volume_space"
+RULES: Final = "volume_rules"
+_RULES: Final = ("taints", "selector", "node_affinity", "locality")  # of where data may be, not of what a node can run
 # An unstable node loses more than the whole range of the score, and less than by one broken preference of the spec.
 STABILITY_WEIGHT: Final = 0.7
 _AVAILABLE_PERMILLE_MIN: Final = 900
@@ -52,7 +63,9 @@ def volume_needs(state: State, record: WorkloadRecord, ordinal: int | None) -> V
     demand = volume_demand(state, namespace=namespace, workload=name, spec=record.spec, ordinal=ordinal)
     if demand.blocked:
         return VolumeNeeds(demand.blocked)
-    space = (Filter(SPACE, (Part(_NODE_ID, _space(state, demand)),)),) if demand.new_bytes else ()
+    space: tuple[Filter, ...] = (Filter(SPACE, (Part(_NODE_ID, _space(state, demand)),)),) if demand.new_bytes else ()
+    if demand.clones:
+        space += (Filter(RULES, (Part(_NODE_ID, _clone_rules(state, record, ordinal)),)),)
     if demand.node_id:
         pin = f"volume {demand.pinned_by} is on {demand.node_id}"
         there = Part(_NODE_ID, lambda node_id: None if node_id == demand.node_id else pin, demand.node_id)
@@ -82,6 +95,36 @@ def _space(state: State, demand: VolumeDemand) -> filters.Check:
         if demand.clones and not takes_snapshots(node):
             return "its agent cannot restore snapshots"
         return None
+
+    return check
+
+
+def broken_rule(node: Node, namespace: str, users: Iterable[WorkloadRecord]) -> str:
+    """Why the node may not be given the data of these workloads; empty if it may. Its present condition is no rule."""
+    if (owner := node.device.owner) is not None and owner.namespaces and namespace not in owner.namespaces:
+        return "its owner does not allow the namespace"
+    for record in users:
+        for part in (part for each in filters.kind_filters(record.spec) if each.name in _RULES for part in each.parts):
+            if why := part.check(attributes.value(part.facet, node, None)):
+                return f"the rules of {record.metadata.name}, which uses the data, exclude it: {why}"
+    return ""
+
+
+def _clone_rules(state: State, record: WorkloadRecord, ordinal: int | None) -> filters.Check:
+    """A clone gets the data of another volume, so the users of both decide. A node that has the data gains nothing."""
+    namespace, volumes = record.metadata.namespace, state.table(PersistentVolume)
+    rules: list[tuple[str, list[WorkloadRecord]]] = []  # the node that is exempt, and the users
+    for _, name in claims(record.metadata.name, record.spec, ordinal):
+        clone = volumes.get((namespace, name))
+        if clone is not None and not clone.status.node_id and clone.spec.source is not None:
+            rules.append(("", mounting(state, namespace, name)))
+            if origin := origin_of(state, namespace, clone.spec.source.snapshot):
+                holder = volumes[namespace, origin].status.node_id if (namespace, origin) in volumes else ""
+                rules.append((holder, mounting(state, namespace, origin)))
+
+    def check(node_id: str) -> str | None:
+        causes = (broken_rule(state.nodes[node_id], namespace, users) for exempt, users in rules if exempt != node_id)
+        return next(filter(None, causes), None)
 
     return check
 

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
+from cloudless.coordinator.core.maintenance import maintenance_of
 from cloudless.coordinator.core.quotas.limits import storage_excess
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.volumes import found_copies
 from cloudless.coordinator.core.volumes.inventory import claims, linked_volumes
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import WorkloadSpec
@@ -39,7 +41,7 @@ def volume_demand(
             if template is None:
                 return VolumeDemand(f"volume {name} does not exist; apply a Volume of that name")
             new[name] = template.size_bytes or INITIAL_BYTES
-        elif why := unusable(volume):
+        elif why := unusable(state, volume):
             return VolumeDemand(why)
         elif volume.status.node_id:
             pins.setdefault(volume.status.node_id, name)
@@ -57,14 +59,14 @@ def volume_demand(
         # Placed elsewhere, a new volume would leave no node for a workload that uses it together with a bound one.
         for name in linked_volumes(state, namespace, {name for _, name in claims(workload, spec, None)}):
             linked = volumes.get((namespace, name))
-            if linked is not None and linked.status.node_id and not unusable(linked):
+            if linked is not None and linked.status.node_id and not unusable(state, linked):
                 pins.setdefault(linked.status.node_id, name)
     node_id, pinned_by = next(iter(pins.items()), ("", ""))
     clones = any((namespace, name) in volumes and volumes[namespace, name].spec.source for name in new)
     return VolumeDemand("", node_id, pinned_by, sum(new.values()), clones)
 
 
-def unusable(volume: PersistentVolume) -> str:
+def unusable(state: State, volume: PersistentVolume) -> str:
     """Why no replica may be attached to the volume; empty if one may."""
     name, status = volume.metadata.name, volume.status
     if volume.deleting:
@@ -74,7 +76,17 @@ def unusable(volume: PersistentVolume) -> str:
     if status.transfer is not None and status.transfer.phase in PAUSED:
         return f"waits for the {str(status.transfer.kind).lower()} of volume {name}"
     if status.phase is VolumePhase.LOST:
-        return f"volume {name} was lost on {status.node_id}; to start with an empty one, delete the volume"
+        return f"volume {name} was lost on {status.node_id}; {_remedy(state, volume)}"
     if status.phase is VolumePhase.UNCLAIMED:
         return f"volume {name} was found on {status.node_id}; to use it, apply it with spec.node: {status.node_id}"
     return ""
+
+
+def _remedy(state: State, lost: PersistentVolume) -> str:
+    if found_copies.are_listed(state):
+        if (copy := found_copies.newest_kept(state, lost)) is not None:
+            name, node_id = copy.metadata.name, copy.status.node_id
+            return f"{node_id} has a copy: apply volume {name} with spec.node: {node_id}, and use that"
+        if maintenance_of(state).suspended(lost.revision):
+            return "it may have moved after the restored backup was taken: bring every node online, so that it is found"
+    return "to start with an empty one, delete the volume"

@@ -94,6 +94,18 @@ def users(state: State, volume: PersistentVolume) -> list[str]:
     return sorted(found)
 
 
+def may_mount(workload: str, spec: WorkloadSpec, name: str) -> bool:
+    """Whether a replica of the spec would use this volume, at any number of replicas."""
+    suffix = name.rpartition("-")[2]
+    return any(each == name for _, each in claims(workload, spec, int(suffix) if suffix.isdecimal() else None))
+
+
+def mounting(state: State, namespace: str, name: str) -> list[WorkloadRecord]:
+    """The workloads that use the volume, running or not, by name."""
+    found = (each for each in _with_volumes(state, namespace) if may_mount(each.metadata.name, each.spec, name))
+    return sorted(found, key=lambda each: each.metadata.name)
+
+
 def linked_volumes(state: State, namespace: str, names: Collection[str]) -> list[str]:
     """The volumes that must be on one node with these, because a chain of workloads uses them together."""
     groups: dict[str, list[set[str]]] = {}

@@ -9,8 +9,9 @@ from typing import Final
 from cloudless.coordinator.core.commands import ReportVolumes, VolumeGrowth
 from cloudless.coordinator.core.quotas.limits import storage_left
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.volumes import found_copies
 from cloudless.coordinator.core.volumes.inventory import free_bytes, volumes_on
-from cloudless.coordinator.core.volumes.table import VOLUMES_MAX
+from cloudless.coordinator.core.volumes.table import UNCLAIMED_MAX, VOLUMES_MAX
 from cloudless.core.labels import is_dns_label, is_dns_name
 from cloudless.core.model import VolumeObservation, VolumePresence
 from cloudless.core.replacing import replace
@@ -18,7 +19,6 @@ from cloudless.core.stateful_rules import VOLUME_BYTES_MAX
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 
 OBSERVATIONS_MAX: Final = 500  # in one entry
-UNCLAIMED_MAX: Final = 100  # on one node, so that no node can fill the table
 CANNOT_GROW: Final = "is filling up and cannot grow; ask the node's owner to lend more disk space, or free some"
 QUOTA_USED_UP: Final = "is filling up and cannot grow: the storage quota of its namespace is used up"
 _MIB: Final = 2**20
@@ -59,6 +59,7 @@ def report_of(
         return None
     known = {volume.status.uid: volume for volume in volumes_on(state, node_id)}
     free = free_bytes(state, node)
+    recordable = found_copies.may_list if found_copies.are_listed(state) else may_record
     news, growth = [], []
     for observation in filter(is_well_formed, observations):
         seen = replace(observation, message=observation.message[:_MESSAGE_MAX])
@@ -66,7 +67,7 @@ def report_of(
         if volume is None:
             named = is_dns_label(seen.namespace) and is_dns_name(seen.name)
             untold = seen.uid not in told and len(told) < UNCLAIMED_MAX
-            if named and seen.presence is VolumePresence.PRESENT and (untold or may_record(state, node_id, seen)):
+            if named and seen.presence is VolumePresence.PRESENT and (untold or recordable(state, node_id, seen)):
                 news.append(seen)
             continue
         wanted = _more_bytes(volume, seen)

@@ -5,12 +5,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from cloudless.coordinator.core.object_store import restored_since
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key, Table
+from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.core.volumes.inventory import takes_snapshots
 from cloudless.core.model import Node, NodeState
 from cloudless.core.remembered import remembered
+from cloudless.core.replacing import replace
 from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volume.transfer import PAUSED, UNDECIDED
@@ -48,6 +51,26 @@ def stored_in(state: State, repository: str) -> tuple[VolumeSnapshot, ...]:
     return _by_repository(state.table(VolumeSnapshot)).get(repository, ())
 
 
+def is_sealed(repository: VolumeRepository, index: int) -> bool:
+    """Whether, at this log index, an external repository may hold snapshots that a restored backup does not know.
+
+    They share packs with the known ones, and a second restore can reuse their ids, so such a repository is only read.
+    One in the fabric's store needs no seal: its objects were restored too, and `Maintenance` protects the chunks."""
+    return repository.destination is not None and restored_since(repository.known_at, index)
+
+
+def sealed_repositories(state: State, index: int) -> list[VolumeRepository]:
+    return [each for _, each in sorted(state.table(VolumeRepository).items()) if is_sealed(each, index)]
+
+
+def unseal_repositories(t: Transition) -> int:
+    """Gives up the snapshots that no record knows, so that prunes delete them. Returns how many were sealed."""
+    sealed = sealed_repositories(t.state, t.index)
+    for each in sealed:
+        t.put(REPOSITORIES, replace(each, known_at=t.index, horizon=t.index))
+    return len(sealed)
+
+
 def own_snapshots(state: State, volume: PersistentVolume) -> list[VolumeSnapshot]:
     """Those that were begun on this volume, and not on an earlier one of its name, from the oldest."""
     named = snapshots_of(state, volume.metadata.namespace, volume.metadata.name)
@@ -72,6 +95,12 @@ def latest_snapshot(state: State, volume: PersistentVolume) -> VolumeSnapshot | 
     fill = volume.status.fill
     base = fill and state.table(VolumeSnapshot).get((volume.metadata.namespace, fill.snapshot))
     return base if fill and base and is_usable(base) and base.status.id == fill.snapshot_id else None
+
+
+def origin_of(state: State, namespace: str, snapshot: str) -> str:
+    """The name of the volume that a snapshot is of; empty if there is no such snapshot."""
+    found = state.table(VolumeSnapshot).get((namespace, snapshot))
+    return found.spec.volume if found else ""
 
 
 def ready_snapshot(state: State, namespace: str, name: str) -> VolumeSnapshot:

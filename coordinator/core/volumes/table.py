@@ -16,7 +16,9 @@ from cloudless.resources.volume.transfer import VolumeFill
 
 SCHEMA: Final = 14  # of log entries about volumes
 TRANSFER_SCHEMA: Final = 16  # of those about snapshots and transfers
+RESTORE_SCHEMA: Final = 17  # from which entries protect the data that a restored backup does not know
 VOLUMES_MAX: Final = 5000  # every coordinator holds all records in memory
+UNCLAIMED_MAX: Final = 100  # on one node, so that no node can fill the table
 
 
 def _invariants(volumes: Map[Key, PersistentVolume], epoch: int) -> None:

@@ -10,7 +10,7 @@ from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.core.volumes.inventory import takes_snapshots, volumes_on
-from cloudless.coordinator.core.volumes.snapshots import REPOSITORIES, SNAPSHOTS, snapshots_of, stored_in
+from cloudless.coordinator.core.volumes.snapshots import REPOSITORIES, SNAPSHOTS, is_sealed, snapshots_of, stored_in
 from cloudless.core.remembered import remembered
 from cloudless.core.replacing import replace
 from cloudless.core.volume_tasks import CaptureTask, PruneTask, RestoreTask, SnapshotRef, VolumeTask
@@ -46,7 +46,13 @@ def job_named(state: State, node_id: str, task_id: str) -> Job | None:
 
 
 def assigned_tasks(state: State, node_id: str) -> tuple[VolumeTask, ...]:
-    return tuple(job.task for job in jobs_of(state, node_id))
+    return tuple(job.task for job in jobs_of(state, node_id) if not is_withheld(state, job))
+
+
+def is_withheld(state: State, job: Job) -> bool:
+    """Whether it is a prune that the node had before a restore, and that now reaches snapshots without a record."""
+    prune = job.task.prune
+    return prune is not None and is_sealed(state.table(VolumeRepository)[job.key], prune.horizon)
 
 
 def bucket_grants(state: State, node_id: str) -> Mapping[str, bool]:

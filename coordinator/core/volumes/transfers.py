@@ -95,10 +95,11 @@ def consumers(state: State, namespace: str, node_id: str) -> Iterator[tuple[Work
                 yield record, ordinal, {name for _, name in claims(key[1], record.spec, ordinal)}
 
 
-def companions(state: State, volume: PersistentVolume) -> list[PersistentVolume]:
-    """The bound volumes that replicas use together with this one, directly or through a chain, and itself; by name."""
+def companions(state: State, volume: PersistentVolume, more: Iterable[set[str]] = ()) -> list[PersistentVolume]:
+    """The bound volumes that replicas use together with this one, directly or through a chain, and itself; by name.
+    `more` are further sets of names that are used together."""
     namespace, node_id = volume.metadata.namespace, volume.status.node_id
-    groups = [names for _, _, names in consumers(state, namespace, node_id)]
+    groups = [*(names for _, _, names in consumers(state, namespace, node_id)), *more]
     placed = (each for each in state.replicas_on(node_id) if each.namespace == namespace and not each.stopping)
     groups += [{held.volume for held in each.volumes} for each in placed]
     found = (state.table(PersistentVolume).get((namespace, name)) for name in _closure(volume.metadata.name, groups))

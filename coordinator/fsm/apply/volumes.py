@@ -9,7 +9,7 @@ from cloudless.coordinator.core.commands import ReportVolumes, VolumeGrowth
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.quotas.limits import storage_excess
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.core.volumes import table
+from cloudless.coordinator.core.volumes import found_copies, table
 from cloudless.coordinator.core.volumes.inventory import free_bytes, holders, holds_data, is_unfilled, volumes_on
 from cloudless.coordinator.core.volumes.reports import is_well_formed, may_record
 from cloudless.coordinator.core.volumes.table import TABLE
@@ -44,6 +44,8 @@ def _observed(t: Transition, volume: PersistentVolume, seen: VolumeObservation) 
     phase = volume.status.phase
     if seen.presence is VolumePresence.PRESENT and volume.status.copy_of and seen.epoch > volume.status.epoch:
         table.keep_aside(t, volume, "replicas have used it, which the restored backup does not know")
+        if volume.status.fill is not None and found_copies.are_listed(t.state):
+            found_copies.prefer_if_newer(t, t.state.table(PersistentVolume)[TABLE.key(volume)], epoch=seen.epoch)
     elif seen.presence is VolumePresence.PRESENT:
         _store(t, volume, _present(t, volume, seen))
     elif seen.presence is VolumePresence.FAILED:
@@ -108,6 +110,9 @@ def _unknown(t: Transition, node: Node, seen: VolumeObservation) -> None:
     """Records the volume as Unclaimed, so that no empty one takes its name. A user must claim it: otherwise a node
     could attract any workload, with its secrets, by reporting its volume."""
     if seen.presence is not VolumePresence.PRESENT or not is_dns_label(seen.namespace) or not is_dns_name(seen.name):
+        return
+    if found_copies.are_listed(t.state) and found_copies.may_list(t.state, node.id, seen):
+        found_copies.add(t, node.id, seen)
         return
     status = VolumeStatus(
         VolumePhase.UNCLAIMED, node.id, seen.uid, seen.epoch, seen.size_bytes, seen.size_bytes, seen.used_bytes

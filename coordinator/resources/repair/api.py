@@ -7,10 +7,12 @@ from typing import Any, Final
 
 from cloudless.api.v1 import repair_pb2 as pb
 from cloudless.api.v1.convert import to_proto
+from cloudless.coordinator.core.maintenance import maintenance_of
 from cloudless.coordinator.core.storage_nodes import holders
+from cloudless.coordinator.core.volumes.snapshots import sealed_repositories
 from cloudless.coordinator.resources.repair.fleet import Fleet, Member, Standing, basis_of, fleet_of
 from cloudless.coordinator.resources.repair.holder_calls import HolderCalls
-from cloudless.coordinator.resources.repair.records import BucketHealth, batch_of, health_of, maintenance_of
+from cloudless.coordinator.resources.repair.records import BucketHealth, batch_of, health_of
 from cloudless.coordinator.resources.repair.state import RequestMaintenance
 from cloudless.coordinator.rpc.access import (
     AGENT,
@@ -37,10 +39,10 @@ class Repair:
     async def GetStorageStatus(self, request: Any, context: Any) -> Any:
         snapshot, fleet = self._backend.store.snapshot, self._fleet()
         state = snapshot.state
-        if not state.table(StorageNode) and not fleet.policies:
-            return pb.GetStorageStatusResponse(current=True)
         health, record = health_of(state), maintenance_of(state)
-        suspended = record.suspended(snapshot.index)
+        suspended, sealed = record.suspended(snapshot.index), len(sealed_repositories(state, snapshot.index))
+        if not state.table(StorageNode) and not fleet.policies:
+            return pb.GetStorageStatusResponse(current=True, collection_suspended=suspended, sealed_repositories=sealed)
         due_ms = max(record.marked_at_ms + self._config.collection_interval_ms, self._backend.store.now_ms())
         response = pb.GetStorageStatusResponse(
             buckets=[to_proto(each, pb.BucketHealth) for each in health.buckets if each.uid in fleet.policies],
@@ -50,6 +52,7 @@ class Repair:
             current=health.basis == basis_of(state, fleet),
             paused=fleet.paused,
             collection_suspended=suspended,
+            sealed_repositories=sealed,
             collected_at_ms=record.marked_at_ms,
             next_collection_at_ms=due_ms if record.garbage and not suspended else 0,
         )
@@ -87,8 +90,18 @@ class Repair:
         return pb.StartCollectionResponse(holders=await self._request(RequestMaintenance(sweep=True)))
 
     async def ResumeCollection(self, request: Any, context: Any) -> Any:
-        result = await self._backend.write(RequestMaintenance(resume=True))
-        return pb.ResumeCollectionResponse(was_suspended=result.changed != "unchanged")
+        store = self._backend.store
+        await store.read_barrier()
+        before = store.snapshot
+        await self._backend.write(
+            RequestMaintenance(resume=True, delete_newer_snapshots=request.delete_newer_snapshots)
+        )
+        was, now = (len(sealed_repositories(each.state, each.index)) for each in (before, store.snapshot))
+        return pb.ResumeCollectionResponse(
+            was_suspended=maintenance_of(before.state).suspended(before.index),
+            sealed_repositories=now,
+            unsealed_repositories=max(0, was - now),
+        )
 
     async def PollRepair(self, request: Any, context: Any) -> Any:
         return await self._calls.poll_repair(current().caller.name, request)

@@ -15,18 +15,13 @@ import structlog
 
 from cloudless.config.repair import RepairConfig
 from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.core.maintenance import maintenance_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.resources.repair import metrics, planning, queries
 from cloudless.coordinator.resources.repair.fleet import INDEX_BYTES, Fleet, Standing, basis_of, fleet_of
 from cloudless.coordinator.resources.repair.planning import Copy, Plan
 from cloudless.coordinator.resources.repair.queries import Chunk
-from cloudless.coordinator.resources.repair.records import (
-    ChunkCopy,
-    RepairBatch,
-    RepairTask,
-    health_of,
-    maintenance_of,
-)
+from cloudless.coordinator.resources.repair.records import ChunkCopy, RepairBatch, RepairTask, health_of
 from cloudless.coordinator.resources.repair.state import AssignRepair, BeginSweep, DropCopies, RecordStorageHealth
 from cloudless.coordinator.resources.repair.survey import Survey
 from cloudless.coordinator.resources.repair.waiting import until

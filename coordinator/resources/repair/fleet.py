@@ -11,10 +11,10 @@ from typing import Final
 
 from cloudless.config.repair import RepairConfig
 from cloudless.coordinator.core.health.online_hours import HOUR_MS, HOURS
+from cloudless.coordinator.core.maintenance import maintenance_of
 from cloudless.coordinator.core.object_store import ledger_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.storage_nodes import holders, storage_node
-from cloudless.coordinator.resources.repair.records import maintenance_of
 from cloudless.core.chunk_placement import Holder
 from cloudless.core.model import NodePresence
 from cloudless.resources.bucket.model import COLD, REPLICATION_FACTOR, Bucket

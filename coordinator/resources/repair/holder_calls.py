@@ -9,6 +9,7 @@ from cloudless.api.v1 import repair_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.config.repair import RepairConfig
 from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.core.maintenance import ScrubResult, maintenance_of
 from cloudless.coordinator.core.object_store import RESTORE_GAP, horizon_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.storage_nodes import storage_node
@@ -16,12 +17,7 @@ from cloudless.coordinator.resources.object.tables import WHOLE
 from cloudless.coordinator.resources.repair import planning, queries
 from cloudless.coordinator.resources.repair.fleet import Fleet, fleet_of
 from cloudless.coordinator.resources.repair.planning import Copy
-from cloudless.coordinator.resources.repair.records import (
-    ChunkCopy,
-    ScrubResult,
-    batch_of,
-    maintenance_of,
-)
+from cloudless.coordinator.resources.repair.records import ChunkCopy, batch_of
 from cloudless.coordinator.resources.repair.state import CorrectCopies, FinishRepair, RecordScrub
 from cloudless.coordinator.resources.repair.waiting import until
 from cloudless.coordinator.store.store import Store

@@ -6,10 +6,11 @@ from typing import Final
 
 from prometheus_client import Gauge
 
+from cloudless.coordinator.core.maintenance import maintenance_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.storage_nodes import holders
 from cloudless.coordinator.resources.repair import planning
-from cloudless.coordinator.resources.repair.records import health_of, maintenance_of
+from cloudless.coordinator.resources.repair.records import health_of
 
 _CONDITIONS: Final = ("degraded", "unavailable", "lost", "recoded")
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.coordinator.core.object_store import restored_since
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Table
 from cloudless.core.quick import quick_frozen
@@ -56,34 +55,6 @@ class StorageHealth:
 
 
 @quick_frozen
-class ScrubResult:
-    node_id: str = ""
-    request: int = 0
-    finished_at_ms: int = 0
-    chunks: int = 0
-    damaged: int = 0
-
-
-@quick_frozen
-class Maintenance:
-    metadata: Metadata = _FABRIC
-    revision: int = 0
-    mark: int = 0
-    marked_at_ms: int = 0
-    garbage: bool = False
-    sweep: int = 0
-    scrub: int = 0
-    resumed: int = 0
-    dropped: int = 0
-    corrected: int = 0
-    scrubs: tuple[ScrubResult, ...] = ()
-
-    def suspended(self, index: int) -> bool:
-        """Whether, at this log index, a restore has happened since collection was last resumed."""
-        return restored_since(self.resumed, index)
-
-
-@quick_frozen
 class ChunkCopy:
     chunk: bytes = b""
     position: int = 0
@@ -108,9 +79,7 @@ class RepairBatch:
 
 BATCHES: Final = Table(kind="repairbatch", record=RepairBatch, field="repair_batches", since=10)
 HEALTH: Final = Table(kind="storagehealth", record=StorageHealth, field="storage_health", since=10)
-MAINTENANCE: Final = Table(kind="maintenance", record=Maintenance, field="storage_maintenance", since=10)
 _NO_HEALTH: Final = StorageHealth()
-_NO_MAINTENANCE: Final = Maintenance()
 
 
 def batch_of(state: State, node_id: str) -> RepairBatch | None:
@@ -119,7 +88,3 @@ def batch_of(state: State, node_id: str) -> RepairBatch | None:
 
 def health_of(state: State) -> StorageHealth:
     return state.table(StorageHealth).get(HEALTH.key(_NO_HEALTH), _NO_HEALTH)
-
-
-def maintenance_of(state: State) -> Maintenance:
-    return state.table(Maintenance).get(MAINTENANCE.key(_NO_MAINTENANCE), _NO_MAINTENANCE)

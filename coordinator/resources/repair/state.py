@@ -7,31 +7,31 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final
+from typing import Annotated, Final
 
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.disk_table import DeleteRowUnlessNewer, PutRow
+from cloudless.coordinator.core.maintenance import MAINTENANCE, ScrubResult, maintenance_of
 from cloudless.coordinator.core.object_store import horizon_of, restored_since, set_horizon
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.storage_nodes import storage_node
 from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.core.volumes.snapshots import unseal_repositories
 from cloudless.coordinator.resources.object.tables import COPIES
 from cloudless.coordinator.resources.repair.records import (
     BATCHES,
     HEALTH,
-    MAINTENANCE,
     ChunkCopy,
     RepairBatch,
     RepairTask,
-    ScrubResult,
     StorageHealth,
     batch_of,
     health_of,
-    maintenance_of,
 )
 from cloudless.core.model import Severity
 from cloudless.core.quick import quick_frozen, replace
+from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
 from cloudless.errors import Conflict, FailedPrecondition, InvalidArgument
 
@@ -73,6 +73,7 @@ class RequestMaintenance(Command):
     scrub: bool = False
     sweep: bool = False
     resume: bool = False
+    delete_newer_snapshots: Annotated[bool, Since(17)] = False  # with `resume`
 
 
 @quick_frozen
@@ -144,8 +145,12 @@ def begin_sweep(t: Transition, command: BeginSweep) -> ApplyResult:
 def request_maintenance(t: Transition, command: RequestMaintenance) -> ApplyResult:
     record = maintenance_of(t.state)
     if command.resume:
+        unsealed = unseal_repositories(t) if command.delete_newer_snapshots else 0
+        if unsealed:
+            text = f"the volume snapshots that a restore has forgotten are deleted from {unsealed} repositories"
+            t.emit("storage.snapshots_given_up", "storage", text, severity=Severity.WARNING)
         if not record.suspended(t.index):
-            return t.accepted("unchanged")
+            return t.accepted("updated" if unsealed else "unchanged")
         record = replace(record, resumed=t.index, sweep=t.index)
         t.emit("storage.collection_resumed", "storage", "garbage collection was resumed after a restore")
     elif command.sweep:

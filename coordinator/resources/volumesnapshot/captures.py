@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 from itertools import count
 from typing import Final
 
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import expect_revision
 from cloudless.coordinator.core.quotas.limits import count_excess
@@ -21,6 +22,7 @@ from cloudless.coordinator.core.volumes.snapshots import (
     capture_obstacle,
     history_of,
     is_needed,
+    is_sealed,
     own_snapshots,
     snapshots_of,
     stored_in,
@@ -178,15 +180,19 @@ def free_name(taken: Container[Key], volume: Key, suffix: str) -> Metadata:
 
 
 def _repository(t: Transition, volume: PersistentVolume) -> VolumeRepository:
-    """That of the volume's earlier snapshots at its present destination, or a new one."""
+    """That of the volume's earlier snapshots at its present destination, unless it is sealed, or a new one."""
     namespace, name = table.TABLE.key(volume)
     destination = volume.spec.snapshots.destination if volume.spec.snapshots else None
+    seals = destination is not None and versions.level(t.state) >= table.RESTORE_SCHEMA
     for earlier in reversed(own_snapshots(t.state, volume)):
         repository = t.state.table(VolumeRepository).get((namespace, earlier.status.repository))
-        if repository is not None and repository.destination == destination:
+        if repository is None or (seals and is_sealed(repository, t.index)):
+            continue
+        if repository.destination == destination:
             return repository
     seed = "/".join((t.state.trust_domain, "repository", str(t.index), str(t.now_ms), namespace, name))
-    return VolumeRepository(Metadata(hashlib.sha256(seed.encode()).hexdigest()[:32], namespace), destination)
+    metadata = Metadata(hashlib.sha256(seed.encode()).hexdigest()[:32], namespace)
+    return VolumeRepository(metadata, destination, known_at=t.index if seals else 0)
 
 
 def _release_data(t: Transition, snapshot: VolumeSnapshot) -> None:

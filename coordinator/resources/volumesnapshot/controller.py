@@ -28,14 +28,17 @@ from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSna
 # What is planned, and its key. Snapshots and transfers are apart, so that a refusal of one does not delay the other.
 Subject = tuple[str, str, str]
 _SNAPSHOTS, _TRANSFERS, _REPOSITORY = "snapshots", "transfers", "repository"
-_PLANNERS = {_SNAPSHOTS: plan_snapshots, _TRANSFERS: plan_transfers, _REPOSITORY: plan_repository}
+_PLANNERS = {_SNAPSHOTS: plan_snapshots, _REPOSITORY: plan_repository}
 
 
-def reconcile(state: State, subject: Subject, *, now_ms: int, steadiness: Steadiness = Steadiness()) -> Plan:  # noqa: B008 (frozen)
+def reconcile(state: State, subject: Subject, *, index: int, now_ms: int, steadiness: Steadiness) -> Plan:
     if schema_of_all(state) < TRANSFER_SCHEMA:
         return Plan()
     deadlines = Deadlines(now_ms, steadiness)
-    commands = tuple(_PLANNERS[subject[0]](state, subject[1:], deadlines))
+    if subject[0] == _TRANSFERS:
+        commands = tuple(plan_transfers(state, subject[1:], deadlines, index=index))
+    else:
+        commands = tuple(_PLANNERS[subject[0]](state, subject[1:], deadlines))
     return Plan(commands, deadlines.earliest_ms)
 
 
@@ -94,7 +97,7 @@ def volume_loop(store: Store[State], *, rng: random.Random) -> ReconcileLoop[Sta
         dirty=lambda batch: dirty_subjects(batch.changes, batch.state),
         all_keys=all_subjects,
         reconcile=lambda state, subject, now_ms, _: reconcile(
-            state, subject, now_ms=now_ms, steadiness=store.steadiness
+            state, subject, index=store.snapshot.index, now_ms=now_ms, steadiness=store.steadiness
         ),
         rng=rng,
         actor="system/volumes",

@@ -9,11 +9,12 @@ from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.reconcile.replica_groups import AHEAD_MS, Deadlines
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
-from cloudless.coordinator.core.volumes.inventory import takes_snapshots, volumes_on
+from cloudless.coordinator.core.volumes.inventory import volumes_on
 from cloudless.coordinator.core.volumes.snapshots import (
     SNAPSHOTS,
     capture_obstacle,
     is_needed,
+    is_sealed,
     latest_snapshot,
     own_snapshots,
     snapshots_of,
@@ -21,8 +22,9 @@ from cloudless.coordinator.core.volumes.snapshots import (
     wanted_snapshots,
 )
 from cloudless.coordinator.resources.volumesnapshot import commands as c
+from cloudless.coordinator.resources.volumesnapshot import key_holders
 from cloudless.core import cron
-from cloudless.core.model import Node, NodeState
+from cloudless.core.model import NodeState
 from cloudless.core.quantity import format_duration
 from cloudless.core.spec import Schedule
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
@@ -128,35 +130,20 @@ def stalled(progress: TaskProgress | None, since_ms: int, node_id: str, deadline
 
 def plan_repository(state: State, key: Key, deadlines: Deadlines) -> Iterator[Command]:
     repository = state.table(VolumeRepository).get(key)
-    if repository is None or not repository.horizon:
+    if repository is None or not repository.horizon or is_sealed(repository, repository.horizon):
         return
     if repository.destination is None and not stored_in(state, key[1]):
         yield c.PruneVolumeRepository(*key)
         return
-    if (pruner := state.nodes.get(repository.pruner)) is not None and _may_prune(pruner, key[0]):
+    trusted = key_holders.pruners(state, repository)
+    ready = [each for each in trusted if state.nodes[each].state is NodeState.READY]
+    if repository.pruner in ready:
         deadlines.passed(deadlines.now_ms + _RETRY_MS)
         return
     delay_ms = min(_RETRY_MS << repository.failures, _RETRY_MS_MAX)
     if repository.failures and not deadlines.passed(deadlines.since(repository.failed_at_ms) + delay_ms):
         return
-    # The task reveals the repository's key, so it waits for a node that has had the data, even for one that is Lost.
-    known = (repository.writer, *_holders(state, key))
-    candidates = [each for each in known if each in state.nodes and takes_snapshots(state.nodes[each])]
-    candidates = candidates or sorted(state.nodes)
-    if node_id := next((each for each in candidates if _may_prune(state.nodes[each], key[0])), ""):
-        yield c.PruneVolumeRepository(*key, node_id)
+    if ready:
+        yield c.PruneVolumeRepository(*key, ready[0])
     else:
         deadlines.passed(deadlines.now_ms + _RETRY_MS)
-
-
-def _holders(state: State, repository: Key) -> Iterator[str]:
-    """The present node of the volume whose snapshots these are, if it still exists."""
-    for each in stored_in(state, repository[1])[-1:]:
-        volume = state.table(PersistentVolume).get((repository[0], each.spec.volume))
-        if volume is not None and volume.created_at_ms == each.status.volume_created_at_ms:
-            yield volume.status.node_id
-
-
-def _may_prune(node: Node, namespace: str) -> bool:
-    namespaces = node.device.owner.namespaces if node.device.owner else ()
-    return node.state is NodeState.READY and takes_snapshots(node) and (not namespaces or namespace in namespaces)

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.core.object_store import restored_since
 from cloudless.coordinator.core.reconcile.replica_groups import Deadlines
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
@@ -37,22 +38,26 @@ _RETRY_MS_MAX: Final = 1_800_000
 Step = tuple[TransferStep, str]  # with its message
 
 
-def plan_transfers(state: State, key: Key, deadlines: Deadlines) -> Iterator[Command]:
+def plan_transfers(state: State, key: Key, deadlines: Deadlines, *, index: int) -> Iterator[Command]:
+    """`index` is the log index of the state."""
     volume = state.table(PersistentVolume).get(key)
     if volume is None:
         return
     transfer = volume.status.transfer
     if volume.status.copy_of:
-        yield from _leftover(state, volume)
+        yield from _leftover(state, volume, index)
     elif transfer is None or transfer.phase in (TransferPhase.DONE, TransferPhase.FAILED):
         yield from _idle(state, volume, deadlines)
+    elif undecided(volume) and restored_since(transfer.id, index):
+        # It may have ended in either way since the backup, so either copy may have the newer writes.
+        yield _command(volume, TransferStep.FAIL, "the coordinators were restored from a backup")
     elif (members := rules.members_of(state, volume))[0].metadata.name != key[1]:
         deadlines.passed(deadlines.now_ms + _RECHECK_MS)  # the first may be deleted
     else:
         yield from _advance(state, members, deadlines)
 
 
-def _leftover(state: State, copy: PersistentVolume) -> Iterator[Command]:
+def _leftover(state: State, copy: PersistentVolume, index: int) -> Iterator[Command]:
     """Deletes a new copy that no transfer fills, and an old one once the node of the new one has confirmed that."""
     namespace, name = copy.metadata.namespace, copy.metadata.name
     owner = state.table(PersistentVolume).get((namespace, copy.status.copy_of))
@@ -61,7 +66,11 @@ def _leftover(state: State, copy: PersistentVolume) -> Iterator[Command]:
         return
     if owner is None or owner.deleting or copy.status.phase is not VolumePhase.READY:
         yield DeleteVolume(namespace, name)
-    elif owner.status.phase is not VolumePhase.READY or _has_failed_over(owner):
+    elif (
+        owner.status.phase is not VolumePhase.READY
+        or _has_failed_over(owner)
+        or restored_since(copy.status.epoch, index)
+    ):
         yield KeepVolumeCopy(namespace, name)
     elif owner.status.node_size_bytes:
         yield DeleteVolume(namespace, name)

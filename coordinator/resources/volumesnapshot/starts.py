@@ -8,9 +8,10 @@ from typing import Final
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.volumes.inventory import takes_snapshots
 from cloudless.coordinator.core.volumes.snapshots import latest_snapshot
-from cloudless.coordinator.core.volumes.transfers import companions, lease_ms
+from cloudless.coordinator.core.volumes.transfers import lease_ms
 from cloudless.coordinator.resources.volumesnapshot import rules
 from cloudless.coordinator.resources.volumesnapshot.commands import StartVolumeTransfer
+from cloudless.coordinator.resources.volumesnapshot.mounts import companions
 from cloudless.coordinator.resources.volumesnapshot.rules import FAILOVER, MOVE, RESTORE, Members
 from cloudless.coordinator.resources.volumesnapshot.targets import Target, choose
 from cloudless.core.model import NodeState
@@ -56,7 +57,9 @@ def restore(state: State, volume: PersistentVolume, snapshot: str, *, to_node: s
     elif to_node and together and to_node not in together:
         why = f"it must stay with other volumes on {together[0]}"
     else:
-        to_node, why = choose(state, [volume], among=dict.fromkeys(among or state.nodes), prefer=[node_id])
+        to_node, why = choose(
+            state, [volume], among=dict.fromkeys(among or state.nodes), prefer=[node_id], source=snapshot
+        )
     return replace(_start([volume], RESTORE, to_node=to_node, obstacle=why), snapshots=() if why else (snapshot,))
 
 

@@ -20,7 +20,7 @@ from cloudless.coordinator.core.volumes.tasks import BUCKET_PREFIX, Job
 from cloudless.coordinator.resources.bucket.internal import internal_bucket
 from cloudless.coordinator.resources.secret.access_tokens import refuse_expired
 from cloudless.coordinator.resources.secret.encryption import Envelope
-from cloudless.coordinator.resources.volumesnapshot import results
+from cloudless.coordinator.resources.volumesnapshot import key_holders, results
 from cloudless.coordinator.resources.volumesnapshot.commands import RecordVolumeTask
 from cloudless.coordinator.rpc.access import AGENT
 from cloudless.coordinator.rpc.backend import Backend
@@ -92,6 +92,7 @@ class VolumeTasks:
         job = results.assigned_job(state, current().caller.name, request.task_id)
         namespace, name = job.key[0], job.task.repository
         note_for_audit(detail=f"{_verb(job)} of {namespace}/{job.key[1]}")
+        key_holders.require_trusted(state, current().caller.name, job)
         destination = state.table(VolumeRepository)[namespace, name].destination
         if destination is not None:
             return await self._external(state, namespace, name, destination)

@@ -13,6 +13,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
+from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.object_store import restored_since
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
@@ -270,6 +272,7 @@ def _switch(t: Transition, members: Members) -> None:
             node_size_bytes=0,  # until the node confirms it; only then is the old copy deleted
             copy_of="",
             scheduled_until_ms=old.scheduled_until_ms,
+            found_epoch=old.found_epoch,
         )
         t.remove(TABLE, TABLE.key(copy))
         kept = _retire(t, volume)
@@ -311,7 +314,9 @@ def keep_copy(t: Transition, command: KeepVolumeCopy) -> ApplyResult:
     copy = t.state.table(PersistentVolume).get((command.namespace, command.name))
     if copy is None or not copy.status.copy_of or copy.deleting or copy.status.phase is not VolumePhase.READY:
         return t.accepted("unchanged")
-    table.keep_aside(t, copy, "the copy that replaced it was lost")
+    restored = versions.level(t.state) >= table.RESTORE_SCHEMA and restored_since(copy.status.epoch, t.index)
+    why = "it may have been used after the restored backup was taken"
+    table.keep_aside(t, copy, why if restored else "the copy that replaced it was lost")
     return t.accepted("updated")
 
 

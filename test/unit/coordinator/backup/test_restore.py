@@ -255,7 +255,13 @@ def refused(config: CoordinatorConfig) -> CloudlessError:
 async def test_the_folder_is_private_and_whole(good: Path, tmp_path: Path) -> None:
     config = asked(good, tmp_path / "new")
     restore.restore_if_asked(config)
-    assert sorted(p.name for p in config.data_dir.iterdir()) == ["ca", "log", "restored.json", "tokens.key"]
+    assert sorted(p.name for p in config.data_dir.iterdir()) == [
+        "ca",
+        "log",
+        "restored-at",
+        "restored.json",
+        "tokens.key",
+    ]
     for path in config.data_dir.rglob("*"):
         assert stat.S_IMODE(path.stat().st_mode) == (0o700 if path.is_dir() else 0o600), path
     assert CertificateAuthority.load(config.data_dir / "ca", SystemClock()).trust_domain == DOMAIN

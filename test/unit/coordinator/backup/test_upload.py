@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import dataclasses
 import json
+import os
 import random
 import subprocess
 import sys
@@ -19,8 +20,11 @@ from cloudless import backup, remote_backup
 from cloudless.clock import SystemClock
 from cloudless.config import BackupConfig, BackupS3Config, CoordinatorConfig, StoreConfig
 from cloudless.coordinator.backup import upload
+from cloudless.coordinator.backup.directory import RESTORED_FILE
+from cloudless.coordinator.backup.restore import restore
 from cloudless.coordinator.backup.schedule import ScheduledBackups
 from cloudless.coordinator.cluster.join import read_identity
+from cloudless.coordinator.resources.repair.state import RequestMaintenance
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.errors import CloudlessError, Corrupt, InvalidArgument
@@ -49,12 +53,17 @@ def settings(tmp_path: Path, objects: s3.MemoryObjects) -> Iterator[BackupS3Conf
 
 
 @contextlib.asynccontextmanager
-async def coordinator(data_dir: Path, settings: BackupS3Config) -> AsyncIterator[tuple[ScheduledBackups, Store[Any]]]:
+async def coordinator(
+    data_dir: Path, settings: BackupS3Config, first: Any = None
+) -> AsyncIterator[tuple[ScheduledBackups, Store[Any]]]:
     clock = SystemClock()
-    CertificateAuthority.create(data_dir / "ca", "fabric.example", clock)
-    TokenSigner.create(data_dir)
+    if not (data_dir / "ca").exists():
+        CertificateAuthority.create(data_dir / "ca", "fabric.example", clock)
+        TokenSigner.create(data_dir)
     machine, engine = FabricMachine("fabric.example"), StoreConfig(engine="single")
     store = await Store.open(data_dir / "log", machine=machine, clock=clock, config=engine, member="c1")
+    if first is not None:
+        await store.propose(first, actor="user/test")
     config = CoordinatorConfig(data_dir=data_dir, backup=BackupConfig(s3=settings))
     backups = ScheduledBackups(config, store, lambda: read_identity(data_dir), clock)
     running = asyncio.ensure_future(backups.run())
@@ -124,6 +133,30 @@ def test_an_altered_or_truncated_object_is_refused(size: int) -> None:
     for damaged in ([header, *blocks[:-1]], [header, blocks[-1], *blocks], [b"<html>"]):
         with pytest.raises(Corrupt):
             list(remote_backup.decrypt(damaged, PASSWORD))
+
+
+@pytest.mark.parametrize("resumed", [False, True])
+def test_retention_spares_the_backups_from_before_a_restore_until_it_is_accepted(
+    tmp_path: Path, objects: s3.MemoryObjects, settings: BackupS3Config, resumed: bool
+) -> None:
+    data_dir, later = tmp_path / "restored", [f"fabric-202001{day:02}T000000Z-c1.backup" for day in range(1, 20)]
+    objects.stored = {f"home/{name}.enc": b"newer than the restored one" for name in later}
+
+    async def run() -> None:
+        async with coordinator(tmp_path / "lost", BackupS3Config()) as (backups, _):
+            await until(lambda: backups.status.last_at_ms)
+        (data_dir / "backups").mkdir(parents=True)
+        restore(next((tmp_path / "lost/backups").iterdir()), data_dir, coordinator_id="c1")
+        os.utime(data_dir / RESTORED_FILE, (1_600_000_000, 1_600_000_000))
+        for name in later:
+            (data_dir / "backups" / name).write_bytes(b"newer than the restored one")
+        uploaded = upload.UPLOADS.labels("uploaded")._value.get
+        before = uploaded()
+        async with coordinator(data_dir, settings, first=RequestMaintenance(resume=resumed)):
+            await until(lambda: uploaded() >= before + 1 and any("fabric-2020" not in each for each in objects.stored))
+
+    asyncio.run(run())
+    assert [f"home/{later[0]}.enc" in objects.stored, (data_dir / "backups" / later[0]).exists()] == [not resumed] * 2
 
 
 def test_format_1_is_read() -> None:

@@ -11,8 +11,9 @@ from cloudless.api.v1 import repair_pb2 as pb
 from cloudless.config.repair import RepairConfig
 from cloudless.coordinator.backup.restore import REVISION_GAP
 from cloudless.coordinator.core.commands import UpdateNode
+from cloudless.coordinator.core.maintenance import maintenance_of
 from cloudless.coordinator.core.object_store import RESTORE_GAP
-from cloudless.coordinator.resources.repair.records import ChunkCopy, health_of, maintenance_of
+from cloudless.coordinator.resources.repair.records import ChunkCopy, health_of
 from cloudless.coordinator.resources.repair.state import BeginSweep, CorrectCopies, DropCopies, RequestMaintenance
 from cloudless.errors import Conflict, FailedPrecondition, InvalidArgument, Unavailable
 from cloudless.testing import simloop

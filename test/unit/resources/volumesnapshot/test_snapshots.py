@@ -229,7 +229,7 @@ def test_metrics_show_failing_and_overdue_snapshots(fabric):
     assert values() == [0, 0, 0]
 
 
-def test_a_prune_gives_the_key_to_a_stranger_only_if_no_node_with_the_data_is_left(fabric):
+def test_a_prune_gives_the_key_only_to_a_node_that_had_the_data_if_the_volume_has_no_workload(fabric):
     fabric.join("c", info=snapshotter())
     fabric.declare("logs", VolumeSpec(GIB, "b"))
     for name in ("first", "second"):
@@ -247,7 +247,7 @@ def test_a_prune_gives_the_key_to_a_stranger_only_if_no_node_with_the_data_is_le
     assert pruners() == ["c"]
     for name in ("b", "c"):
         fabric.do(RemoveNode(name, force=True, abandon_volumes=True))
-    assert pruners() == ["a"]
+    assert pruners() == []
 
 
 def test_the_password_of_an_external_bucket_is_read_as_it_was_typed_and_is_not_weak():
