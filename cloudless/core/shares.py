@@ -7,8 +7,8 @@ asking converge to equal parts. The rule needs no setting, and no list of namesp
 
 from __future__ import annotations
 
-from collections import OrderedDict
-from collections.abc import Hashable
+from collections import Counter, OrderedDict
+from collections.abc import Callable, Hashable
 from typing import Final, Generic, TypeVar
 
 K = TypeVar("K", bound=Hashable)
@@ -19,6 +19,11 @@ FACTOR: Final = 3
 def room(pool: int, *, used: int, own: int, factor: int = FACTOR) -> int:
     """How much more a namespace may take that holds `own` of the `used` part of a pool; 0 if it has its share."""
     return max(0, -((own - factor * (pool - used)) // (factor + 1)))
+
+
+def has_room(pool: int, held: Counter[str], namespace: str) -> bool:
+    """Whether a namespace may take one more. `held` counts by namespace."""
+    return room(pool, used=held.total(), own=held[namespace]) > 0
 
 
 class FairQueue(Generic[K]):
@@ -42,7 +47,15 @@ class FairQueue(Generic[K]):
 
     def pop(self) -> K:
         """Raises KeyError if it is empty."""
-        namespace, queue = self._queues.popitem(last=False)
+        return self._pop_from(next(iter(self._queues), ""))
+
+    def pop_if(self, may: Callable[[str], bool]) -> K | None:
+        """The next item of a namespace that `may` have a turn; None if there is none."""
+        namespace = next(filter(may, self._queues), None)
+        return None if namespace is None else self._pop_from(namespace)
+
+    def _pop_from(self, namespace: str) -> K:
+        queue = self._queues.pop(namespace)
         item = queue.popitem(last=False)[0]
         if queue:
             self._queues[namespace] = queue

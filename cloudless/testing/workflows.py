@@ -17,9 +17,10 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm import log_entry
 from cloudless.coordinator.resources.run import apply, effects, starts, versions
+from cloudless.coordinator.resources.run.admission import Tally
 from cloudless.coordinator.resources.run.commands import APPLIED, ChangeRuns
 from cloudless.coordinator.resources.run.decoding import RunCache
-from cloudless.coordinator.resources.run.records import SCHEMA, WorkflowVersion
+from cloudless.coordinator.resources.run.records import SCHEMA, LiveRun, WorkflowVersion
 from cloudless.coordinator.resources.run.transaction import Batch, Transaction
 from cloudless.core.workflow import events, graph, json_values
 from cloudless.core.workflow.draft import Advanced
@@ -121,7 +122,10 @@ class Runs:
         def observe(transaction: Transaction, found: Graph, before: Run | None, advanced: Advanced) -> None:
             seen.append((transaction.runs[advanced.run.id].version, found, before, advanced))
 
-        batch = Batch(self.state, self.now_ms, member="test", cache=self._cache, rng=self._rng, observers=[observe])
+        tally = Tally(self.state.table(LiveRun).values())
+        batch = Batch(
+            self.state, self.now_ms, member="test", cache=self._cache, tally=tally, rng=self._rng, observers=[observe]
+        )
         transaction = Transaction(batch, read_index=self._index)
         result = decide(transaction)
         if transaction.writes:

@@ -7,6 +7,7 @@ import pytest
 from cloudless.coordinator.resources.run import committer, scheduler
 from cloudless.coordinator.resources.run.starts import StartRequest
 from cloudless.core.workflow import events, limits
+from cloudless.core.workflow.variables import timestamp
 from cloudless.errors import InvalidArgument
 from cloudless.resources.workflow import model as m
 from cloudless.testing.sim_workflow.fabric import NAMESPACE
@@ -30,6 +31,12 @@ def test_bpmn_processes_run_under_faults_and_a_seed_gives_the_same_run():
     assert outcome.violation == ""
     assert dict(outcome.counts)["runs of BPMN processes"] > 0
     assert run_seed(1, profile=profile) == outcome
+
+
+def test_a_greedy_namespace_and_one_with_a_quota_are_refused_and_no_other_is():
+    outcome = run_seed(0, profile=Profile(neighbours=True, fault_phase_s=15.0, stalls=0.0, start_pause_s=4.0))
+    assert outcome.violation == ""
+    assert {"starts refused: TooManyRuns", "starts refused: QuotaExceeded"} <= set(dict(outcome.counts))
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name.replace(" ", "-"))
@@ -74,6 +81,26 @@ def test_loops_without_end_delay_neither_another_run_nor_their_cancellation(name
         assert any(run.phase == "Running" or not run.expires_ms for run in fabric.ledger.runs.values())
 
     assert run_seed(0, profile=CALM, script=script).violation == ""
+
+
+def test_a_flood_of_timers_does_not_delay_those_of_another_namespace(monkeypatch):
+    monkeypatch.setattr(scheduler, "IN_FLIGHT_MAX", 4)
+
+    async def script(fabric):
+        due = timestamp(await fabric.call(lambda engine: asyncio.sleep(0, engine.store.now_ms() + 5000)))
+        for namespace in (NAMESPACE, "other"):
+            await fabric.deploy("timer", workflow(m.WorkflowStep("a", wait=m.WaitStep(until=due))), namespace=namespace)
+
+        async def start_all(engine):
+            await asyncio.gather(*(engine.start(StartRequest(NAMESPACE, "timer")) for _ in range(200)))
+            await engine.start(StartRequest("other", "timer"))
+
+        await fabric.call(start_all)
+        await asyncio.sleep(20)
+        ended = [each.namespace for each in fabric.ledger.state.events if each.type == "workflow.run_succeeded"]
+        assert (len(ended), ended.index("other") < 10) == (201, True)
+
+    assert run_seed(0, profile=Profile(coordinators=1, faults=(), stalls=0.0), script=script).violation == ""
 
 
 def test_an_entry_that_is_refused_for_its_size_fails_no_other_request(monkeypatch):

@@ -45,7 +45,7 @@ class Slots:
     def _grant(self) -> None:
         while self._waiting:
             namespace = min(self._waiting, key=self._held.__getitem__)
-            if not shares.room(self._count, used=self._held.total(), own=self._held[namespace]):
+            if not shares.has_room(self._count, self._held, namespace):
                 return
             queue = self._waiting.pop(namespace)
             queue.popleft().set_result(None)

@@ -8,7 +8,7 @@ from typing import Any, Final
 from cloudless.core.workflow import events, handlers, interventions, limits, moves, outcomes
 from cloudless.core.workflow.draft import Advanced, Draft
 from cloudless.core.workflow.graph import Graph, Join
-from cloudless.core.workflow.run import Failure, Header, Run, Stage, Status, Token
+from cloudless.core.workflow.run import Failure, Header, Role, Run, Stage, Status, Token
 
 _HANDLERS: Final[Mapping[type[events.Event], Callable[[Draft, Any], None]]] = {
     events.Start: handlers.start,
@@ -32,10 +32,16 @@ _HANDLERS: Final[Mapping[type[events.Event], Callable[[Draft, Any], None]]] = {
 
 
 def advance(
-    graph: Graph, run: Run | None, event: events.Event, now_ms: int, *, room_bytes: int = limits.LIVE_BYTES_MAX
+    graph: Graph,
+    run: Run | None,
+    event: events.Event,
+    now_ms: int,
+    *,
+    room_bytes: int = limits.LIVE_BYTES_MAX,
+    crowded: bool = False,
 ) -> Advanced:
     """The run after an event, with its changed parts and new history. `run` is None for `Start`. `room_bytes` is
-    how much the live runs of the fabric may still grow.
+    how much the live runs of its namespace may still grow. `crowded`: that room is getting short.
 
     It is pure, and its work is bounded: a run that could go on is left `paused`, and the next `Tick` continues it.
     Raises a CloudlessError if the event is refused.
@@ -51,18 +57,20 @@ def advance(
     # Only `Tick` continues a paused run, so that a stream of other events neither shortens nor prolongs a pause.
     if run.header.paused and not isinstance(event, events.Tick) and draft.tokens:
         return draft.finish(paused=True, earliest_ms=run.header.wake_ms)
-    paused = _drain(draft)
+    paused = _drain(draft, crowded)
     rests = paused or (isinstance(event, events.Tick) and draft.changed)
     return draft.finish(paused=paused, earliest_ms=now_ms + limits.PAUSE_MS if rests else 0)
 
 
-def _drain(draft: Draft) -> bool:
+def _drain(draft: Draft, crowded: bool) -> bool:
     """Moves ready tokens. Returns whether the run had to pause."""
-    count = 0
+    count, under_way = 0, _large_fan_outs(draft) if crowded else set()
     while draft.ready or _pass_joins(draft):
         token = draft.tokens.get(draft.ready.popleft())
         if token is None or token.status is not Status.READY:
             continue
+        if token.parent in under_way and token.stage is Stage.ENTER:
+            continue  # it stays ready, and the end of the item that is under way brings another call
         if count >= limits.MOVES_PER_ADVANCE or draft.written_bytes > limits.BYTES_PER_ADVANCE:
             return True
         if count and draft.spent:
@@ -70,6 +78,15 @@ def _drain(draft: Draft) -> bool:
         count += 1
         moves.move(draft, token.id)
     return False
+
+
+def _large_fan_outs(draft: Draft) -> set[int]:
+    """In a large run, the fan-outs of which a task is queued or running. Their other items can wait for that, which is
+    better than an incident for lack of room."""
+    if draft.header.value_bytes <= limits.BYTES_PER_ADVANCE:
+        return set()
+    busy = (token for token in draft.tokens.values() if token.status in (Status.QUEUED, Status.RUNNING))
+    return {token.parent for token in busy if token.role is Role.ITEM}
 
 
 def _pass_joins(draft: Draft) -> bool:

@@ -189,7 +189,7 @@ class Draft:
             message = "the data of the run's unfinished tasks would exceed 8 MiB; lower the parallelism"
             raise Blocked("RunTooLarge", message, incident=True)
         if total > _ALWAYS_FITS_BYTES and self._value_bytes + total > self._fabric_bytes_max:
-            message = "the live runs of the fabric would exceed 256 MiB; finish or cancel some"
+            message = "the namespace's live runs would exceed its share of the fabric's 256 MiB; finish or cancel some"
             raise Blocked("LiveRunsTooLarge", message, incident=True)
         written = sum(_written_bytes(name, text) for _, name, text in writes) + other_bytes
         if written and self.written_bytes + written > limits.CHANGE_BYTES_MAX:

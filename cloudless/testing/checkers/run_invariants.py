@@ -24,9 +24,12 @@ def validate(graph: Graph, run: Run, parts: Mapping[str, str], now_ms: int) -> N
     assert set(run.values) <= {ROOT_TOKEN, *run.tokens}, "values outlive their token"
     steps = Counter(token.parent for token in run.tokens.values() if token.role is not Role.WATCH)
     watches = {token.parent for token in run.tokens.values() if token.role is Role.WATCH}
+    busy = (token for token in run.tokens.values() if token.status in (Status.QUEUED, Status.RUNNING))
+    under_way = {token.parent for token in busy if token.role is Role.ITEM}  # their other items may wait for room
     for token in run.tokens.values():
         assert token.parent in run.tokens or token.id == ROOT_TOKEN or token.role is Role.HOOK, f"orphan: {token}"
-        assert header.paused or token.status is not Status.READY, f"nothing will move {token}"
+        moves = header.paused or token.parent in under_way
+        assert moves or token.status is not Status.READY, f"nothing will move {token}"
         if token.status is Status.OPEN:
             assert steps[token.id] or (token.id in watches and not _has_steps(graph, token)), f"empty: {token}"
         assert token.status is not Status.BACKOFF or token.due_ms, f"a backoff without an end: {token}"

@@ -44,9 +44,9 @@ class Fabric:
             SimCoordinator(world, name, names, self.ledger, profile.snapshot_entries) for name in names
         ]
 
-    async def deploy(self, name: str, spec: WorkflowSpec) -> None:
+    async def deploy(self, name: str, spec: WorkflowSpec, *, namespace: str = NAMESPACE) -> None:
         data, encoded = convert.encode(spec, workflow_pb2.WorkflowSpec), graph.encode(compiled(spec))
-        await self.world.write(PutWorkflow(Metadata(name, NAMESPACE), data, None, encoded))
+        await self.world.write(PutWorkflow(Metadata(name, namespace), data, None, encoded))
         self.world.counts["versions"] += 1
 
     async def call(self, work: Callable[[Engine], Coroutine[Any, Any, T]]) -> T:

@@ -28,6 +28,7 @@ _CALM: Final = Profile(
 )
 _BPMN: Final = replace(_CALM, bpmn=True, unreliable=0.1, fault_phase_s=6.0)
 _RACES: Final = replace(_CALM, coordinators=3, keys=1.0, unreliable=0.1, fault_phase_s=6.0)
+_NEIGHBOURS: Final = replace(_RACES, neighbours=True, start_pause_s=10.0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,6 +126,18 @@ MUTANTS: Final = (
         (_RUN + "transaction:Transaction.guard", "raise Outdated", "pass"),
         "a start key gives two runs",
         _RACES,
+    ),
+    Mutant(
+        "a namespace may take all live runs",
+        (_RUN + "admission:refusal", "own=use.own_runs", "own=0"),
+        "has taken all live runs",
+        _NEIGHBOURS,
+    ),
+    Mutant(
+        "coordinators count a quota apart",
+        (_RUN + "transaction:Transaction.admit", 'self.record("", name)', "pass"),
+        "a quota of 4 runs is exceeded",
+        _NEIGHBOURS,
     ),
 )
 

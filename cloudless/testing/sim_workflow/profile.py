@@ -37,6 +37,7 @@ class Profile:
     bpmn: bool = False  # two of the four workflows are generated BPMN processes
     short_turns: bool = False  # runs pause after a few moves and decisions are deferred, so events come in between
     snapshot_entries: int = 100
+    neighbours: bool = False  # other namespaces compete for a small pool of live runs
 
 
 def draw(rng: random.Random) -> Profile:
@@ -53,4 +54,5 @@ def draw(rng: random.Random) -> Profile:
         snapshot_entries=rng.choice((15, 40, 200)),
         bpmn=rng.random() < 0.35,
         fault_phase_s=rng.choice((40.0, 70.0)),  # a schedule is first due after a minute
+        neighbours=rng.random() < 0.2,
     )

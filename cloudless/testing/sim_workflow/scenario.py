@@ -18,7 +18,7 @@ from cloudless.testing.sim_raft.processes import ProcessLoop
 from cloudless.testing.sim_storage import profile as storage
 from cloudless.testing.sim_storage.scenario import Outcome, describe
 from cloudless.testing.sim_storage.world import World
-from cloudless.testing.sim_workflow import oracle
+from cloudless.testing.sim_workflow import neighbours, oracle
 from cloudless.testing.sim_workflow.executors import Executors
 from cloudless.testing.sim_workflow.fabric import Fabric
 from cloudless.testing.sim_workflow.faults import Faults
@@ -58,7 +58,10 @@ def run_seed(
 
     turn = mock.patch.object(limits, "MOVES_PER_ADVANCE", 2 if chosen.short_turns else limits.MOVES_PER_ADVANCE)
     allowed = mock.patch.object(allowance, "UNITS", 100 if chosen.short_turns else allowance.UNITS)
-    with listening(cast(Any, world), logging.WARNING) as bugs, turn, allowed:
+    pool = mock.patch.object(
+        limits, "LIVE_RUNS_MAX", neighbours.LIVE_RUNS_MAX if chosen.neighbours else limits.LIVE_RUNS_MAX
+    )
+    with listening(cast(Any, world), logging.WARNING) as bugs, turn, allowed, pool:
         violation = loop.run_to_end(main(), at_end=world.close)
     gc.collect()
     if bugs:  # the loops survive their own bugs, and only log them
@@ -79,7 +82,8 @@ async def _phases(fabric: Fabric) -> None:
             group.create_task(executors.run())
             group.create_task(_watch(fabric))
             until_s, world.stalling = world.loop.time() + fabric.profile.fault_phase_s, True
-            await asyncio.gather(faults.run(until_s), users.run(until_s))
+            others = [neighbours.Neighbours(fabric).run(until_s)] if fabric.profile.neighbours else []
+            await asyncio.gather(faults.run(until_s), users.run(until_s), *others)
             fabric.calm, world.stalling = True, False
             await users.deploy_all()  # without triggers
             faults.heal()

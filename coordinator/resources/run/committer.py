@@ -198,6 +198,7 @@ class Committer:
             store.now_ms(),
             member=self._member,
             cache=self._index.cache,
+            tally=self._index.tally,
             rng=self._rng,
             observers=self._observers,
         )

@@ -7,7 +7,7 @@ from typing import TypeAlias
 
 from cloudless.coordinator.resources.run import starts
 from cloudless.coordinator.resources.run.transaction import Transaction
-from cloudless.core.workflow import calls, events, limits
+from cloudless.core.workflow import calls, events
 from cloudless.core.workflow.run import (
     CancelChild,
     NotifyParent,
@@ -15,7 +15,7 @@ from cloudless.core.workflow.run import (
     Run,
     StartChild,
 )
-from cloudless.errors import CloudlessError, ResourceExhausted
+from cloudless.errors import CloudlessError
 from cloudless.resources.workflow.bpmn.names import workflow_name
 
 # Publishes a message of a run. It raises ResourceExhausted if the message must stay in the outbox for now.
@@ -47,8 +47,6 @@ def _start_child(transaction: Transaction, run: Run, effect: StartChild) -> int:
     graph = transaction.graph(run)
     try:
         parent = calls.parent_of(graph, run, token)
-        if transaction.batch.live_runs >= limits.LIVE_RUNS_MAX * 9 // 10:  # recursion must leave room for other runs
-            raise ResourceExhausted("the fabric has too many live runs to start a called one", reason="TooManyRuns")
         request = starts.StartRequest(
             origin.namespace,
             workflow_name(token.task_type) if graph.nodes[token.node].element == "callActivity" else token.task_type,

@@ -10,6 +10,7 @@ from typing import Final, TypeAlias
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.resources.run.admission import Tally
 from cloudless.coordinator.resources.run.decoding import RunCache, graph_of, version_of
 from cloudless.coordinator.resources.run.records import RECORDS, RUNS, VERSIONS, EngineRecord, LiveRun, WorkflowVersion
 from cloudless.coordinator.store.store import Store
@@ -47,6 +48,7 @@ class RunIndex:
 
     def __init__(self, store: Store[State]) -> None:
         self.cache = RunCache()
+        self.tally = Tally()
         self.on_run: list[Callable[[str, int, Collection[Entry]], None]] = []
         self.on_record: list[Callable[[str, str], None]] = []
         self.on_version: list[Callable[[str, str], None]] = []
@@ -138,6 +140,7 @@ class RunIndex:
         live, before = state.table(LiveRun).get(key), set(self._entries.pop(key, ()))
         entries: tuple[Entry, ...] = ()
         wake_ms = 0
+        self.tally.update(key, live)
         if live is None:
             self.cache.forget(run_id)
         else:

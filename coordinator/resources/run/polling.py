@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+from collections import Counter
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass, field
 from typing import Final
@@ -11,6 +12,7 @@ from typing import Final
 from cloudless.coordinator.resources.run.index import Bucket, Entry, RunIndex, bucket_of
 from cloudless.coordinator.resources.run.records import WorkflowVersion
 from cloudless.coordinator.resources.run.transaction import Transaction
+from cloudless.core import shares
 from cloudless.core.workflow import events
 from cloudless.core.workflow.run import INPUT, Run, Status, Token
 from cloudless.errors import ResourceExhausted
@@ -47,29 +49,31 @@ class Polls:
     def __init__(self, index: RunIndex, commit: Callable[..., Awaitable[list[Leased]]]) -> None:
         self._index, self._commit = index, commit
         self._waiters: dict[Bucket, dict[_Waiter, None]] = {}  # those that no entry in flight has a task for
-        self._count = 0
+        self._counts: Counter[str] = Counter()  # of polls, by namespace
         index.on_run.append(self._on_run)
 
     async def poll(self, poll: Poll, wait_s: float) -> list[Leased]:
         """Up to `poll.limit` tasks; empty if none came in time."""
-        if self._count >= POLLS_MAX:
-            raise ResourceExhausted(f"{POLLS_MAX} workers are waiting here", reason="SlowDown", remedy="retry later")
+        namespace = poll.bucket[1]
+        if not shares.has_room(POLLS_MAX, self._counts, namespace):
+            cause = f"namespace {namespace} has its share of the {POLLS_MAX} workers that may wait here"
+            raise ResourceExhausted(cause, reason="SlowDown", remedy="retry later")
         loop = asyncio.get_running_loop()
         deadline = loop.time() + wait_s
-        self._count += 1
+        self._counts[namespace] += 1
         try:
             while True:
                 await self._index.settle()
                 if self._index.members(poll.bucket):
                     leased = await self._commit(
-                        lambda transaction: self._lease_queued(transaction, poll), namespace=poll.bucket[1]
+                        lambda transaction: self._lease_queued(transaction, poll), namespace=namespace
                     )
                 else:
                     leased = await self._wait(poll, deadline)
                 if leased or loop.time() >= deadline:
                     return leased
         finally:
-            self._count -= 1
+            self._counts -= Counter([namespace])
             if self._index.members(poll.bucket):  # this poll may have been woken for a task that it did not take
                 self._wake(poll.bucket)
 

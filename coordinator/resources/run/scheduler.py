@@ -1,15 +1,14 @@
 """The leader's loop that fires timers, continues paused runs and delivers effects.
 
 It is level-triggered: a run stays in the index until its work is committed, so a failure only delays it. Revisions
-make it safe on a former leader too.
+make it safe on a former leader too. Namespaces take turns, and each gets only its share of the work in flight.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import itertools
-from collections import OrderedDict
+from collections import Counter
 from collections.abc import Collection
 from typing import Final
 
@@ -19,6 +18,8 @@ from cloudless.coordinator.resources.run import effects
 from cloudless.coordinator.resources.run.engine import Engine
 from cloudless.coordinator.resources.run.index import OUTBOX, PAUSED, Entry
 from cloudless.coordinator.resources.run.transaction import Transaction
+from cloudless.core import shares
+from cloudless.core.shares import FairQueue
 from cloudless.core.workflow import events
 from cloudless.core.workflow.handlers import is_due
 from cloudless.errors import CloudlessError
@@ -26,6 +27,7 @@ from cloudless.errors import CloudlessError
 log = structlog.get_logger(__name__)
 
 IN_FLIGHT_MAX: Final = 128
+DUE_PER_PASS: Final = 2000  # timers that are sorted by namespace before the event loop gets a turn
 RETRY_S: Final = 1.0
 SLEEP_MAX_S: Final = 1.0  # fabric time can jump
 # A paused run with so many steps behind it may loop without end. Together, such runs get a tenth of the leader's time.
@@ -42,12 +44,14 @@ class RunScheduler:
         self._wake = asyncio.Event()
         self._busy: set[RunKey] = set()
         self._sending: set[RunKey] = set()  # the busy runs that were taken for their effects
+        self._due = FairQueue[RunKey]()
+        self._outboxes = FairQueue[RunKey]()
         # Paused runs take turns one at a time, so that loops without end delay other runs by one turn at most.
-        self._paused: OrderedDict[RunKey, None] = OrderedDict()
-        self._paused_long: OrderedDict[RunKey, None] = OrderedDict()
+        self._paused = FairQueue[RunKey]()
+        self._turns: set[RunKey] = set()  # one for each namespace, because a turn may compute for seconds
+        self._paused_long = FairQueue[RunKey]()
+        self._long_turn: RunKey | None = None
         self._rest: asyncio.TimerHandle | None = None  # while it runs, no long run gets a turn
-        self._turn: RunKey | None = None
-        self._outboxes: OrderedDict[RunKey, None] = OrderedDict()
         engine.index.on_run.append(self._on_run)
 
     def _on_run(self, namespace: str, run_id: int, _added: Collection[Entry]) -> None:
@@ -56,15 +60,16 @@ class RunScheduler:
 
     def _note_outbox(self, key: RunKey) -> None:
         if (*key, 0) in self._engine.index.members((OUTBOX,)):
-            self._outboxes[key] = None
+            self._outboxes.add(key[0], key)
         else:
-            self._outboxes.pop(key, None)
+            self._outboxes.discard(key[0], key)
 
     async def run(self) -> None:
         store, index = self._engine.store, self._engine.index
         store.on_leadership(lambda _: self._wake.set())
         await index.settle()
-        self._outboxes.update((member[:2], None) for member in index.members((OUTBOX,)))
+        for namespace, run_id, _ in index.members((OUTBOX,)):
+            self._note_outbox((namespace, run_id))
         async with asyncio.TaskGroup() as tasks:
             while True:
                 await index.settle()
@@ -73,7 +78,7 @@ class RunScheduler:
                 if store.leading:
                     for key in self._take_work(store.now_ms()):
                         tasks.create_task(self._work(key))
-                    if (due_ms := index.next_timer_ms()) is not None and len(self._busy) < IN_FLIGHT_MAX:
+                    if (due_ms := index.next_timer_ms()) is not None:
                         sleep_s = min(max(due_ms - store.now_ms(), 1) / 1000, SLEEP_MAX_S)
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(sleep_s):
@@ -81,27 +86,42 @@ class RunScheduler:
 
     def _take_work(self, now_ms: int) -> list[RunKey]:
         """A run that is busy is passed over: `_work` puts it back when it ends."""
-        index, found = self._engine.index, list[RunKey]()
+        self._sort_due(now_ms)
+        found = list[RunKey]()
+        busy, sending, turns = (Counter(key[0] for key in keys) for keys in (self._busy, self._sending, self._turns))
 
-        def take(key: RunKey) -> None:
-            if key not in self._busy:
-                self._busy.add(key)
-                found.append(key)
+        def take(key: RunKey) -> bool:
+            if key in self._busy:
+                return False
+            self._busy.add(key)
+            busy[key[0]] += 1
+            found.append(key)
+            return True
 
-        for key in list(itertools.islice(self._outboxes, IN_FLIGHT_MAX // 2 - len(self._sending))):
-            del self._outboxes[key]
-            self._sending.add(key)
+        while key := self._outboxes.pop_if(lambda namespace: shares.has_room(IN_FLIGHT_MAX // 2, sending, namespace)):
+            if take(key):
+                self._sending.add(key)
+                sending[key[0]] += 1
+        while key := self._due.pop_if(lambda namespace: shares.has_room(IN_FLIGHT_MAX, busy, namespace)):
             take(key)
-        while len(self._busy) < IN_FLIGHT_MAX and (due := index.take_due(now_ms)) is not None:
-            if (*due, 0) in index.members((PAUSED,)):
-                (self._paused_long if self._is_long(due) else self._paused)[due] = None
-            else:
-                take(due)
-        while self._turn is None and (queue := (self._rest is None and self._paused_long) or self._paused):
-            key = queue.popitem(last=False)[0]
-            self._turn = None if key in self._busy else key
-            take(key)
+        while key := self._paused.pop_if(lambda namespace: not turns[namespace]):
+            if take(key):
+                self._turns.add(key)
+                turns[key[0]] += 1
+        while self._long_turn is None and self._rest is None and self._paused_long:
+            if take(key := self._paused_long.pop()):
+                self._long_turn = key
         return found
+
+    def _sort_due(self, now_ms: int) -> None:
+        index = self._engine.index
+        for _ in range(DUE_PER_PASS):
+            if (key := index.take_due(now_ms)) is None:
+                return
+            if (*key, 0) not in index.members((PAUSED,)):
+                self._due.add(key[0], key)
+            else:
+                (self._paused_long if self._is_long(key) else self._paused).add(key[0], key)
 
     def _is_long(self, key: RunKey) -> bool:
         found = self._engine.live(*key)
@@ -113,20 +133,25 @@ class RunScheduler:
 
     async def _work(self, key: RunKey) -> None:
         loop = asyncio.get_running_loop()
-        began_s, rests = loop.time(), self._turn == key and self._is_long(key)
+        began_s, rests = loop.time(), self._long_turn == key
         try:
-            await self._engine.transact(lambda transaction: self._decide(transaction, key), linearizable=False)
+            await self._engine.transact(
+                lambda transaction: self._decide(transaction, key), namespace=key[0], linearizable=False
+            )
         except CloudlessError as error:
             log.warning("workflows.run_delayed", run=key[1], reason=error.reason, cause=error.message)
             with contextlib.suppress(CloudlessError):  # an effect that must wait does not hold up the run's timers
-                await self._engine.transact(lambda transaction: self._tick(transaction, key), linearizable=False)
+                await self._engine.transact(
+                    lambda transaction: self._tick(transaction, key), namespace=key[0], linearizable=False
+                )
             await asyncio.sleep(RETRY_S)
         finally:
             if rests and self._rest is None:
                 self._rest = loop.call_later(min(REST_FACTOR * (loop.time() - began_s), REST_MAX_S), self._end_rest)
             self._busy.discard(key)
             self._sending.discard(key)
-            self._turn = None if self._turn == key else self._turn
+            self._turns.discard(key)
+            self._long_turn = None if self._long_turn == key else self._long_turn
             self._engine.index.restore_timer(*key)
             self._note_outbox(key)
             self._wake.set()
@@ -139,5 +164,5 @@ class RunScheduler:
         run = transaction.run(*key)
         if run is None or transaction.full or not is_due(run.header.wake_ms, transaction.now_ms):
             return
-        if not run.header.paused or self._turn == key:
+        if not run.header.paused or key in self._turns or self._long_turn == key:
             transaction.send(*key, events.Tick())

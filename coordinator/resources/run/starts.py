@@ -13,11 +13,10 @@ from cloudless.coordinator.resources.run.records import WorkflowVersion, current
 from cloudless.coordinator.resources.run.transaction import Transaction
 from cloudless.coordinator.tables.view import View
 from cloudless.core import cron
-from cloudless.core.workflow import events, json_values, limits
+from cloudless.core.workflow import events, json_values
 from cloudless.core.workflow.run import Origin, Parent, Run
-from cloudless.errors import NotFound, ResourceExhausted
+from cloudless.errors import NotFound
 
-_GROWTH_BYTES: Final = limits.LIVE_BYTES_MAX // 8  # that new runs leave for the live ones to finish in
 _LOCAL_DATE_SCHEMA: Final = 17
 
 
@@ -42,12 +41,7 @@ class StartRequest:
 def start(transaction: Transaction, request: StartRequest) -> Run:
     """Starts a run on the current version. It does not look for an earlier run with the key: see `start_once`."""
     version = require_version(transaction, request.namespace, request.workflow)
-    if transaction.batch.live_runs >= limits.LIVE_RUNS_MAX or transaction.room_bytes < _GROWTH_BYTES:
-        raise ResourceExhausted(
-            f"the fabric has reached its limit of live runs: {limits.LIVE_RUNS_MAX:,}, or 256 MiB with room to grow",
-            reason="TooManyRuns",
-            remedy="retry when some have finished, or cancel runs that wait",
-        )
+    transaction.admit(request.namespace, called=request.parent is not None)
     date_ms = transaction.now_ms if request.date_ms is None else request.date_ms
     offset_ms = request.utc_offset_ms
     origin = Origin(

@@ -10,14 +10,16 @@ import dataclasses
 import hashlib
 import random
 import uuid
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, TypeAlias, TypeVar, cast
 
+from cloudless.coordinator.core.quotas.limits import Limit, limits_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
-from cloudless.coordinator.resources.run import summaries
+from cloudless.coordinator.resources.run import admission, summaries
 from cloudless.coordinator.resources.run.commands import (
     ANY_REVISION,
     RecordChange,
@@ -38,7 +40,8 @@ from cloudless.core.workflow.draft import Advanced
 from cloudless.core.workflow.graph import Graph
 from cloudless.core.workflow.history import HistoryRecord
 from cloudless.core.workflow.run import Run
-from cloudless.errors import NotFound
+from cloudless.errors import NotFound, ResourceExhausted
+from cloudless.resources.quota.model import RUNS
 
 T = TypeVar("T")
 
@@ -68,7 +71,7 @@ class PendingRun:
 
 
 class Batch:
-    """The transactions of one log entry. `member` is the id of this coordinator."""
+    """The transactions of one log entry. `member` is the id of this coordinator. `tally` is that of `state`."""
 
     def __init__(
         self,
@@ -77,17 +80,19 @@ class Batch:
         *,
         member: str,
         cache: RunCache,
+        tally: admission.Tally,
         rng: random.Random,
         observers: Sequence[Observer] = (),
     ) -> None:
         self.state, self.now_ms, self.member = state, now_ms, member
-        self.cache, self.rng, self.observers = cache, rng, observers
+        self.cache, self.tally, self.rng, self.observers = cache, tally, rng, observers
         self.transactions: list[RunTransaction] = []
         self.runs: dict[int, tuple[PendingRun, int]] = {}  # each with the position of its last transaction
         self.records: dict[Key, tuple[str, int]] = {}
         self.held: Mapping[int, Memo] = {}  # by run: the decision that has a computation about it
         self.size_bytes = 0
-        self.live_runs = len(state.table(LiveRun))
+        self.started: Counter[str] = Counter()  # by namespace: runs that are live after it, and were not before
+        self.grown: Counter[str] = Counter()  # by namespace: bytes, at most
 
     def add(self, transaction: Transaction) -> None:
         position = len(self.transactions)
@@ -95,7 +100,8 @@ class Batch:
         self.runs |= {run_id: (pending, position) for run_id, pending in transaction.runs.items()}
         self.records |= {key: (data, position) for key, data in transaction.written.items()}
         self.size_bytes += transaction.size_bytes
-        self.live_runs += sum(pending.before is None for pending in transaction.runs.values())
+        self.started += transaction.started
+        self.grown += transaction.grown
 
 
 class Transaction:
@@ -116,6 +122,8 @@ class Transaction:
         self.after: set[int] = set()
         self.events: list[WorkflowEvent] = []
         self.size_bytes = self.cost = 0
+        self.started: Counter[str] = Counter()  # both as in Batch
+        self.grown: Counter[str] = Counter()
         self._read_index = read_index
         self._read: dict[Key, int] = {}
 
@@ -125,12 +133,39 @@ class Transaction:
 
     @property
     def full(self) -> bool:
-        """Whether a loop over many runs should leave the rest to another transaction."""
-        return self.size_bytes > limits.BYTES_PER_ADVANCE or self.cost > limits.COST_PER_ADVANCE
+        """Whether a loop over many runs should leave the rest to another transaction. That includes when a further
+        start would be refused, which would undo the earlier ones."""
+        if self.size_bytes > limits.BYTES_PER_ADVANCE or self.cost > limits.COST_PER_ADVANCE:
+            return True
+        return any(count and self.refusal(namespace) for namespace, count in self.started.items())
 
-    @property
-    def room_bytes(self) -> int:
-        return limits.LIVE_BYTES_MAX - self.state.epoch(LiveRun) - self.batch.size_bytes - self.size_bytes
+    # Admission
+
+    def refusal(self, namespace: str, *, called: bool = False) -> ResourceExhausted | None:
+        return admission.refusal(self._use(namespace), self._quota(namespace), called=called)
+
+    def admit(self, namespace: str, *, called: bool = False) -> None:
+        """Raises ResourceExhausted unless the namespace may have one more live run."""
+        if (refusal := self.refusal(namespace, called=called)) is not None:
+            raise refusal
+        if self._quota(namespace):  # starts on different coordinators must not exceed it together
+            name = guard_name(f"quota/{namespace}")
+            self.record("", name)
+            self.put_record("", name, "1")
+
+    def _quota(self, namespace: str) -> Limit | None:
+        return limits_of(self.state, namespace).get(RUNS)
+
+    def _use(self, namespace: str) -> admission.Use:
+        batch, tally = self.batch, self.batch.tally
+        return admission.Use(
+            namespace,
+            own_runs=tally.runs[namespace] + batch.started[namespace] + self.started[namespace],
+            own_bytes=tally.bytes[namespace] + batch.grown[namespace] + self.grown[namespace],
+            runs=len(self.state.table(LiveRun)) + batch.started.total() + self.started.total(),
+            bytes=self.state.epoch(LiveRun) + batch.grown.total() + self.grown.total(),
+            namespaces=len(tally.runs) + (namespace not in tally.runs),
+        )
 
     # Runs
 
@@ -167,7 +202,7 @@ class Transaction:
         return self._keep(found, found.run, self._advance(found.version, found.run, event))
 
     def begin(self, version: WorkflowVersion, event: events.Start) -> Run:
-        """Use `starts.start`, which applies the limits."""
+        """Use `starts.start`, which calls `admit` first."""
         advanced = self._advance(version, None, event)
         return self._keep(PendingRun(version, None, advanced.run, 0), None, advanced)
 
@@ -177,6 +212,7 @@ class Transaction:
         self.guard(f"run/{run.id}")
         if run.id in self.batch.runs or live_run(self.state, version.namespace, run.id) is not None:
             raise Outdated
+        self.admit(version.namespace)
         advanced = self._advance(version, run, event)
         self.size_bytes += len(version.graph) + len(version.spec) + sum(map(json_values.size, parts.values()))
         return self._keep(PendingRun(version, None, run, 0, True, dict(parts)), run, advanced)
@@ -185,7 +221,9 @@ class Transaction:
         run_id = 0 if run is None else run.id
         if self.batch.held.get(run_id, self._memo) is not self._memo:
             raise Held(run_id)
-        work = partial(advance, graph_of(version), run, event, room_bytes=self.room_bytes)
+        use = self._use(version.namespace)
+        room_bytes, crowded = admission.growth_bytes(use), admission.is_crowded(use)
+        work = partial(advance, graph_of(version), run, event, room_bytes=room_bytes, crowded=crowded)
         key = () if self._memo is None else (run_id, version.uid, self._repeatable(event), run)
         advanced = self._computed(key, work, run_id)
         self.cost += advanced.cost
@@ -220,10 +258,14 @@ class Transaction:
         run = advanced.run
         if not advanced.changed and not advanced.removed:
             return run
+        namespace = pending.version.namespace
+        self.started[namespace] += pending.before is None and run.id not in self.runs and not run.done
         self.runs[run.id], pending.run = pending, run
         pending.parts |= dict.fromkeys(advanced.removed) | dict(advanced.changed)
         pending.history += advanced.history
-        self.size_bytes += sum(len(key) + json_values.size(text) for key, text in advanced.changed.items())
+        written_bytes = sum(len(key) + json_values.size(text) for key, text in advanced.changed.items())
+        self.grown[namespace] += written_bytes
+        self.size_bytes += written_bytes
         self.size_bytes += sum(_OVERHEAD_BYTES + json_values.size(each.detail) for each in advanced.history)
         self.size_bytes += _OVERHEAD_BYTES + sum(map(len, advanced.removed))
         if run.done and _was_rerun(run):

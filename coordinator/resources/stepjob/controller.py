@@ -26,6 +26,7 @@ from cloudless.coordinator.resources.run.index import JOB, Entry
 from cloudless.coordinator.resources.stepjob import jobs, plan
 from cloudless.coordinator.resources.stepjob.reports import end_attempt
 from cloudless.coordinator.store.watch import Watch
+from cloudless.core import shares
 from cloudless.core.workflow import events, json_values
 from cloudless.core.workflow.run import Failure
 from cloudless.errors import CloudlessError, Compacted, InvalidArgument, NotFound, PermissionDenied, WatchLagged
@@ -46,7 +47,7 @@ class StepJobController:
         self._term: int | None = None  # in which the following were read from the state
         self._jobs: dict[RunKey, dict[str, None]] = {}  # names
         self._runs: dict[WorkloadKey, RunKey] = {}
-        self._dirty: OrderedDict[RunKey, None] = OrderedDict()
+        self._dirty = shares.FairQueue[RunKey]()
         self._over_quota: dict[str, OrderedDict[RunKey, None]] = {}  # by namespace: runs that wait to create a job
         self._busy: dict[WorkloadKey, plan.Action] = {}
         self._watch: Watch[State] | None = None  # open only while there is work, so that other fabrics pay nothing
@@ -56,7 +57,7 @@ class StepJobController:
     def _on_run(self, namespace: str, run_id: int, added: Collection[Entry]) -> None:
         key = (namespace, run_id)
         if self._term is not None and (key in self._jobs or any(bucket == (JOB,) for bucket, _ in added)):
-            self._dirty[key] = None
+            self._dirty.add(namespace, key)
             self._wake.set()
 
     async def run(self) -> None:
@@ -109,23 +110,28 @@ class StepJobController:
             self._watch = self._store.watch()
             for key in sorted(key for key, record in state.workloads.items() if record.spec.step is not None):
                 self._note_workload(state, key)
-            self._dirty.update((member[:2], None) for member in self._engine.index.members((JOB,)))
+            for namespace, run_id, _ in self._engine.index.members((JOB,)):
+                self._dirty.add(namespace, (namespace, run_id))
 
     def _note_workload(self, state: State, key: WorkloadKey) -> None:
         if (run := self._runs.pop(key, None)) is not None:
-            self._dirty[run] = None
+            self._dirty.add(key[0], run)
             del self._jobs[run][key[1]]
             if not self._jobs[run]:
                 del self._jobs[run]
         if (record := state.workloads.get(key)) is not None and record.spec.step is not None:
             run = self._runs[key] = (key[0], record.spec.step.run)
-            self._dirty[run] = self._jobs.setdefault(run, {})[key[1]] = None
+            self._dirty.add(key[0], run)
+            self._jobs.setdefault(run, {})[key[1]] = None
 
     def _start(self, tasks: asyncio.TaskGroup) -> None:
-        """Begins actions until all slots are taken. Runs that have waited for a quota come first."""
+        """Begins actions within each namespace's share of the slots. Runs that have waited for a quota come first."""
         state = self._store.snapshot.state
         creating = Counter(key[0] for key, action in self._busy.items() if isinstance(action, plan.Create))
         left = functools.cache(lambda namespace: limits.workloads_left(state, namespace))
+
+        busy = Counter(key[0] for key in self._busy)
+        has_slot = functools.partial(shares.has_room, IN_FLIGHT_MAX, busy)
 
         def has_room(namespace: str) -> bool:
             return (allowed := left(namespace)) is None or creating[namespace] < allowed
@@ -134,8 +140,8 @@ class StepJobController:
             namespace, found = key[0], self._engine.live(*key)
             live = None if found is None else (graph_of(found[0]), found[1])
             for action in plan.plan(state, namespace, live, self._jobs.get(key, ())):
-                if len(self._busy) >= IN_FLIGHT_MAX:
-                    self._dirty[key] = None
+                if not has_slot(namespace):
+                    self._dirty.add(namespace, key)
                     return
                 if (namespace, action.name) in self._busy:
                     continue
@@ -144,15 +150,16 @@ class StepJobController:
                     continue
                 creating[namespace] += isinstance(action, plan.Create)
                 self._busy[namespace, action.name] = action
+                busy[namespace] += 1
                 tasks.create_task(self._work(key, action, self._store.term))
 
         for namespace, waiting in list(self._over_quota.items()):
-            while waiting and has_room(namespace) and len(self._busy) < IN_FLIGHT_MAX:
+            while waiting and has_room(namespace) and has_slot(namespace):
                 begin(waiting.popitem(last=False)[0])
             if not waiting:
                 del self._over_quota[namespace]
-        while self._dirty and len(self._busy) < IN_FLIGHT_MAX:
-            begin(self._dirty.popitem(last=False)[0])
+        while run := self._dirty.pop_if(has_slot):
+            begin(run)
 
     async def _work(self, key: RunKey, action: plan.Action, term: int) -> None:
         try:
@@ -171,7 +178,7 @@ class StepJobController:
             await asyncio.sleep(RETRY_S)
         finally:
             del self._busy[key[0], action.name]
-            self._dirty[key] = None
+            self._dirty.add(key[0], key)
             self._wake.set()
 
     async def _create(self, key: RunKey, action: plan.Create, term: int) -> None:

@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Iterator
 from typing import Final
 
 import structlog
 
 from cloudless.coordinator.resources.run.engine import Engine
+from cloudless.coordinator.resources.run.scheduler import DUE_PER_PASS
 from cloudless.coordinator.resources.run.transaction import Transaction
 from cloudless.coordinator.resources.trigger import (
     agenda,
@@ -30,6 +32,7 @@ from cloudless.coordinator.resources.trigger import (
 )
 from cloudless.coordinator.resources.trigger.agenda import Subject
 from cloudless.coordinator.resources.trigger.catalog import Catalog
+from cloudless.core import shares
 from cloudless.core.workflow.run import PublishMessage, Run
 from cloudless.errors import CloudlessError
 
@@ -64,7 +67,9 @@ async def publish(engine: Engine, message: messages.Message) -> tuple[records.Re
     catalog = catalog_of(engine)
     await engine.store.read_barrier()
     return await engine.transact(
-        lambda transaction: messages.publish(transaction, catalog, message), linearizable=False
+        lambda transaction: messages.publish(transaction, catalog, message),
+        namespace=message.namespace,
+        linearizable=False,
     )
 
 
@@ -72,6 +77,7 @@ class TriggerLoop:
     def __init__(self, engine: Engine) -> None:
         self._engine, self._catalog = engine, catalog_of(engine)
         self._busy: dict[Subject, bool] = {}  # whether it has come up again since its work began
+        self._due = shares.FairQueue[Subject]()
 
     async def run(self) -> None:
         store, due = self._engine.store, self._catalog.agenda
@@ -86,16 +92,27 @@ class TriggerLoop:
                     if store.steadiness != steadiness:
                         steadiness = store.steadiness
                         self._catalog.recheck_times()
-                    while len(self._busy) < IN_FLIGHT_MAX and (subject := due.take_due(now_ms)) is not None:
-                        if subject not in self._busy:
-                            tasks.create_task(self._work(subject))
-                        self._busy[subject] = subject in self._busy
-                    if (next_ms := due.next_ms()) is not None and len(self._busy) < IN_FLIGHT_MAX:
+                    for subject in self._take_work(now_ms):
+                        tasks.create_task(self._work(subject))
+                    if (next_ms := due.next_ms()) is not None:
                         sleep_s = min(max(next_ms - now_ms, 1) / 1000, SLEEP_MAX_S)
                 due.changed.clear()
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(sleep_s):
                         await due.changed.wait()
+
+    def _take_work(self, now_ms: int) -> Iterator[Subject]:
+        """Namespaces take turns, and each gets only its share of the work in flight."""
+        for _ in range(DUE_PER_PASS):
+            if (subject := self._catalog.agenda.take_due(now_ms)) is None:
+                break
+            self._due.add(subject.namespace, subject)
+        busy = Counter(each.namespace for each in self._busy)
+        while subject := self._due.pop_if(lambda namespace: shares.has_room(IN_FLIGHT_MAX, busy, namespace)):
+            again = self._busy[subject] = subject in self._busy
+            if not again:
+                busy[subject.namespace] += 1
+                yield subject
 
     async def _work(self, subject: Subject) -> None:
         due = self._catalog.agenda
@@ -137,4 +154,4 @@ class TriggerLoop:
             agenda.FRESHNESS: lambda transaction: datasets.decide_freshness(transaction, catalog, subject),
             agenda.CLEANUP: lambda transaction: cleanup.decide(transaction, catalog, subject),
         }
-        return await engine.transact(decisions[subject.kind], linearizable=False)
+        return await engine.transact(decisions[subject.kind], namespace=subject.namespace, linearizable=False)

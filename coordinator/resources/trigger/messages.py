@@ -16,6 +16,7 @@ from cloudless.coordinator.resources.trigger.buffer import FABRIC
 from cloudless.coordinator.resources.trigger.catalog import Catalog
 from cloudless.coordinator.resources.trigger.correlation import Correlation
 from cloudless.coordinator.resources.trigger.records import Envelope, Receipt
+from cloudless.core import shares
 from cloudless.core.labels import is_dns_label
 from cloudless.core.workflow import json_values, limits
 from cloudless.core.workflow.run import PublishMessage, Run
@@ -124,6 +125,8 @@ def _require_room(used: Counter[str], namespace: str, more: int, limit: int, wha
         cause = f"namespace {namespace} has reached its limit of {what}"
     elif used[FABRIC] + more > FABRIC_FACTOR * limit:
         cause = f"the fabric has reached its limit of {FABRIC_FACTOR} times {what}"
+    elif not shares.room(FABRIC_FACTOR * limit, used=used[FABRIC], own=used[namespace]):
+        cause = f"namespace {namespace} has reached its share of the fabric's {FABRIC_FACTOR} times {what}"
     else:
         return
     raise ResourceExhausted(cause, reason="TooManyMessages", remedy="retry later, and use a shorter time to live")

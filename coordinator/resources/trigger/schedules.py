@@ -75,12 +75,15 @@ def clock_was_wrong(stored_ms: int, now_ms: int, steadiness: Steadiness) -> bool
 
 async def work(engine: Engine, catalog: Catalog, subject: Subject) -> int | None:
     wake_ms, current, startable = await engine.transact(
-        lambda transaction: _decide(transaction, catalog, subject, engine.store.steadiness), linearizable=False
+        lambda transaction: _decide(transaction, catalog, subject, engine.store.steadiness),
+        namespace=subject.namespace,
+        linearizable=False,
     )
     if current is not None and startable:
         await engine.transact_on(
             lambda view: dates.look_up(view, current, startable, manual=False),
             lambda transaction, found: _start(transaction, catalog, current, found),
+            namespace=subject.namespace,
         )
     return wake_ms
 
@@ -123,6 +126,9 @@ def _with_due(
     if count := len(due) + len(state.waiting) - len(waiting):
         last_ms = max({*due, *state.waiting} - {*waiting}, default=due[-1])
         state = _skip(transaction, current, state, last_ms, skipped[-1][1] if skipped else "Missed", count)
+    if starting and (refusal := transaction.refusal(current.namespace)) is not None:
+        text = f"the run for {cron.in_words(schedule, starting[-1])} waits: {refusal.message}"
+        transaction.emit(current, "workflow.run_delayed", text, warning=True)
     return replace(state, until_ms=due[-1], last_due_ms=due[-1], waiting=waiting)
 
 

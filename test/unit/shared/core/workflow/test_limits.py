@@ -86,7 +86,7 @@ def test_recursion_ends_in_an_incident_and_a_cancellation_reaches_every_level():
     assert all(each.run.done for each in runs)
 
 
-@pytest.mark.parametrize(("limit", "value"), [("LIVE_RUNS_MAX", 2), ("LIVE_BYTES_MAX", 32 * 2**20 + 1000)])
+@pytest.mark.parametrize(("limit", "value"), [("LIVE_RUNS_MAX", 2), ("LIVE_BYTES_MAX", 1000)])
 def test_a_full_fabric_refuses_new_runs_until_one_ends(limit, value, monkeypatch):
     first = drive(dag(task("a")))
     second = first.runs.start("main")
