@@ -9,6 +9,7 @@ import http.client
 import itertools
 import os
 import random
+import re
 import shutil
 import subprocess
 import zlib
@@ -308,3 +309,23 @@ def test_restic(fabric, bucket, tree, tmp_path, https):
     restic(*options, "backup", tree)
     restic(*options, "restore", "latest", "--verify", "--target", tmp_path / "down")
     assert files(tmp_path / "down" / tree.relative_to("/")) == files(tree)
+
+
+def test_a_full_namespace_refuses_every_way_to_store_and_allows_deletion(fabric, s3, bucket):
+    s3.put_object(Bucket=bucket, Key="a", Body=DATA[:MIB])
+    upload = {"Bucket": bucket, "Key": "c"}
+    upload["UploadId"] = s3.create_multipart_upload(**upload)["UploadId"]
+    quota = (
+        "{apiVersion: cloudless.dev/v1, kind: Quota, metadata: {name: q}, spec: {hard: {bucket-storage: 0, runs: 0}}}"
+    )
+    fabric.local.ctl("apply", "-f", "-", stdin=quota)
+    try:
+        source = {"CopySource": f"{bucket}/a"}
+        assert code(s3.put_object, Bucket=bucket, Key="b", Body=DATA[:MIB]) == "QuotaExceeded"
+        assert code(s3.copy_object, Bucket=bucket, Key="b", **source) == "QuotaExceeded"
+        assert code(s3.upload_part, **upload, PartNumber=1, Body=b"x") == "QuotaExceeded"
+        assert code(s3.upload_part_copy, **upload, PartNumber=1, **source) == "QuotaExceeded"
+        assert re.search(r"bucket-storage [1-9]\w*/0, runs 0/0", fabric.local.ctl("get", "quotas").stdout)
+        s3.delete_object(Bucket=bucket, Key="a")
+    finally:
+        fabric.local.ctl("delete", "quota", "q")

@@ -19,7 +19,7 @@ from cloudless.core.spec import Container, Resources, WorkloadSpec, WorkloadType
 from cloudless.resources.bucket.model import Bucket, is_internal
 from cloudless.resources.quota import model
 from cloudless.resources.volume.model import PersistentVolume
-from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSnapshot
+from cloudless.resources.volumesnapshot.model import SnapshotTrigger, VolumeRepository, VolumeSnapshot
 
 Use: TypeAlias = Counter[str]
 
@@ -61,8 +61,9 @@ def _buckets_by_namespace(buckets: Map[Key, Bucket]) -> dict[str, list[Bucket]]:
 def snapshot_bytes(state: State, snapshot: VolumeSnapshot) -> int:
     """The size of its files, once it is captured; 0 if a transfer needs it, or if it is stored outside the fabric."""
     repository = state.table(VolumeRepository).get((snapshot.metadata.namespace, snapshot.status.repository))
-    counts = snapshot.updated_at_ms and repository is not None and repository.destination is None
-    return snapshot.status.size_bytes if counts else 0
+    if snapshot.status.trigger is SnapshotTrigger.MOVE or repository is None or repository.destination is not None:
+        return 0
+    return snapshot.status.size_bytes
 
 
 class _Tally:

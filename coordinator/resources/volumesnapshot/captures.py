@@ -11,7 +11,9 @@ from typing import Final
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import expect_revision
-from cloudless.coordinator.core.quotas.limits import count_excess
+from cloudless.coordinator.core.quotas.limits import count_excess, excess_of
+from cloudless.coordinator.core.quotas.pools import share_excess
+from cloudless.coordinator.core.quotas.writes import REASON
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.core.transition import Transition
@@ -32,6 +34,7 @@ from cloudless.core.model import Severity
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.errors import FailedPrecondition, NotFound, ResourceExhausted
+from cloudless.resources.quota.model import SNAPSHOT_STORAGE
 from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.volumesnapshot.model import (
     SnapshotPhase,
@@ -57,6 +60,9 @@ def put_snapshot(t: Transition, command: c.PutVolumeSnapshot) -> ApplyResult:
     if before is None:
         if why := _limit_reached(t.state, metadata.namespace, spec.volume):
             raise ResourceExhausted(why, reason="TooManySnapshots", remedy="delete older snapshots")
+        if why := _quota_used_up(t.state, metadata.namespace, spec.volume):
+            remedy = "delete older snapshots, or ask an administrator to raise the quota"
+            raise FailedPrecondition(f"{resource} cannot be taken: {why}", reason=REASON, remedy=remedy)
         t.put(SNAPSHOTS, pending(t, metadata, spec.volume, SnapshotTrigger.MANUAL))
         return t.accepted("created")
     if before.spec != spec or before.deleting:
@@ -95,7 +101,8 @@ def schedule_snapshot(t: Transition, command: c.ScheduleVolumeSnapshot) -> Apply
     if volume.status.scheduled_until_ms == command.due_at_ms:
         return t.accepted("unchanged", revision=volume.revision)
     note_volume(t, replace(volume, status=replace(volume.status, scheduled_until_ms=command.due_at_ms)))
-    if why := _limit_reached(t.state, namespace, name) or count_excess(t.state, namespace, SNAPSHOTS.kind):
+    why = _limit_reached(t.state, namespace, name) or _quota_used_up(t.state, namespace, name)
+    if why := why or count_excess(t.state, namespace, SNAPSHOTS.kind):
         table.emit(t, volume, "snapshot_skipped", f"a scheduled snapshot was skipped: {why}", Severity.WARNING)
     else:
         when = f"{_EPOCH + timedelta(milliseconds=command.due_at_ms):%Y%m%d-%H%M}"
@@ -206,4 +213,14 @@ def _limit_reached(state: State, namespace: str, volume: str) -> str:
         return f"the limit of {SNAPSHOTS_MAX} volume snapshots is reached"
     if len(snapshots_of(state, namespace, volume)) >= PER_VOLUME_MAX:
         return f"volume {volume} has reached the limit of {PER_VOLUME_MAX} snapshots"
-    return ""
+    held = ((holder, 1) for holder, _ in state.table(VolumeSnapshot))
+    return share_excess(state, namespace, held, pool=SNAPSHOTS_MAX, what=f"{SNAPSHOTS_MAX} volume snapshots")
+
+
+def _quota_used_up(state: State, namespace: str, name: str) -> str:
+    """A snapshot's size is known only after its capture, so `results` checks the quota again."""
+    volume = state.table(PersistentVolume).get((namespace, name))
+    if volume is not None and volume.spec.snapshots and volume.spec.snapshots.destination:
+        return ""
+    why = excess_of(state, namespace, {SNAPSHOT_STORAGE: 1})
+    return why and f"even one byte {why}"

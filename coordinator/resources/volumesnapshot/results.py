@@ -6,6 +6,8 @@ import re
 from typing import Final
 
 from cloudless.coordinator.core.outcome import ApplyResult
+from cloudless.coordinator.core.quotas.limits import excess_of
+from cloudless.coordinator.core.quotas.usage import snapshot_bytes
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.core.volumes import table
@@ -19,6 +21,7 @@ from cloudless.core.quantity import format_duration
 from cloudless.core.replacing import replace
 from cloudless.core.volume_tasks import CaptureTask, VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import InvalidArgument, NotFound
+from cloudless.resources.quota.model import SNAPSHOT_STORAGE
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volume.transfer import TaskProgress, VolumeFill
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeRepository, VolumeSnapshot
@@ -94,6 +97,10 @@ def _captured(t: Transition, job: Job, status: VolumeTaskStatus) -> None:
             pause_ms=status.pause_ms,
             progress=None,
         )
+        request = {SNAPSHOT_STORAGE: snapshot_bytes(t.state, replace(snapshot, status=done))}
+        if why := excess_of(t.state, job.key[0], request):
+            captures.fail(t, snapshot, f"it {why}; delete older snapshots, or ask an administrator to raise the quota")
+            return
         t.put(SNAPSHOTS, replace(snapshot, status=done))
         if (repository := t.state.table(VolumeRepository)[job.key[0], job.task.repository]).failures:
             t.put(REPOSITORIES, replace(repository, failures=0))  # it is in reach again, so a prune need not wait

@@ -161,6 +161,31 @@ def test_quotas_and_limits(fabric, monkeypatch):
     assert fabric.places("db") == ["b"]
 
 
+def test_a_quota_limits_the_bytes_of_snapshots_but_deletes_none_and_holds_up_no_move(fabric, monkeypatch):
+    def limit(amount):
+        fabric.do(PutQuota(Metadata("q", "default"), QuotaSpec({"snapshot-storage": amount})))
+
+    result = fabric._result
+    monkeypatch.setattr(fabric, "_result", lambda task: replace(result(task), size_bytes=60))
+    limit("100")
+    assert fabric.snapshot("data", "first").status.phase == "Ready"
+    second = fabric.snapshot("data", "second").status
+    assert (second.phase, "requested 60, used 60, limited to 100" in second.message) == ("Failed", True)
+    assert len(fabric.stored) == 1
+    limit("0")
+    assert refusal(fabric.apply(_ask("third")))[1] == "QuotaExceeded"
+    fabric.declare("data", VolumeSpec(GIB, snapshots=SnapshotPolicy("@daily")))
+    fabric.advance(24 * HOUR_MS)
+    assert "for snapshot-storage" in fabric.told("volume.snapshot_skipped")[0]
+    fabric.drain("a")
+    assert (fabric.places("db"), fabric.read("data")) == (["b"], "one")
+    assert fabric.snapshots()["first"].status.phase == "Ready"
+    fabric.declare("data", VolumeSpec(GIB, snapshots=SnapshotPolicy(destination=OUTSIDE)))
+    assert fabric.snapshot("data", "outside").status.phase == "Ready"
+    fabric.do(DeleteVolumeSnapshot("default", "first"))
+    assert "first" not in fabric.snapshots()
+
+
 def test_an_external_repository_is_pruned_by_a_node_or_given_up(fabric):
     hook = SnapshotHook(command=("sync",))
     fabric.declare("data", VolumeSpec(GIB, snapshots=SnapshotPolicy(hook=hook, destination=OUTSIDE)))
