@@ -169,6 +169,7 @@ class Coordinator:
             keyring,
             cluster_id=self.engine.cluster_id,
             backups=lambda: backups.status,
+            peer_statuses=peers.statuses,
             audit_recorder=recorder,
             audit_checkpoints=checkpoints,
         )

@@ -182,6 +182,14 @@ def default_signals() -> None:
         signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
+@pytest.fixture(scope="session", autouse=True)
+def waits_without_hold() -> Iterator[None]:
+    """`--wait` watches new containers for 5 s, which hundreds of tests would spend."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("CLOUDLESS_WAIT_STABLE", "0")
+        yield
+
+
 @pytest.fixture(autouse=True)
 def plain_tracebacks() -> None:
     """Unconfigured, structlog draws each logged exception with Rich, which stalls the event loop for 0.2 s or more."""

@@ -31,6 +31,9 @@ RESTARTING: Final = "Restarting"
 CRASH_LOOP: Final = "CrashLoopBackOff"
 # Ends in a row from which on it is a crash loop: the first run's, and those of two restarts that did not help.
 _CRASH_LOOP_ENDS: Final = 3
+# A crash loop is over once a run has lasted twice as long as the one before, within these bounds.
+_STABLE_MS_MIN: Final = 10_000
+_STABLE_MS_MAX: Final = backoff.DEFAULT.reset_ms
 RETRIES_EXHAUSTED: Final = "RetriesExhausted"
 _NOT_STOPPING: Final[dict[str, Any]] = {
     "stop_cause": "",
@@ -159,6 +162,7 @@ def running(
         attempt=view.attempt,
         ended_attempt=min(track.ended_attempt, view.attempt - 1),
         start_failures=0,
+        unstable_until_ms=now_ms + _stable_after_ms(track) if track.reason == CRASH_LOOP else 0,
         retry_at_ms=0,
         retry_at_wall_ms=0,
         reason="",
@@ -183,6 +187,19 @@ def running(
             image_health_check=view.image_health_check,
         ),
     )
+
+
+def _stable_after_ms(ended: ContainerTrack) -> int:
+    lasted_ms = ended.finished_at_wall_ms - ended.started_at_wall_ms if ended.started_at_wall_ms else 0
+    return min(max(_STABLE_MS_MIN, 2 * lasted_ms), _STABLE_MS_MAX)
+
+
+def instability(track: ContainerTrack) -> str:
+    """Why a running container still counts as crash looping; empty if it does not."""
+    if track.stage is not Stage.RUNNING or not track.unstable_until_ms:
+        return ""
+    last = f"{track.last_reason} (exit code {track.last_exit_code})"
+    return f"exited {track.failures} times in a row, last with {last}; running again, but not stable yet"
 
 
 def observed(

@@ -51,6 +51,7 @@ class ContainerTrack:
     attempt: int = -1  # the latest run
     ended_attempt: int = -1  # the latest run whose end was counted; never beyond `attempt`
     failures: int = 0  # ends since the container last ran well
+    unstable_until_ms: int = 0  # with RUNNING after a crash loop: when the loop counts as over; 0: it is
     start_failures: int = 0  # starts (or stops) in a row that had no effect
     retry_at_ms: int = 0  # no start or stop before
     retry_at_wall_ms: int = 0  # with WAITING: the same of the next start, by the wall clock; 0: as soon as possible

@@ -99,8 +99,10 @@ def wake_at_ms(state: ReplicaState) -> int | None:
             continue  # another container's change ends its wait
         if (track.stage is Stage.WAITING and not over) or (running and (over or track.stage is Stage.STOPPING)):
             times.append(track.retry_at_ms)
-        elif track.stage is Stage.RUNNING and (due := probes.wake_at_ms(track.probes)) is not None:
-            times.append(due)
+        elif track.stage is Stage.RUNNING:
+            times += (
+                due for due in (probes.wake_at_ms(track.probes), track.unstable_until_ms or None) if due is not None
+            )
     if not times and _leaves(state) and len(idle) == len(state.containers):
         times.append(state.retry_at_ms)
     return min(times, default=None)
@@ -149,6 +151,9 @@ def _decide_run(state: ReplicaState, *, now_ms: int, wall_ms: int) -> tuple[Repl
     assert assignment is not None, "only what is assigned runs"
     effects: list[Effect] = []
     state = _after_sleeps(state, now_ms=now_ms, wall_ms=wall_ms)
+    for track in state.containers:
+        if 0 < track.unstable_until_ms <= now_ms:
+            state = with_track(state, replace(track, unstable_until_ms=0))
     for track in state.containers:
         if track.busy or now_ms < track.retry_at_ms:
             continue

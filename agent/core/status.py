@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from cloudless.agent.core import initialization, probes
+from cloudless.agent.core.containers import CRASH_LOOP, instability
 from cloudless.agent.core.health_checks import UNHEALTHY
 from cloudless.agent.core.model import IMAGE_NOTED, ContainerTrack, ReplicaState, Role, SandboxStage, Stage
 from cloudless.core.image_volumes import REQUESTED
@@ -73,6 +74,9 @@ def _why(state: ReplicaState) -> tuple[str, str]:
             return track.image_reason, f"{track.name}: {track.image_message}"
         if track.reason and (track.stage is not Stage.EXITED or track.terminal_failure):
             return track.reason, f"{track.name}: {track.message}" if track.message else ""
+    for track in state.containers:
+        if unstable := instability(track):
+            return CRASH_LOOP, f"{track.name}: {unstable}"
     if state.phase is ReplicaPhase.STARTING and (awaited := initialization.awaited(state)) is not None:
         return initialization.progress(state), f"waiting for init container {awaited.name}{_startup(awaited)}"
     for track in state.containers:
@@ -110,6 +114,8 @@ def _container(track: ContainerTrack, *, held: str) -> ContainerStatus:
         message = track.image_message
     completed = exited and track.role is not Role.MAIN and not track.terminal_failure  # not a cause of restarts
     unhealthy = UNHEALTHY if probes.is_unhealthy(track.probes) else ""
+    if unstable := instability(track):
+        unhealthy, message = CRASH_LOOP, unstable
     return ContainerStatus(
         name=track.name,
         state="running" if running else "exited" if exited else "waiting",

@@ -382,6 +382,7 @@ class WorkloadStatus:
     completed: int = 0  # finished replicas of the current generation that exited with 0
     failed: int = 0  # finished replicas of the current generation that failed
     exit_code: int = 0  # of the first of those that failed; 0: it has none, as after a failed start
+    reason: str = ""  # why a replica keeps failing, such as CrashLoopBackOff; empty: none does
 
 
 @quick_frozen

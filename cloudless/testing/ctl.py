@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import io
 import json
+import os
 import shlex
 import subprocess
 import sys
@@ -21,6 +22,7 @@ from cloudless.clock import SystemClock
 from cloudless.contexts import Context, Contexts
 from cloudless.ctl.app import COMPLETION_VARIABLE, App
 from cloudless.ctl.main import run
+from cloudless.ctl.resources.workload.stability import STABLE_VARIABLE
 from cloudless.errors import FailedPrecondition
 from cloudless.testing.fake_control import NOW_MS, FakeControl
 
@@ -104,6 +106,7 @@ def here(fabric: _Fabric, *arguments: str, check: bool = True) -> subprocess.Com
     its own. One at a time, in the test's thread: stdout and stderr are the process's. Raises FailedPrecondition with
     the program's own words when it fails and `check` is set."""
     environment = {"CLOUDLESS_CONFIG": str(fabric.context_file), "NO_COLOR": "1", "COLUMNS": "200"}
+    environment[STABLE_VARIABLE] = os.environ.get(STABLE_VARIABLE, "")
     out, err = _Text(), _Text()
     with redirect_stdout(out), redirect_stderr(err):
         code = run(list(arguments), App(environment=environment))

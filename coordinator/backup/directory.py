@@ -46,7 +46,7 @@ def restore_time_ms(data_dir: Path) -> int | None:
 class BackupFolder:
     """Every method blocks, and raises OSError where the folder cannot be used.
 
-    `ahead_ms`: a file from further ahead than this was named under a wrong clock, and counts as the oldest.
+    `ahead_ms` is the backup interval. A file from further ahead was named under a wrong clock, and counts as oldest.
     `restored_at_ms` gives the time of a restore that an admin has not accepted yet, or None. Retention then spares the
     files from before it, some of which are newer than the restored one."""
 
@@ -93,12 +93,19 @@ class BackupFolder:
         return path
 
     def surplus(self, names: Iterable[str], *, newest: str, keep: int, now_ms: int) -> list[str]:
-        """Those of this coordinator that are older than the newest `keep`. Reads nothing."""
+        """Those of this coordinator beyond `keep`. One that followed another within the interval goes first,
+        so that a day of many changes does not displace the backups of earlier days. Reads nothing."""
         others = sorted((one for one in self._parsed(names) if one.path.name != newest), key=self._age_order(now_ms))
         if (restored_at_ms := self._restored_at_ms()) is not None:
             # One that is ahead may be from before a restore on a machine whose clock is behind.
             others = [one for one in others if restored_at_ms < one.made_at_ms <= now_ms]
-        return [old.path.name for old in others[: max(0, len(others) + 1 - keep)]]
+        early: list[StoredBackup] = []
+        spaced: list[StoredBackup] = []
+        for one in others:
+            # Names are cut to the second.
+            is_early = spaced and 0 <= one.made_at_ms - spaced[-1].made_at_ms < self._ahead_ms - 1000
+            (early if is_early else spaced).append(one)
+        return [old.path.name for old in [*early, *spaced][: max(0, len(others) + 1 - keep)]]
 
     def _stored(self) -> list[StoredBackup]:
         return self._parsed(OsFilesystem().list_names(self.directory))

@@ -1,7 +1,7 @@
 """Takes scheduled backups of this coordinator's applied state, also as a follower or without a leader.
 
 The next backup time is derived from the newest file, so restarts cause no extra backups. Nothing is written while the
-newest backup is still current.
+newest backup is still current. An important change (`coverage`) brings the next backup forward.
 """
 
 from __future__ import annotations
@@ -17,16 +17,18 @@ from prometheus_client import Counter, Gauge
 
 from cloudless.clock import Clock
 from cloudless.config import CoordinatorConfig
-from cloudless.coordinator.backup import purge, upload
+from cloudless.coordinator.backup import coverage, purge, upload
 from cloudless.coordinator.backup.create import Contents, ReadIdentity, read_contents
-from cloudless.coordinator.backup.directory import BackupFolder, holds, restore_time_ms
+from cloudless.coordinator.backup.directory import BackupFolder, StoredBackup, holds, restore_time_ms
 from cloudless.coordinator.core.commands import RecordEvent
 from cloudless.coordinator.core.maintenance import maintenance_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store
 from cloudless.core.model import Severity
 from cloudless.errors import CloudlessError
+from cloudless.machine import is_network_directory
 from cloudless.observe.counters import from_zero
+from cloudless.problems.rules.backups import BUCKET, DISK, NETWORK_DIRECTORY
 
 SCHEDULED: Final = from_zero(
     Counter("cloudless_backup_scheduled_total", "Scheduled backup attempts by result.", ["result"]),
@@ -40,7 +42,6 @@ CURRENT: Final = Gauge(
 FOLDER: Final = "backups"
 RETRY_DELAY_MS_MIN: Final = 60_000
 RETRY_DELAY_MS_MAX: Final = 30 * 60_000
-_LOOK_INTERVAL_MS: Final = 60_000
 
 log = structlog.get_logger(__name__)
 
@@ -53,6 +54,7 @@ class BackupStatus:
     interval_ms: int = 0
     last_at_ms: int = 0
     failure: str = ""
+    copies: tuple[coverage.BackupCopy, ...] = ()
 
 
 class ScheduledBackups:
@@ -77,13 +79,26 @@ class ScheduledBackups:
         self._read_identity = read_identity
         self._clock = clock
         self._last_at_ms = 0
+        self._covered_ms = 0  # the newest backup holds the important changes up to this time
+        self._newest: Path | None = None
+        self._uploaded: coverage.BackupCopy | None = None
+        self._place = DISK
+        self._pace = coverage.Pace()
         self._failure = ""
         self._failures = 0  # in a row
         self._retry_at_ms = 0  # monotonic
 
     @property
     def status(self) -> BackupStatus:
-        return BackupStatus(self._interval_ms, self._last_at_ms, self._failure or self._uploads.failure)
+        local = coverage.BackupCopy(self._place, self._last_at_ms, self._covered_ms) if self._last_at_ms else None
+        copies = tuple(copy for copy in (local, self._in_bucket()) if copy is not None)
+        return BackupStatus(self._interval_ms, self._last_at_ms, self._failure or self._uploads.failure, copies)
+
+    def _in_bucket(self) -> coverage.BackupCopy | None:
+        """The newest backup once it is uploaded; until then, what was known of the one before."""
+        if self._newest is not None and self._uploads.uploaded == self._newest:
+            return coverage.BackupCopy(BUCKET, self._last_at_ms, self._covered_ms)
+        return self._uploaded
 
     async def run(self) -> None:
         """Makes one whenever it is due; never returns, whatever fails."""
@@ -95,13 +110,14 @@ class ScheduledBackups:
             await self._keep_current()
 
     async def _keep_current(self) -> None:
-        self._current(await self._newest_at_ms())
+        if (newest := await self._find_newest()) is not None:
+            self._place = await asyncio.to_thread(self._find_place)
+            # One from the future was named under a wrong clock, and vouches for no change.
+            covered_ms = newest.made_at_ms if newest.made_at_ms <= self._clock.now_ms() else 0
+            self._current(newest.path, newest.made_at_ms, covered_ms)
         while True:
-            delay_ms = self._delay_ms()
-            if delay_ms > 0:
-                # In steps: the wall clock may jump, and a sleeping machine's monotonic clock stands still.
-                await asyncio.sleep(min(delay_ms, _LOOK_INTERVAL_MS) / 1000)
-                continue
+            await self._until_due()
+            began_ms = self._clock.monotonic_ms()
             try:
                 async with self._writing:
                     await self._make()
@@ -109,7 +125,21 @@ class ScheduledBackups:
                 self._failed(error)
             else:
                 self._failure, self._failures = "", 0
+                now_ms = self._clock.monotonic_ms()
+                self._pace = self._pace.after_backup(now_ms=now_ms, took_ms=now_ms - began_ms)
                 self._uploads.poke()
+
+    async def _until_due(self) -> None:
+        """In steps: the wall clock may jump, and a sleeping machine's monotonic clock stands still."""
+        seen_index = -1
+        while (delay_ms := self._delay_ms()) > 0:
+            await asyncio.sleep(min(delay_ms, coverage.GAP_MS_MIN) / 1000)
+            snapshot = self._store.snapshot
+            if snapshot.index == seen_index or self._failures or self._clock.monotonic_ms() < self._pace.not_before_ms:
+                continue
+            seen_index = snapshot.index
+            if await asyncio.to_thread(coverage.fabric_changed_at_ms, snapshot.state) > self._covered_ms:
+                return
 
     async def purge(self, index: int) -> list[str]:
         """Deletes the backups in the data directory that were taken up to this entry, after writing a new one. Returns
@@ -121,9 +151,10 @@ class ScheduledBackups:
             elsewhere = [] if own in inside else await asyncio.to_thread(purge.backups_up_to, own, index)
             if old or elsewhere:
                 # A file's name has its second, and must not be that of one to be deleted.
-                now_ms = max(self._clock.now_ms(), await self._newest_at_ms() + 1000)
+                newest = await self._find_newest()
+                now_ms = max(self._clock.now_ms(), newest.made_at_ms + 1000 if newest else 0)
                 async with read_contents(self._store, self._read_identity, self._clock) as made:
-                    await self._write(made, now_ms)
+                    self._newest = await self._write(made, now_ms)
             for path in old:
                 path.unlink(missing_ok=True)
             left = [str(path) for path in await asyncio.to_thread(purge.recoveries_up_to, self._data_dir, index)]
@@ -146,12 +177,14 @@ class ScheduledBackups:
         )
         await self._store.propose(event, actor=self._actor)
 
-    async def _newest_at_ms(self) -> int:
+    async def _find_newest(self) -> StoredBackup | None:
         try:
-            newest = await asyncio.to_thread(self._folder.newest, now_ms=self._clock.now_ms())
+            return await asyncio.to_thread(self._folder.newest, now_ms=self._clock.now_ms())
         except OSError:
-            return 0  # then an attempt is due, and says why it fails
-        return newest.made_at_ms if newest is not None else 0
+            return None  # then an attempt is due, and says why it fails
+
+    def _find_place(self) -> str:
+        return NETWORK_DIRECTORY if is_network_directory(self._folder.directory) else DISK
 
     def _delay_ms(self) -> int:
         if self._failures:
@@ -162,6 +195,7 @@ class ScheduledBackups:
     async def _make(self) -> None:
         """Raises CloudlessError, OSError."""
         now_ms = self._clock.now_ms()
+        covered_ms = await asyncio.to_thread(coverage.fabric_changed_at_ms, self._store.snapshot.state)
         async with read_contents(self._store, self._read_identity, self._clock) as made:
             newest = await asyncio.to_thread(self._folder.newest, now_ms=now_ms)
             # Started anew without a leader, a coordinator does not know yet which last entries are committed.
@@ -169,12 +203,14 @@ class ScheduledBackups:
             if newest is not None and await asyncio.to_thread(holds, newest.path, made, or_newer=uncertain):
                 SCHEDULED.labels("unchanged").inc()
                 log.debug("backup.unchanged", path=str(newest.path))
+                path = newest.path
             else:
-                await self._write(made, now_ms)
+                path = await self._write(made, now_ms)
                 SCHEDULED.labels("written").inc()
-        self._current(now_ms)
+        self._place = await asyncio.to_thread(self._find_place)
+        self._current(path, now_ms, covered_ms)
 
-    async def _write(self, made: Contents, now_ms: int) -> None:
+    async def _write(self, made: Contents, now_ms: int) -> Path:
         stopping = threading.Event()
         try:
             path = await asyncio.to_thread(
@@ -188,9 +224,11 @@ class ScheduledBackups:
             stopping.set()  # the thread does not hear of it otherwise
             raise
         log.info("backup.scheduled", path=str(path), index=made.info.index, state_hash=made.info.state_hash)
+        return path
 
-    def _current(self, at_ms: int) -> None:
-        self._last_at_ms = at_ms
+    def _current(self, path: Path, at_ms: int, covered_ms: int) -> None:
+        self._uploaded = self._in_bucket()
+        self._newest, self._last_at_ms, self._covered_ms = path, at_ms, covered_ms
         CURRENT.set(at_ms / 1000)
 
     def _failed(self, error: Exception) -> None:

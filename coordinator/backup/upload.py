@@ -52,6 +52,7 @@ class BackupUploads:
         self, settings: BackupConfig, folder: BackupFolder, clock: Clock, announce: Callable[[str], Awaitable[None]]
     ) -> None:
         self.failure = ""  # of the last attempt
+        self.uploaded: Path | None = None  # the newest backup that is known to be in the bucket; set by its thread
         self._s3 = settings.s3
         self._folder = folder
         self._clock = clock
@@ -106,6 +107,7 @@ class BackupUploads:
                     pieces = iter(lambda: file.read(remote_backup.BLOCK_BYTES), b"")
                     bucket.upload(newest.path.name + suffix, remote_backup.encrypt(pieces, destination.password))
                 log.info("backup.uploaded", url=bucket.url + newest.path.name + suffix)
+            self.uploaded = newest.path
             for old in self._folder.surplus(names, newest=newest.path.name, keep=s3.keep, now_ms=now_ms):
                 bucket.delete(old + suffix)
         UPLOADS.labels("present" if present else "uploaded").inc()

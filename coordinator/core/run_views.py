@@ -2,7 +2,7 @@
 
 The phase is Pending until the first replica of a run is placed, and Progressing during a run. It is Available when a
 job's newest run has succeeded or a cron waits for its next run. After a failed newest run, a job is Failed and a cron
-is Degraded.
+is Degraded. A job whose replica keeps failing is Degraded too.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.workloads import runs
+from cloudless.coordinator.core.workloads import failing, runs
 from cloudless.core.cron import in_words, next_due
 from cloudless.core.model import (
     JobRun,
@@ -55,14 +55,18 @@ def run_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
     active = [run for run in shown if runs.is_unfinished(run) and run.started_at_ms]
     completion = runs.completion_of(record.spec)
     wanted = sum(min(completion.parallelism, max(0, completion.completions - run.succeeded)) for run in active)
+    phase, troubled = _phase(record, shown, kept), [] if record.deleting else failing.failing(state, kept)[:1]
+    # Of a cron, clients take Degraded to mean that its last run has ended.
+    degraded = troubled and record.spec.type is WorkloadType.JOB
     return WorkloadStatus(
-        phase=_phase(record, shown, kept),
+        phase=WorkloadPhase.DEGRADED if degraded else phase,
         desired=0 if record.deleting else wanted,
         ready=sum(r.status.phase is ReplicaPhase.READY and _reachable(state, r) for r in kept),
         running=sum(r.status.phase in _GO_ON for r in kept),
         pending=sum(not r.node_id for r in kept),
         updated=sum(r.generation == record.generation for r in kept),
-        message=_message(record, shown, kept),
+        message="; ".join(filter(None, (_message(record, shown, kept), *map(failing.in_words, troubled)))),
+        reason=failing.failing_reason(troubled[0]) if troubled else "",
     )
 
 

@@ -8,7 +8,7 @@ from cloudless.coordinator.core import run_views
 from cloudless.coordinator.core.scheduler.eligibility import eligible_nodes, matching_nodes
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.steady_replicas import SteadyIndex
-from cloudless.coordinator.core.workloads import resources
+from cloudless.coordinator.core.workloads import failing, resources
 from cloudless.coordinator.core.workloads.runs import RUN_TYPES
 from cloudless.core.model import (
     NodeState,
@@ -87,9 +87,13 @@ def workload_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
     finished = [replica for replica in replicas if replica.finished and replica.generation == record.generation]
     failed = [replica for replica in finished if replica.status.phase is ReplicaPhase.FAILED]
     completed = len(finished) - len(failed)
-    rollout, why = _rollout(record), _message(state, replicas)
+    troubled = [] if record.deleting else failing.failing(state, replicas)
+    rollout, why = _rollout(record), failing.in_words(troubled[0]) if troubled else _message(state, replicas)
+    phase = _phase(record, replicas, steady, desired=desired, ready=ready + completed, updated=updated)
+    if phase is WorkloadPhase.FAILED:
+        troubled, why = [], _message(state, replicas)
     return WorkloadStatus(
-        phase=_phase(record, replicas, steady, desired=desired, ready=ready + completed, updated=updated),
+        phase=WorkloadPhase.DEGRADED if troubled else phase,
         desired=desired,
         ready=ready,
         running=running,
@@ -99,6 +103,7 @@ def workload_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
         completed=completed,
         failed=len(failed),
         exit_code=_exit_code(failed[0]) if failed else 0,
+        reason=failing.failing_reason(troubled[0]) if troubled else "",
     )
 
 
@@ -108,7 +113,7 @@ def _is_steady(state: State, record: WorkloadRecord, replica: Replica) -> bool:
     if replica.generation != record.generation or replica.stopping or replica.finished:
         return False
     quiet = status.phase is ReplicaPhase.READY or (not status.reason and status.phase is not ReplicaPhase.FAILED)
-    return quiet and _reachable(state, replica) and not _drains(state, replica)
+    return quiet and not failing.failing_reason(replica) and _reachable(state, replica) and not _drains(state, replica)
 
 
 def _exit_code(replica: Replica) -> int:
@@ -150,8 +155,8 @@ def _phase(
         return WorkloadPhase.AVAILABLE
     if replicas and not steady and not any(r.node_id for r in replicas):
         return WorkloadPhase.PENDING
-    if ReplicaPhase.FAILED in phases and not ready:
-        return WorkloadPhase.FAILED
+    if ReplicaPhase.FAILED in phases:
+        return WorkloadPhase.DEGRADED if ready else WorkloadPhase.FAILED
     if ready and ready < desired and updated >= desired and phases.isdisjoint(_ON_ITS_WAY):
         return WorkloadPhase.DEGRADED
     return WorkloadPhase.PROGRESSING

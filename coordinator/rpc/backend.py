@@ -28,10 +28,15 @@ from cloudless.identity.ca import CertificateAuthority
 from cloudless.identity.tokens import TokenSigner
 
 
+async def _no_peers() -> Sequence[Any]:
+    return ()
+
+
 @dataclass(frozen=True)
 class Backend:
     """`directory` knows the addresses that agents, people and tokens are given. `cluster_id`: of the cluster of
-    coordinators; "" where the engine knows no such thing. `backups`: how this one's scheduled backups are."""
+    coordinators; "" where the engine knows no such thing. `backups`: how this one's scheduled backups are.
+    `peer_statuses`: the GetStatusResponse of each other coordinator that answers."""
 
     config: CoordinatorConfig
     store: Store[State]
@@ -43,6 +48,7 @@ class Backend:
     keyring: Keyring
     cluster_id: Callable[[], str] = lambda: ""
     backups: Callable[[], BackupStatus] = BackupStatus
+    peer_statuses: Callable[[], Awaitable[Sequence[Any]]] = _no_peers
     audit_recorder: Recorder = field(kw_only=True)
     audit_checkpoints: Checkpoints = field(kw_only=True)
 

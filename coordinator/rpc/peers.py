@@ -14,7 +14,7 @@ import grpc
 import grpc.aio
 import structlog
 
-from cloudless.api.v1 import member_pb2, member_pb2_grpc
+from cloudless.api.v1 import control_pb2, control_pb2_grpc, member_pb2, member_pb2_grpc
 from cloudless.clock import Clock
 from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.rpc.call import current_or_none
@@ -27,6 +27,7 @@ log = structlog.get_logger(__name__)
 
 # For whom a coordinator asks: `user/alice`. The caller itself is the coordinator; this is for the record.
 ACTOR_METADATA: Final = "cloudless-actor"
+_STATUS_TIMEOUT_S: Final = 2.0
 
 
 class _Connection:
@@ -37,6 +38,7 @@ class _Connection:
         self.credentials = credentials
         self._channel = open_channel(address, credentials)
         self.stub: Any = member_pb2_grpc.MemberServiceStub(self._channel)  # type: ignore[no-untyped-call]
+        self.cluster: Any = control_pb2_grpc.ClusterServiceStub(self._channel)  # type: ignore[no-untyped-call]
         self._streams = 0
         self._retired = False
 
@@ -87,6 +89,24 @@ class GrpcPeers:
             await self._raise_failure(coordinator_id, connection, call)
         finally:
             call.cancel()
+            await connection.end()
+
+    async def statuses(self) -> list[Any]:
+        """The GetStatusResponse of each that answers in time."""
+        return [status for status in await asyncio.gather(*map(self._status, self.ids())) if status is not None]
+
+    async def _status(self, coordinator_id: str) -> Any:
+        try:
+            connection = self._connection(coordinator_id)
+        except CloudlessError:
+            return None  # removed meanwhile
+        connection.begin()
+        try:
+            request = control_pb2.GetStatusRequest(omit_state_hash=True)
+            return await connection.cluster.GetStatus(request, timeout=_STATUS_TIMEOUT_S)
+        except grpc.aio.AioRpcError:
+            return None
+        finally:
             await connection.end()
 
     def relay(self, coordinator_id: str) -> RelayStream:

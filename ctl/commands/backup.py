@@ -19,6 +19,7 @@ from cloudless.ctl.output import formats
 from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.output.times import instant
 from cloudless.errors import FailedPrecondition, NotFound
+from cloudless.machine import machine_id
 
 # Making it takes a while on a large fabric before the first byte comes.
 _BACKUP_TIMEOUT_MS = 10 * 60_000
@@ -46,7 +47,7 @@ def backup(
     formats.check_data(format)
     check_target(path, force=force)
     client = _newest(app) if app.stale else app.client
-    request = control_pb2.BackupRequest(format_max=file.FORMAT)
+    request = control_pb2.BackupRequest(format_max=file.FORMAT, machine_id=machine_id())
     answers, cancel = client.stream("Cluster", "Backup", request, timeout_ms=_BACKUP_TIMEOUT_MS)
     try:
         with file.BackupWriter(path) as writer, Progress(app) as progress:

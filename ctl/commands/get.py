@@ -32,6 +32,7 @@ Types: {", ".join(types)}. `jobs` and `crons` list the workloads of that type. `
 \b
 cloudlessctl get all
 cloudlessctl get workloads -A
+cloudlessctl get problems -A -o wide
 cloudlessctl get replicas -l app=web -o wide
 cloudlessctl get workload/web -o jsonpath='{{.status.ready}}'
 """

@@ -82,7 +82,9 @@ def _how_far(workload: Any) -> str:
     if verdicts.has_runs(workload):
         return f"{verdicts.status(workload).lower()}: {state.message or 'no run yet'}"
     counts = f"{state.updated} of {state.desired} updated, {state.ready} ready"
-    phase = field_word(workload.rollout, "phase")
+    phase = verdicts.rollout_phase(workload)
+    if phase == "Degraded":
+        return f"degraded: {counts}; {state.message}"
     words = {
         "Paused": "paused",
         "AwaitingPromotion": "waiting to be promoted",

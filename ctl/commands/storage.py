@@ -11,11 +11,13 @@ from cloudless.api.v1 import repair_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
+from cloudless.ctl.commands.doctor.command import ask_all
 from cloudless.ctl.output import formats, table
 from cloudless.ctl.output.times import age, span
 from cloudless.ctl.resources.bucket.health import condition, counted
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.describe import pair
+from cloudless.problems.rules.backups import metadata_survives, remote_backup
 
 storage = group("storage", "Show the object store's health, and start its maintenance.")
 
@@ -32,8 +34,9 @@ _WAITING: Final = {
 def status(app: App, *, format: options.DataOutput = "table") -> None:
     """Show how many node losses each bucket survives, and what repair is doing.
 
-    SURVIVES counts the copies on online nodes. A bucket is Degraded while that is less than its replication factor
-    promises. The copies of a node that is Away still count for repair; those of a node that is Gone are replaced.
+    SURVIVES counts the copies on online nodes, and the machines with a coordinator: no object can be read without the
+    coordinators' metadata. A bucket is Degraded while it has fewer copies than its replication factor promises. The
+    copies of a node that is Away still count for repair; those of a node that is Gone are replaced.
 
     \b
     cloudlessctl storage status
@@ -41,8 +44,10 @@ def status(app: App, *, format: options.DataOutput = "table") -> None:
     """
     formats.check_data(format)
     answer = app.client.call("Repair", "GetStorageStatus", repair_pb2.GetStorageStatusRequest())
+    statuses = [one.status for one in ask_all(app) if one.status is not None] if answer.buckets else []
+    limit = metadata_survives(statuses)
     if format != "table":
-        data = formats.plain(answer)
+        data = formats.plain(answer) | {"metadataSurvives": limit}
         for each, health in zip(data["buckets"], answer.buckets, strict=True):
             each["condition"] = condition(health)
         formats.print_data(app, format, data)
@@ -55,10 +60,13 @@ def status(app: App, *, format: options.DataOutput = "table") -> None:
     now_ms = app.clock.now_ms()
     for line in (*_repair(answer, now_ms), _collection(answer, now_ms)):
         app.print(line)
+    if limit is not None and any(each.chunks == 0 or each.survives > limit for each in answer.buckets):
+        for line in _metadata(statuses, limit):
+            app.print(line)
     if answer.buckets:
         app.print()
         header = ("NAMESPACE", "BUCKET", "STATUS", "SURVIVES", "CHUNKS", "DEGRADED", "RECODED", "PENDING")
-        table.show(app, header, [_bucket_row(each) for each in answer.buckets])
+        table.show(app, header, [_bucket_row(each, limit) for each in answer.buckets])
     if answer.holders:
         app.print()
         header = ("NODE", "STATE", "ZONE", "USED", "LENT", "CHUNKS", "SCRUBBED", "NOTES")
@@ -86,8 +94,20 @@ def _collection(answer: Any, now_ms: int) -> str:
     return pair("Collection", f"{last}; " + (f"next in {span(due_ms - now_ms)}" if due_ms else "no garbage is known"))
 
 
-def _bucket_row(health: Any) -> list[object]:
-    survives = counted(health.survives, "loss", "losses") if health.chunks and health.survives >= 0 else "-"
+def _metadata(statuses: list[Any], survives: int) -> Iterator[str]:
+    if survives:
+        yield pair("Metadata", f"on {survives + 1} machines with a coordinator, which limits SURVIVES")
+    elif backup := remote_backup(statuses):
+        yield pair("Metadata", "on one machine, whose loss loses the objects written since the last backup")
+        yield pair("", f"that backup is {span(backup.age_ms)} old, {backup.where}")
+    else:
+        yield pair("Metadata", "on one machine, whose loss loses every object: no backup is known to be elsewhere")
+        yield pair("", "set backup.s3, or add coordinators on other machines")
+
+
+def _bucket_row(health: Any, limit: int | None) -> list[object]:
+    losses = health.survives if limit is None else min(health.survives, limit)
+    survives = counted(losses, "loss", "losses") if health.chunks and health.survives >= 0 else "-"
     counts = (health.chunks, health.degraded, health.recoded, health.pending)
     return [health.namespace, health.name, condition(health), survives, *counts]
 

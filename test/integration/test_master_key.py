@@ -28,9 +28,10 @@ from cloudless.coordinator.resources.secret.encryption import Envelope
 from cloudless.coordinator.resources.secret.master_keys import keys_of, silent_coordinators, stale_versions
 from cloudless.coordinator.resources.secret.token_signing import AccessTokenSigner
 from cloudless.core.secret import AccessToken, SecretRecord, kept_versions
-from cloudless.ctl.commands.doctor import coordinators as doctor
+from cloudless.ctl.commands.doctor.findings import findings_of
 from cloudless.errors import Compacted
 from cloudless.identity.tokens import TokenSigner
+from cloudless.problems.model import Facts
 from cloudless.testing.coordinator import (
     RunningCoordinator,
     eventually,
@@ -208,7 +209,7 @@ async def test_a_restore_needs_the_key_and_the_key_can_be_changed(tmp_path: Path
         error = await failure_of(put(new, "db", b"other"))
         assert (error.reason, "No such file" in error.message) == ("MasterKeyUnavailable", True)
         await new.put_workload("web")
-        assert "master key" in [finding.check for finding in doctor.of_all([await status(new)])]
+        assert "master key" in [finding.check for finding in findings_of(Facts(0, [await status(new)]))]
         key_file(key)
         keyring = new.coordinator.keyring
         await eventually(lambda: "a different key" in keyring.problem, what="a wrong key", timeout_s=PATIENCE_S)

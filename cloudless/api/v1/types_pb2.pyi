@@ -663,7 +663,7 @@ class Workload(_message.Message):
     def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., generation: _Optional[int] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., deleting: bool = ..., status: _Optional[_Union[WorkloadStatus, _Mapping]] = ..., rollout: _Optional[_Union[RolloutProgress, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[JobRun, _Mapping]]] = ..., next_run_at_ms: _Optional[int] = ...) -> None: ...
 
 class WorkloadStatus(_message.Message):
-    __slots__ = ("phase", "desired", "ready", "running", "pending", "updated", "message", "completed", "failed", "exit_code")
+    __slots__ = ("phase", "desired", "ready", "running", "pending", "updated", "message", "completed", "failed", "exit_code", "reason")
     PHASE_FIELD_NUMBER: _ClassVar[int]
     DESIRED_FIELD_NUMBER: _ClassVar[int]
     READY_FIELD_NUMBER: _ClassVar[int]
@@ -674,6 +674,7 @@ class WorkloadStatus(_message.Message):
     COMPLETED_FIELD_NUMBER: _ClassVar[int]
     FAILED_FIELD_NUMBER: _ClassVar[int]
     EXIT_CODE_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
     phase: WorkloadPhase
     desired: int
     ready: int
@@ -684,7 +685,8 @@ class WorkloadStatus(_message.Message):
     completed: int
     failed: int
     exit_code: int
-    def __init__(self, phase: _Optional[_Union[WorkloadPhase, str]] = ..., desired: _Optional[int] = ..., ready: _Optional[int] = ..., running: _Optional[int] = ..., pending: _Optional[int] = ..., updated: _Optional[int] = ..., message: _Optional[str] = ..., completed: _Optional[int] = ..., failed: _Optional[int] = ..., exit_code: _Optional[int] = ...) -> None: ...
+    reason: str
+    def __init__(self, phase: _Optional[_Union[WorkloadPhase, str]] = ..., desired: _Optional[int] = ..., ready: _Optional[int] = ..., running: _Optional[int] = ..., pending: _Optional[int] = ..., updated: _Optional[int] = ..., message: _Optional[str] = ..., completed: _Optional[int] = ..., failed: _Optional[int] = ..., exit_code: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class JoinToken(_message.Message):
     __slots__ = ("id", "node_pattern", "region", "zone", "labels", "max_uses", "uses", "created_at_ms", "expires_at_ms", "revoked", "created_by", "used_by", "revision", "coordinator_id")

@@ -43,7 +43,10 @@ class FakeCluster:
         answer.wall_clock_ms += self.clock_offset_ms
         answer.role = "leader" if self.leader == self.asked else "follower"
         for name, value in self.said.items():
-            setattr(answer, name, value)
+            if isinstance(value, list):
+                answer.MergeFrom(type(answer)(**{name: value}))
+            else:
+                setattr(answer, name, value)
         for name, role in self.roles.items():
             view = answer.coordinators.add(role=role, asked=name == self.asked, match_index=-1, contact_age_ms=-1)
             view.coordinator.id = name

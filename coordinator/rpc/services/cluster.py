@@ -10,12 +10,14 @@ from collections.abc import AsyncIterator, Awaitable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
+from urllib.parse import unquote
 
 import structlog
 
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.build import version
+from cloudless.coordinator.backup import coverage
 from cloudless.coordinator.backup.create import Backups
 from cloudless.coordinator.cluster.join import read_identity
 from cloudless.coordinator.core.commands import CreateToken, RecordEvent, RemoveCoordinator
@@ -32,6 +34,8 @@ from cloudless.core.model import Coordinator, JoinToken, NodeState, Severity
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
 from cloudless.identity.channel import CONSISTENCY_METADATA, STALE
 from cloudless.identity.spiffe import COORDINATOR, NODE, USER
+from cloudless.machine import is_own_address, machine_id
+from cloudless.problems.rules.backups import DOWNLOAD
 
 # Of a coordinator that is no member: it was never taken in, or the engine has no members of its own.
 _NO_MEMBER: Final = frozenset({"UnknownMember", "NotReplicated"})
@@ -47,13 +51,16 @@ class _Counts:
     digest: str = ""
     replicas_ready: int = 0
     replicas_desired: int = 0
+    fabric_changed_at_ms: int = 0
+    download: coverage.BackupCopy | None = None
 
 
 def _count(state: State, index: int, hashed: bool) -> _Counts:
     """In a thread: the state is immutable."""
     statuses = [workload_status(state, record) for record in state.workloads.values()]
     ready, desired = sum(status.ready for status in statuses), sum(status.desired for status in statuses)
-    return _Counts(index, state_hash(state) if hashed else "", ready, desired)
+    changed_at_ms, download = coverage.fabric_changed_at_ms(state), coverage.last_download(state, DOWNLOAD)
+    return _Counts(index, state_hash(state) if hashed else "", ready, desired, changed_at_ms, download)
 
 
 def _disk(directory: Path) -> tuple[int, int]:
@@ -124,6 +131,11 @@ class Cluster:
             backup_interval_ms=backups.interval_ms,
             last_backup_at_ms=backups.last_at_ms,
             backup_failure=backups.failure,
+            backup_copies=[
+                to_proto(copy, control_pb2.BackupCopy) for copy in (*backups.copies, counts.download) if copy
+            ],
+            machine_id=machine_id(),
+            fabric_changed_at_ms=counts.fabric_changed_at_ms,
             master_key_source=backend.keyring.source,
             master_key_problem=backend.keyring.problem,
             master_key_notice=backend.keyring.notice,
@@ -234,9 +246,27 @@ class Cluster:
         with_tables = request.format_max > 1 or (not request.format_max and hasattr(context, "over_http"))
         if not with_tables and self._backend.store.snapshot.state.rows_index:
             log.warning("backup.without_tables", by=call.caller.actor, remedy="upgrade the client that takes backups")
+        state, taken_at_ms = self._backend.state, self._backend.clock.now_ms()
         async with self._backups.take(with_tables=with_tables) as made:
             async for piece in made.pieces:
                 yield control_pb2.BackupResponse(data=piece, total_bytes=made.total_bytes)
+        if call.metadata.get(CONSISTENCY_METADATA) != STALE and _is_elsewhere(request.machine_id, context.peer()):
+            await self._record_download(state, taken_at_ms)
+
+    async def _record_download(self, state: State, taken_at_ms: int) -> None:
+        """The backup is at least as new as `state`. A failure only leaves the download uncounted."""
+        changed_at_ms = await asyncio.to_thread(coverage.fabric_changed_at_ms, state)
+        event = RecordEvent(
+            type=coverage.DOWNLOADED,
+            severity=Severity.INFO,
+            resource=f"coordinator/{self._backend.config.id}",
+            description=f"{current().caller.actor} downloaded a backup to another machine",
+            metadata={"taken_at_ms": str(taken_at_ms), "fabric_changed_at_ms": str(changed_at_ms)},
+        )
+        try:
+            await self._backend.write(event, suffix="/downloaded")
+        except CloudlessError as error:
+            log.warning("backup.download_not_recorded", cause=error.message)
 
     async def _hand_over(self, name: str) -> None:
         """So that writes need not wait for an election where the leader is to go. What fails here fails no removal."""
@@ -259,6 +289,13 @@ class Cluster:
         except FailedPrecondition as refusal:
             if refusal.reason not in _NO_MEMBER:
                 raise
+
+
+def _is_elsewhere(client_machine_id: str, peer: str) -> bool:
+    """`peer` is as gRPC gives it: `ipv4:192.0.2.7:40000`."""
+    if client_machine_id:
+        return client_machine_id != machine_id()
+    return not is_own_address(unquote(peer).partition(":")[2].rpartition(":")[0])
 
 
 def _check_not_last(state: State, status: EngineStatus, name: str) -> None:

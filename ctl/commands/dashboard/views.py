@@ -48,8 +48,8 @@ def _used(view: Any, amount: str, write: Callable[[int], str]) -> str:
 
 def rollout(workload: Any) -> str:
     """How far the newest generation is: `Complete`, `Progressing 1/3`."""
-    phase = field_word(workload.rollout, "phase")
-    if phase in ("", "Complete"):
+    phase = verdicts.rollout_phase(workload)
+    if phase in ("", "Complete", "Degraded"):
         return phase
     return f"{phase} {workload.status.updated}/{workload.status.desired}"
 
@@ -91,7 +91,7 @@ WORKLOADS: Final = View(
         Field("MESSAGE", lambda w, _: w.status.message or w.rollout.message, rank=5, least=16),
     ),
     lambda w: (w.metadata.namespace, w.metadata.name),
-    lambda w, _: verdicts.is_available(w),
+    lambda w, at: verdicts.is_available(w) and not verdicts.problem(w, at.now_ms),
     (WORKLOAD,),
     "No workloads yet. `cloudlessctl apply -f FILE` brings one.",
 )

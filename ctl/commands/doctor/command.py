@@ -14,19 +14,15 @@ from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.client.client import gather
-from cloudless.ctl.commands.doctor import coordinators
-from cloudless.ctl.commands.doctor import nodes as node_findings
-from cloudless.ctl.commands.doctor.ingress import of_ingresses
-from cloudless.ctl.commands.doctor.storage import of_storage
+from cloudless.ctl.commands.doctor.findings import findings_of
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import span
-from cloudless.ctl.resources import Query
-from cloudless.ctl.resources.ingress.resource import INGRESS
-from cloudless.ctl.resources.node.chunks import storage_status
-from cloudless.ctl.resources.node.resource import NODE
+from cloudless.ctl.resources.problem.facts import is_expected, read_facts
 from cloudless.errors import CloudlessError, DeadlineExceeded
 from cloudless.findings import OK, PROBLEM, WARNING, Finding, exit_code, in_words
 from cloudless.identity.credentials import NEW_FOR_A_PERSON
+from cloudless.problems.model import Facts
+from cloudless.problems.rules.coordinators import UNREACHABLE_STEP
 
 SKEW_MS: Final = 2_000
 BEHIND_ENTRIES: Final = 10_000
@@ -47,9 +43,10 @@ class Asked:
 def doctor(app: App, *, format: options.DataOutput = "table") -> int:
     """Diagnose problems in the fabric and suggest fixes.
 
-    Checks your certificate and clock, the coordinators, the object store, ingresses, and the status that each node
-    reports. For more checks, run `cloudless-agent doctor` on the device. Exits with status 1 if it finds a problem;
-    warnings do not count.
+    Checks your certificate and clock and every coordinator, and reports all that `get problems -A` lists: backups,
+    nodes, the object store, volumes, snapshots, workloads, ingresses and workflow incidents. For more checks, run
+    `cloudless-agent doctor` on the device. Exits with status 1 if data, an ingress or the fabric itself fails;
+    warnings, such as a failing workload, do not count.
 
     \b
     cloudlessctl doctor
@@ -59,8 +56,8 @@ def doctor(app: App, *, format: options.DataOutput = "table") -> int:
     app.settings.update({"stale": True})  # nodes are told of without a leader, too
     asked = ask_all(app)
     findings = [*_certificate(app), *_own_clock(asked), *_compare(asked), *_set_back(app, asked)]
-    if versions := [one.status.version for one in asked if one.status is not None]:
-        findings += [*_nodes(app, versions), *_storage(app), *_ingresses(app)]
+    if statuses := _statuses(asked):
+        findings += _fabric(app, statuses)
     return _show(app, findings, format)
 
 
@@ -75,7 +72,8 @@ def of_coordinators(app: App, *, format: options.DataOutput = "table") -> int:
     """
     _check(format)
     asked = ask_all(app)
-    return _show(app, [*_compare(asked), *_set_back(app, asked)], format)
+    own = findings_of(Facts(app.clock.now_ms(), _statuses(asked)))
+    return _show(app, [*_compare(asked), *own, *_set_back(app, asked)], format)
 
 
 def _check(format: str) -> None:
@@ -121,32 +119,19 @@ def _own_clock(asked: list[Asked]) -> list[Finding]:
     return [Finding(OK, "own clock", "agrees with the coordinators")]
 
 
-def _nodes(app: App, versions: list[str]) -> list[Finding]:
-    """`versions`: of the coordinators."""
-    try:
-        views, _ = NODE.items(app, Query())
-    except CloudlessError as error:
-        return [Finding(PROBLEM, "nodes", f"cannot be listed: {error.message}", error.remedy)]
-    return [
-        *node_findings.of_all(views, now_ms=app.clock.now_ms()),
-        *node_findings.of_versions(views, coordinators=versions),
+def _statuses(asked: list[Asked]) -> list[Any]:
+    return [one.status for one in asked if one.status is not None]
+
+
+def _fabric(app: App, statuses: list[Any]) -> list[Finding]:
+    """The facts are read here, not by `ListProblems`: this works without a leader and with older coordinators."""
+    facts, unread = read_facts(app, statuses, None)
+    failures = [
+        Finding(PROBLEM if what == "nodes" else WARNING, what, f"cannot be listed: {error.message}", error.remedy)
+        for what, error in unread.items()
+        if what == "nodes" or not is_expected(error)
     ]
-
-
-def _storage(app: App) -> list[Finding]:
-    try:
-        status = storage_status(app)
-    except CloudlessError:
-        return []  # the findings about the coordinators have the cause
-    return [] if status is None else of_storage(status)
-
-
-def _ingresses(app: App) -> list[Finding]:
-    try:
-        ingresses, _ = INGRESS.items(app, Query(all_namespaces=True))
-    except CloudlessError:
-        return []  # an older coordinator has none
-    return of_ingresses(ingresses)
+    return [*findings_of(facts), *failures]
 
 
 def _compare(asked: list[Asked]) -> list[Finding]:
@@ -167,7 +152,6 @@ def _compare(asked: list[Asked]) -> list[Finding]:
         *_log(answered),
         *_versions(views),
         *_clocks(answered),
-        *coordinators.of_all([one.status for one in answered]),
     ]
 
 
@@ -214,7 +198,7 @@ def _reachable(asked: list[Asked]) -> list[Finding]:
     ids = {address: known.id for known in views for address in known.api_addresses}
     for one in asked:
         if one.error is not None:
-            remedy = "start it or check the network; if its disk is lost, remove it and add one with a new id"
+            remedy = UNREACHABLE_STEP
             if one.error.reason == "CoordinatorCertificateInvalid":  # it runs, and a clock is wrong
                 remedy = one.error.remedy
             cause = one.error.message
@@ -270,10 +254,7 @@ def _leader(answered: list[Asked]) -> list[Finding]:
     leaders = Counter(one.status.leader_id for one in answered)
     named = sorted(name for name in leaders if name)
     if not named:
-        remedy = "bring a majority of the voters back"
-        if answered[0].status.store_engine == "etcd":
-            remedy = "restore etcd or free space in it: `etcdctl endpoint status --cluster`, `etcdctl alarm list`"
-        return [Finding(PROBLEM, "leader", "no coordinator knows a leader", remedy)]
+        return []  # a problem, which `find_problems` reports
     if len(named) > 1 or "" in leaders:
         said = ", ".join(f"{one.status.coordinator_id} reports {one.status.leader_id or 'none'}" for one in answered)
         return [Finding(WARNING, "leader", said, "retry shortly; if this persists, check the network between them")]

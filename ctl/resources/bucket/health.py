@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from cloudless.api.v1 import repair_pb2
+from cloudless.api.v1 import control_pb2, repair_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.describe import pair
+from cloudless.problems.rules.storage import survival
+from cloudless.wording import counted as counted
 
 
 def condition(health: Any) -> str:
@@ -18,22 +20,6 @@ def condition(health: Any) -> str:
     return "Unavailable" if health.unavailable else "Degraded" if health.degraded else "Healthy"
 
 
-def counted(count: int, noun: str, plural: str = "") -> str:
-    return f"{count:,} {noun if count == 1 else plural or noun + 's'}"
-
-
-def survival(health: Any) -> str:
-    if not health.chunks:
-        return "no chunks are stored"
-    if health.lost:
-        return f"no node has {health.lost:,} of its {counted(health.chunks, 'chunk')}"
-    if health.unavailable:
-        return f"{counted(health.unavailable, 'chunk')} cannot be read until a node returns"
-    text = f"survives {counted(health.survives, 'node loss', 'node losses')}"
-    more = health.survives_with_absent > health.survives
-    return f"{text}, and {health.survives_with_absent} once the absent nodes return" if more else text
-
-
 def describe_health(app: App, namespace: str, name: str) -> Iterator[str]:
     """Lines for `describe bucket`."""
     request = repair_pb2.GetBucketHealthRequest(namespace=namespace, name=name)
@@ -41,6 +27,11 @@ def describe_health(app: App, namespace: str, name: str) -> Iterator[str]:
     health, too_few = answer.health, answer.holders < answer.replication_factor
     word = condition(health)
     yield pair("Health", f"{'Degraded' if too_few and word == 'Healthy' else word}: {survival(health)}")
+    status = app.client.call("Cluster", "GetStatus", control_pb2.GetStatusRequest(omit_state_hash=True))
+    if len(status.coordinators) == 1 and status.store_engine != "etcd":
+        yield pair(
+            "", "but not the loss of the only coordinator: objects written since its last backup are lost with it"
+        )
     if health.chunks:
         yield pair("Chunks", f"{health.chunks:,}; {health.degraded:,} degraded, {health.recoded:,} recoded 4+2")
     if health.pending:

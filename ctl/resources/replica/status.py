@@ -42,7 +42,11 @@ def replica_status(replica: Any, away: Mapping[str, str] | None = None) -> str:
         if phase == "Succeeded":
             return "Completed"
         reason = f"{reason or 'Error'}, exit code {code}" if code else reason
-    if (phase in ("Ready", "Running") and reason != "Unhealthy") or not reason or reason == phase:
+    if (
+        (phase in ("Ready", "Running") and reason not in ("Unhealthy", "CrashLoopBackOff"))
+        or not reason
+        or reason == phase
+    ):
         return phase
     return f"{phase} ({reason})"
 

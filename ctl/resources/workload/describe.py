@@ -111,7 +111,7 @@ def workload_events(events: Sequence[Any], now_ms: int) -> Iterator[str]:
 def _rollout(item: Any, now_ms: int) -> Iterator[str]:
     """How far the newest generation has come."""
     progress = item.rollout
-    phase = field_word(progress, "phase")
+    phase = verdicts.rollout_phase(item)
     if not phase:
         return
     text = f"{phase}, generation {progress.generation}"

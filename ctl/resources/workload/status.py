@@ -11,6 +11,8 @@ from cloudless.client._workload_status import is_available as is_available
 from cloudless.client._workload_status import is_complete as is_complete
 from cloudless.client._workload_status import newest_run as newest_run
 from cloudless.ctl.output.formats import field_word
+from cloudless.problems.find import find_problems
+from cloudless.problems.model import Facts, Problem
 
 RUN_TYPES: Final = ("job", "cron")
 
@@ -25,6 +27,16 @@ def next_word(workload: Any) -> str:
     return f"cloudlessctl rollout promote {name}" if field_word(progress, "phase") == "AwaitingPromotion" else ""
 
 
+def problem(workload: Any, now_ms: int) -> Problem | None:
+    return next(iter(find_problems(Facts(now_ms, workloads=[workload]))), None)
+
+
+def rollout_phase(workload: Any) -> str:
+    """A rollout is not shown as complete or progressing while a replica keeps failing."""
+    phase = field_word(workload.rollout, "phase")
+    return "Degraded" if workload.status.reason and phase in ("Complete", "Progressing") else phase
+
+
 def status(workload: Any) -> str:
     """One word, or a few: the phase, in the words that fit a job or a cron."""
     phase = field_word(workload.status, "phase")
@@ -33,6 +45,8 @@ def status(workload: Any) -> str:
         if phase == "Failed" and workload.status.exit_code:
             return f"Failed (exit code {workload.status.exit_code})"
         return "Completed" if is_complete(workload) else phase
+    if workload.status.reason:
+        return "Degraded"
     if phase == "Progressing":
         return "Running"
     if kind == "cron" and phase in ("Available", "Degraded"):

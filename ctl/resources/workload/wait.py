@@ -2,32 +2,38 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Collection, Iterator
 from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
+from cloudless.ctl.arguments import duration_ms
 from cloudless.ctl.client.client import deadline
 from cloudless.ctl.client.watch import follow
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.resources.replica.calls import WatchedReplicas
 from cloudless.ctl.resources.replica.status import replica_status
+from cloudless.ctl.resources.workload import stability
 from cloudless.ctl.resources.workload import status as verdicts
 from cloudless.errors import CloudlessError, DeadlineExceeded, NotFound, Unplaceable
+from cloudless.wording import counted
 
 Key = tuple[str, str]  # namespace, name
 EXPLAINED_MAX: Final = 5
+_LAST_LOOK_MS: Final = 2_000  # for the look that ends a hold, even past the timeout
 
 
 def available(app: App, keys: Collection[Key], *, timeout_ms: int, done: Callable[[Any], None]) -> None:
-    """Until each workload is available (`verdicts.is_available`); `done` is called for each as it becomes so.
+    """Until each workload is available (`verdicts.is_available`) and its containers have stayed up (`stability`);
+    `done` is called for each as it becomes so.
 
     Raises FailedPrecondition (RolloutFailed, RolledBack, RunFailed) as soon as one will not get there by itself,
     Unplaceable when the time is over and a replica fits nowhere, DeadlineExceeded when it is over otherwise; all say
     what is wrong. Raises NotFound for a workload that is deleted meanwhile.
     """
-    _until(app, keys, verdicts.is_available, timeout_ms=timeout_ms, done=done)
+    _until_stable(app, keys, verdicts.is_available, timeout_ms=timeout_ms, done=done)
 
 
 def rolled_out(app: App, key: Key, *, timeout_ms: int) -> None:
@@ -36,12 +42,53 @@ def rolled_out(app: App, key: Key, *, timeout_ms: int) -> None:
     def settled(workload: Any) -> bool:
         return verdicts.is_available(workload) or bool(verdicts.next_word(workload))
 
-    _until(app, [key], settled, timeout_ms=timeout_ms, done=lambda workload: None)
+    _until_stable(app, [key], settled, timeout_ms=timeout_ms, done=lambda workload: None)
 
 
 def complete(app: App, key: Key, *, timeout_ms: int) -> None:
     """Until `verdicts.is_complete`. Raises as `available`."""
     _until(app, [key], verdicts.is_complete, timeout_ms=timeout_ms, done=lambda workload: None, of_runs=True)
+
+
+def _until_stable(
+    app: App, keys: Collection[Key], condition: Callable[[Any], bool], *, timeout_ms: int, done: Callable[[Any], None]
+) -> None:
+    """The timeout cuts a hold short; that is a failure only if a container has not stayed up."""
+    text = app.environment.get(stability.STABLE_VARIABLE)
+    stable_ms = 0 if text == "0" else duration_ms(text, stability.STABLE_VARIABLE) if text else stability.STABLE_MS
+    end_ms = app.clock.monotonic_ms() + timeout_ms
+    since: dict[Key, int] = {}
+    holds: dict[Key, stability.Hold] = {}
+    held: dict[Key, Any] = {}
+
+    def reached(workload: Any) -> None:
+        key = workload.metadata.namespace, workload.metadata.name
+        if stable_ms and not verdicts.has_runs(workload) and verdicts.is_available(workload):
+            replicas = _replicas(app, key)
+            now_ms, wall_ms = app.clock.monotonic_ms(), app.clock.now_ms()
+            hold = stability.hold(holds.get(key), replicas, stable_ms=stable_ms, now_ms=now_ms, wall_ms=wall_ms)
+            holds[key] = hold
+            if hold.until_ms > now_ms and (now_ms < end_ms or hold.disturbed):
+                held[key] = workload
+                return
+        done(workload)
+
+    _until(app, keys, condition, timeout_ms=timeout_ms, done=reached, since=since)
+    while held:
+        now_ms = app.clock.monotonic_ms()
+        if now_ms >= end_ms and (restarted := [key for key in held if holds[key].disturbed]):
+            raise _late(app, restarted, held, timeout_ms)
+        with Progress(app) as progress:
+            progress.show(f"checking that {', '.join(f'workload/{name}' for _, name in sorted(held)[:3])} stays up")
+            time.sleep(max(0, min(end_ms, *(holds[key].until_ms for key in held)) - now_ms) / 1000)
+        left, left_ms = list(held), max(_LAST_LOOK_MS, end_ms - app.clock.monotonic_ms())
+        held.clear()
+        _until(app, left, condition, timeout_ms=timeout_ms, done=reached, since=since, left_ms=left_ms)
+
+
+def _replicas(app: App, key: Key) -> list[Any]:
+    request = control_pb2.ListReplicasRequest(options=control_pb2.ListOptions(namespace=key[0]), workload=key[1])
+    return app.client.pages("Workload", "ListReplicas", request, "replicas")[0]
 
 
 def _until(
@@ -52,13 +99,16 @@ def _until(
     timeout_ms: int,
     done: Callable[[Any], None],
     of_runs: bool = False,
+    since: dict[Key, int] | None = None,
+    left_ms: int = 0,
 ) -> None:
+    """`since`: their generations when the waiting began. `left_ms`: what is left of the timeout; 0: all of it."""
     left = set(keys)
     latest: dict[Key, Any] = {}
-    since: dict[Key, int] = {}  # their generations when the waiting began
+    since = {} if since is None else since
     with Progress(app) as progress:
         try:
-            for message in _workloads(app, keys, timeout_ms, lists_anew=latest.clear):
+            for message in _workloads(app, keys, left_ms or timeout_ms, lists_anew=latest.clear):
                 if message.HasField("workload"):
                     workload = message.workload
                     key = workload.metadata.namespace, workload.metadata.name
@@ -136,9 +186,12 @@ def _late(app: App, left: Collection[Key], latest: dict[Key, Any], timeout_ms: i
                 words.append(f"`{word}`")
                 state += f"; {workload.rollout.message}"
         reasons.append(f"workload/{name}: {state}")
-        request = control_pb2.ListReplicasRequest(options=control_pb2.ListOptions(namespace=namespace), workload=name)
-        for replica in app.client.pages("Workload", "ListReplicas", request, "replicas")[0][:EXPLAINED_MAX]:
+        for replica in _replicas(app, (namespace, name))[:EXPLAINED_MAX]:
             ready = field_word(replica.status, "phase") == "Ready"
+            if ready and not replica.stopping and replica.status.restart_count:
+                cause = replica.status.message or f"restarted {counted(replica.status.restart_count, 'time')}"
+                reasons.append(f"replica/{replica.id}: {cause}")
+                continue
             if replica.stopping or (ready and workload and replica.generation == workload.generation):
                 continue
             nowhere = not replica.node_id and replica.status.reason == "Unplaceable"
@@ -154,6 +207,9 @@ def _late(app: App, left: Collection[Key], latest: dict[Key, Any], timeout_ms: i
     message = f"not available after {span(timeout_ms)}:\n  " + "\n  ".join(reasons) + more
     name = sorted(left)[0][1]
     remedy = f"`cloudlessctl describe workload {name}` shows details; the coordinator keeps trying"
+    first = latest.get(sorted(left)[0])
+    if first and first.status.reason and (problem := verdicts.problem(first, app.clock.now_ms())):
+        remedy = f"{problem.next_step}; the coordinator keeps trying"
     if words:
         remedy = f"continue it with {', '.join(words)}"
     if not placed:

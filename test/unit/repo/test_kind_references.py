@@ -43,16 +43,18 @@ RELEASED: dict[str, tuple[str, ...]] = {
 RECORDS = {"Volume": "PersistentVolume"}
 PUBLIC = "a released module of the shared package keeps its path and its public names"
 NAMESPACES = "the console finds namespaces by listing what is in them"
+PROBLEMS = "problems and the coverage of backups are judged across kinds"
 HOMONYM = "the word means something else here"
 # By kind and reason: paths separated by spaces, with alternatives in braces.
 EXCEPTIONS: dict[str, dict[str, str]] = {
     "Autoscaler": {"the scaling algorithm": "coordinator/core/autoscaling/{behavior,decision,targets}.py"},
     "Ingress": {
+        PROBLEMS: "cloudless/problems/{model,rules/ingresses}.py",
         "the proxy on ingress nodes": "agent/ingress/{config,endpoints,frontends,metrics,routes}.py agent/paths.py",
         "sessions carry the route table": "agent/session/stream.py coordinator/{assembly,sessions/session}.py",
         "monitoring": "cloudless/dev/dashboards.py coordinator/metrics/certificates.py",
         "a Compose project's former routes are deleted": "cloudless/{console/manifests,deployed/compose_routes}.py",
-        "commands that say whether a host answers": "ctl/commands/{apply,doctor/command,doctor/ingress,wait}.py",
+        "commands that say whether a host answers": "ctl/commands/{apply,doctor/findings,wait}.py",
         HOMONYM: (  # a direction of traffic
             "agent/network/{policies,shaping}.py cloudless/resources/networkpolicy/manifest.py "
             "ctl/resources/networkpolicy/resource.py"
@@ -60,6 +62,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
     },
     "Quota": {"enforcement": "coordinator/core/quotas/{limits,placement,usage,writes}.py"},
     "Bucket": {
+        PROBLEMS: "cloudless/problems/rules/{backups,storage}.py ctl/commands/doctor/findings.py",
         NAMESPACES: "cloudless/console/account.py",
         "the console's object browser": "cloudless/console/{objects,s3}.py",
         "the metadata of its objects": (
@@ -73,7 +76,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         ),
         "storage nodes hold and repair its data": (
             "coordinator/resources/repair/{api,controller,fleet,metrics,survey}.py"
-            " coordinator/resources/storagenode/{api,rules}.py ctl/commands/{doctor/storage,storage}.py"
+            " coordinator/resources/storagenode/{api,rules}.py ctl/commands/storage.py"
         ),
         "job steps keep their logs and files in one": (
             "cloudless/resources/workflow/docs.py ctl/resources/workflow/describe.py"
@@ -85,6 +88,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         ),
     },
     "Workflow": {
+        PROBLEMS: "cloudless/problems/rules/incidents.py",
         NAMESPACES: "cloudless/console/account.py",
         "runs, their triggers and their steps belong to a workflow": (
             "coordinator/resources/run/{effects,tables}.py coordinator/resources/runapi/{run_api,telemetry,views}.py "
@@ -110,6 +114,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         "hints for the commands of other tools": "ctl/cli/suggestions.py",
     },
     "Volume": {
+        PROBLEMS: "cloudless/problems/{model,rules/volumes}.py",
         NAMESPACES: "cloudless/console/account.py",
         "an apply protects and plans a project's data": "cloudless/{console/manifests,deployed/compose_updates}.py",
         "audit records name the target of a request": "coordinator/rpc/audit_subject.py",
@@ -132,6 +137,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         ),
     },
     "VolumeSnapshot": {
+        PROBLEMS: "cloudless/problems/{model,rules/snapshots}.py coordinator/backup/coverage.py",
         "nodes get their tasks with their volumes": "coordinator/core/volumes/{snapshots,tasks,transfers}.py",
         "the leader exports their number and age": "coordinator/metrics/volume_snapshots.py",
         "the commands and the description of volumes": (
@@ -148,6 +154,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         ),
     },
     "Secret": {
+        PROBLEMS: "coordinator/backup/coverage.py",
         "ingresses have passwords and certificates": (
             "cloudless/deployed/compose_routes.py cloudless/resources/ingress/{manifest,model}.py "
             "coordinator/resources/ingress/{api,feed,status,table,users}.py"
@@ -176,6 +183,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         "hints for the commands of other tools": "ctl/cli/suggestions.py",
     },
     "Service": {
+        PROBLEMS: "cloudless/problems/model.py",
         "ingresses route to services": (
             "agent/ingress/{endpoints,node}.py cloudless/resources/ingress/manifest.py "
             "coordinator/resources/ingress/status.py"

@@ -1,6 +1,5 @@
 import { CircleAlert, CircleCheck, TriangleAlert } from "lucide-react";
-import { useMemo } from "react";
-import { type Schema, useApi, useLive, useNamespace, usePermissions } from "@/api";
+import { type Schema, useApi, useNamespace, usePermissions } from "@/api";
 import {
   Async,
   Badge,
@@ -20,14 +19,15 @@ import {
 } from "@/ui";
 import { EventList } from "@/ui/events";
 import { AddDevice } from "./add-device";
-import { findProblems, isSilent, type Problem } from "./attention";
 import { classIcon, isReady, nodeStatus, type Resource } from "./node-status";
+import { hrefOf, type Problem, subjectOf, toneOf } from "./problems";
 import { type NodeView, useNodes } from "./use-nodes";
 
 type Status = Schema<"GetStatusResponse">;
 
 const PROBLEMS_MAX = 8;
 const TILES_MAX = 24;
+const PROBLEMS_EVERY_MS = 5_000;
 
 function Count({ label, href, ready, total }: { label: string; href: string; ready: number; total: number }) {
   return (
@@ -63,37 +63,51 @@ function Capacity({ label, nodes, resource }: { label: string; nodes: NodeView[]
   );
 }
 
-function Problems({ problems }: { problems: Problem[] }) {
+function ProblemItem({ problem }: { problem: Problem }) {
+  const [tone, href, subject] = [toneOf(problem), hrefOf(problem), subjectOf(problem)];
+  return (
+    <li className={`problem tone-${tone}`}>
+      {tone === "danger" ? <CircleAlert /> : <TriangleAlert />}
+      <div className="grow">
+        <div className="strong">
+          {href ? (
+            <Link href={href} className="row-link">
+              {subject}
+            </Link>
+          ) : (
+            subject
+          )}
+        </div>
+        <div className="muted">
+          <Prose text={problem.cause} />
+        </div>
+        <div className="hint">
+          <Prose text={`Next: ${problem.nextStep}`} />
+        </div>
+      </div>
+    </li>
+  );
+}
+
+function Problems({ problems, omitted }: Schema<"ListProblemsResponse">) {
   if (!problems.length) return <Empty icon={CircleCheck} title="Nothing needs attention" />;
+  const more = Math.max(0, problems.length - PROBLEMS_MAX) + omitted;
   return (
     <ul className="list">
-      {problems.slice(0, PROBLEMS_MAX).map(({ tone, subject, text, href }) => (
-        <li key={`${subject} ${text}`} className={`problem tone-${tone}`}>
-          {tone === "danger" ? <CircleAlert /> : <TriangleAlert />}
-          <div className="grow">
-            <div className="strong">
-              {href ? (
-                <Link href={href} className="row-link">
-                  {subject}
-                </Link>
-              ) : (
-                subject
-              )}
-            </div>
-            <div className="muted">
-              <Prose text={capitalize(text)} />
-            </div>
-          </div>
-        </li>
+      {problems.slice(0, PROBLEMS_MAX).map((problem) => (
+        <ProblemItem key={problem.id} problem={problem} />
       ))}
-      {problems.length > PROBLEMS_MAX && (
-        <li className="muted">and {formatCount(problems.length - PROBLEMS_MAX)} more</li>
+      {more > 0 && (
+        <li className="muted">
+          <Prose text={`and ${formatCount(more)} more: \`cloudlessctl get problems -A\` lists them`} />
+        </li>
       )}
     </ul>
   );
 }
 
-function Coordinators({ status }: { status: Status }) {
+function Coordinators({ status, problems }: { status: Status; problems: Problem[] }) {
+  const silent = problems.filter(({ kind, reason }) => kind === "coordinator" && reason === "Silent");
   return (
     <ul className="list">
       {status.coordinators.map((view) => {
@@ -103,7 +117,7 @@ function Coordinators({ status }: { status: Status }) {
           <li key={id}>
             <span className="row-link">{id}</span>
             <span className="grow muted truncate">{[apiAddresses?.[0], version].filter(Boolean).join(" · ")}</span>
-            {isSilent(view) ? (
+            {silent.some(({ name }) => name === id) ? (
               <Badge tone="warn">Unreachable</Badge>
             ) : (
               <Badge tone={leader ? "ok" : "neutral"}>{leader ? "Leader" : capitalize(view.role || "member")}</Badge>
@@ -111,11 +125,6 @@ function Coordinators({ status }: { status: Status }) {
           </li>
         );
       })}
-      {status.role === "follower" && (
-        <li className="hint">
-          Reported by {status.coordinatorId}. Only the leader knows whether every member answers.
-        </li>
-      )}
     </ul>
   );
 }
@@ -149,21 +158,14 @@ export function OverviewPage() {
   const seesNodes = allowed?.has("WatchNodes");
   const status = useApi("GetStatus", { omitStateHash: true });
   const nodes = useNodes(!!seesNodes);
-  const workloads = useLive("WatchWorkloads", scope);
-  const incidents = useApi("ListIncidents", { ...scope, pageSize: 1 }, { everyMs: 15_000 }).data?.incidents.length;
-  const nodesKnown = seesNodes === false || nodes.data !== undefined;
-  const problems = useMemo(
-    () =>
-      status.data && workloads.data && nodesKnown
-        ? findProblems(status.data, nodes.data ?? [], workloads.data, incidents ?? 0)
-        : undefined,
-    [status.data, nodes.data, nodesKnown, workloads.data, incidents],
-  );
-  const worst = problems?.[0]?.tone;
+  const found = useApi("ListProblems", scope, { everyMs: PROBLEMS_EVERY_MS });
+  const problems = found.data?.problems;
+  const count = (problems?.length ?? 0) + (found.data?.omitted ?? 0);
+  const worst = problems?.[0] && toneOf(problems[0]);
   return (
     <Page
       title="Overview"
-      badge={problems && <Badge tone={worst ?? "ok"}>{worst ? plural(problems.length, "problem") : "Healthy"}</Badge>}
+      badge={problems && <Badge tone={worst ?? "ok"}>{worst ? plural(count, "problem") : "Healthy"}</Badge>}
       description={status.data && `${status.data.trustDomain} · Cloudless ${status.data.version}`}
       actions={<AddDevice />}
     >
@@ -178,9 +180,7 @@ export function OverviewPage() {
             </div>
             <div className="columns overview">
               <Card title="Needs attention" flush>
-                <Async of={{ data: problems, error: nodes.error ?? workloads.error }}>
-                  {(found) => <Problems problems={found} />}
-                </Async>
+                <Async of={found}>{(answer) => <Problems {...answer} />}</Async>
               </Card>
               <div className="stack">
                 {seesNodes && (
@@ -190,7 +190,7 @@ export function OverviewPage() {
                 )}
                 {data.coordinators.length > 0 && (
                   <Card title="Coordinators" flush>
-                    <Coordinators status={data} />
+                    <Coordinators status={data} problems={problems ?? []} />
                   </Card>
                 )}
               </div>

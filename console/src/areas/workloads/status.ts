@@ -27,6 +27,7 @@ export function workloadStatus(workload: Workload): Status {
   const { status, spec } = workload;
   const phase = enumLabel(status?.phase, "WORKLOAD_PHASE_");
   const tone = WORKLOAD_TONES[phase] ?? "neutral";
+  if (status?.reason) return ["danger", "Degraded"];
   if (!hasRuns(workload)) {
     if (!status || phase !== "Available") return [tone, phase];
     if (!status.desired) return ["neutral", "Scaled to 0"];
@@ -82,7 +83,7 @@ export function replicaStatus(replica: Replica, away?: ReadonlySet<string>): Sta
   const phase = enumLabel(status?.phase, "REPLICA_PHASE_");
   if (phase === "Succeeded") return ["ok", "Completed"];
   const reason = status?.reason || status?.containers.find((each) => each.state !== "running" && each.reason)?.reason;
-  const runs = ["Ready", "Running"].includes(phase) && reason !== "Unhealthy";
+  const runs = ["Ready", "Running"].includes(phase) && !["Unhealthy", "CrashLoopBackOff"].includes(reason ?? "");
   if (!runs && reason && TROUBLE.test(reason)) return ["danger", phase === "Failed" ? `Failed: ${reason}` : reason];
   return [REPLICA_TONES[phase] ?? "info", phase];
 }

@@ -25,6 +25,8 @@ WELL = {
     "data_total_bytes": 100 * 10**9,
     "backup_interval_ms": 12 * HOUR_MS,
     "last_backup_at_ms": NOW_MS - 3 * HOUR_MS,
+    "machine_id": "nas",
+    "backup_copies": [{"place": place, "current_at_ms": NOW_MS - 3 * HOUR_MS} for place in ("disk", "bucket")],
     "authority_expires_at_ms": NOW_MS + 700 * DAY_MS,
 }
 
@@ -47,7 +49,7 @@ def test_all_is_well(control: FakeControl, tmp_path: Path) -> None:
     found = findings(control, tmp_path)
     assert {found[name]["level"] for name in ("disk", "backups", "authority")} == {"ok"}
     assert found["disk"]["text"] == "50.0 GB or more is free for each log"
-    assert found["backups"]["text"] == "the latest backup is 3h old"
+    assert found["backups"]["text"] == "the latest backup is 3h old, in the external bucket"
     assert "members" not in found
 
 
@@ -139,11 +141,14 @@ def test_a_small_disk_is_not_nearly_full_from_the_start(control: FakeControl, tm
     assert findings(control, tmp_path)["disk"]["level"] == "ok"
 
 
-def test_no_backups_are_asked_for_where_they_are_off_or_have_only_begun(control: FakeControl, tmp_path: Path) -> None:
-    control.cluster.said.update(last_backup_at_ms=0)
-    assert "backups" not in findings(control, tmp_path)
-    control.cluster.said.update(backup_interval_ms=0)
-    assert "backups" not in findings(control, tmp_path)
+def test_a_backup_on_the_only_disk_is_a_warning_and_no_failure(control: FakeControl, tmp_path: Path) -> None:
+    control.add_node("n1")
+    control.cluster.roles = {control.cluster.asked: "leader"}
+    control.cluster.said.update(backup_copies=[{"place": "disk", "current_at_ms": NOW_MS}])
+    shown = Ctl(control, tmp_path)("doctor")
+    assert shown.code == 0
+    (line,) = (line for line in shown.out.splitlines() if "backups:" in line)
+    assert line.startswith("warning:  backups: every backup is on the coordinator's own machine")
 
 
 @pytest.mark.parametrize(

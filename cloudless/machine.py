@@ -1,0 +1,53 @@
+"""Tells machines apart, to judge whether a backup survives the loss of one."""
+
+from __future__ import annotations
+
+import errno
+import hashlib
+import ipaddress
+import re
+import socket
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+_NETWORK_FILE_SYSTEMS: Final = frozenset(
+    {"nfs", "nfs4", "cifs", "smb3", "ceph", "fuse.glusterfs", "fuse.sshfs", "fuse.rclone", "fuse.s3fs"}
+)
+
+
+@cache
+def machine_id() -> str:
+    """Names the running kernel, so that all containers of a host agree. It changes at a reboot."""
+    try:
+        source = Path("/proc/sys/kernel/random/boot_id").read_bytes()
+    except OSError:
+        source = socket.gethostname().encode()
+    return hashlib.sha256(source).hexdigest()[:16]
+
+
+def is_own_address(host: str) -> bool:
+    """Whether this machine has the IP address. True for what is no address, since nothing shows it to be remote."""
+    try:
+        address = ipaddress.ip_address(host.strip("[]").partition("%")[0])
+    except ValueError:
+        return True
+    address = getattr(address, "ipv4_mapped", None) or address
+    try:
+        with socket.socket(socket.AF_INET if address.version == 4 else socket.AF_INET6, socket.SOCK_DGRAM) as probe:
+            probe.bind((str(address), 0))
+    except OSError as error:
+        return error.errno != errno.EADDRNOTAVAIL
+    return True
+
+
+def is_network_directory(directory: Path, mount_table: Path = Path("/proc/self/mounts")) -> bool:
+    """Blocks."""
+    try:
+        lines = [line.split(" ") for line in mount_table.read_text(errors="surrogateescape").splitlines()]
+    except OSError:
+        return False
+    # Of several mounts on one point, the last hides the others. Spaces are written in octal.
+    types = {re.sub(r"\\([0-7]{3})", lambda code: chr(int(code[1], 8)), line[1]): line[2] for line in lines}
+    nearest = max(filter(directory.resolve().is_relative_to, types), key=len, default="")
+    return types.get(nearest) in _NETWORK_FILE_SYSTEMS

@@ -1,0 +1,42 @@
+"""The one function that decides what is a problem."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from cloudless.problems.model import Facts, Problem, Severity
+from cloudless.problems.rules import (
+    backups,
+    coordinators,
+    incidents,
+    ingresses,
+    nodes,
+    snapshots,
+    storage,
+    versions,
+    volumes,
+    workloads,
+)
+
+RULES: Final[tuple[Callable[[Facts], Iterable[Problem]], ...]] = (
+    coordinators.problems,
+    backups.problems,
+    versions.problems,
+    nodes.problems,
+    storage.problems,
+    volumes.problems,
+    snapshots.problems,
+    workloads.problems,
+    ingresses.problems,
+    incidents.problems,
+)
+
+
+def find_problems(facts: Facts) -> list[Problem]:
+    """Worst first, then in the order of the rules. Each id occurs once."""
+    found: dict[str, Problem] = {}
+    ranks = list(Severity)
+    for problem in sorted((each for rule in RULES for each in rule(facts)), key=lambda p: ranks.index(p.severity)):
+        found.setdefault(problem.id, problem)
+    return list(found.values())

@@ -1,0 +1,23 @@
+"""Converts problems to the API's messages."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from cloudless.api.v1 import problem_pb2
+from cloudless.problems.model import Problem
+
+CAUSE_CHARACTERS_MAX: Final = 500
+
+
+def to_message(problem: Problem) -> Any:
+    return problem_pb2.Problem(
+        id=problem.id,
+        severity=problem.severity,
+        kind=problem.kind,
+        namespace=problem.namespace,
+        name=problem.name,
+        reason=problem.reason,
+        cause=problem.cause[:CAUSE_CHARACTERS_MAX],
+        next_step=problem.next_step[:CAUSE_CHARACTERS_MAX],
+    )

@@ -1,0 +1,81 @@
+"""A problem, and the facts from which problems are found."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+
+class Severity(enum.StrEnum):
+    """Worst first."""
+
+    CRITICAL = "critical"  # data, an ingress or the fabric itself fails; `doctor` exits with status 1
+    ERROR = "error"  # one workload, node or other resource does not work
+    WARNING = "warning"  # it works, but needs attention
+
+
+@dataclass(frozen=True, slots=True)
+class Problem:
+    severity: Severity
+    kind: str  # of the resource, in lower case; or fabric, coordinator, storage, backup
+    name: str  # empty: the problem is not about one resource
+    reason: str  # a CamelCase word
+    cause: str
+    next_step: str
+    namespace: str = ""  # empty: fabric-wide, and shown only to viewers of every namespace
+    part: str = ""  # tells problems of one resource and reason apart, such as a host or a port
+
+    @property
+    def id(self) -> str:
+        """The same for as long as the problem lasts, while its cause and severity may change."""
+        return "/".join((self.kind, self.namespace, self.name, self.reason, self.part)).removesuffix("/")
+
+
+@dataclass(frozen=True, slots=True)
+class Facts:
+    """Messages of the API. Whatever the caller could not read is empty or None, and causes no problem."""
+
+    now_ms: int  # wall clock
+    coordinators: Sequence[Any] = ()  # the GetStatusResponse of each that answers
+    nodes: Sequence[Any] | None = None  # NodeView
+    workloads: Sequence[Any] = ()
+    services: Sequence[Any] = ()
+    volumes: Sequence[Any] = ()
+    snapshots: Sequence[Any] = ()
+    ingresses: Sequence[Any] = ()
+    incidents: Sequence[Any] = ()
+    storage: Any = None  # GetStorageStatusResponse
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """The RPC that fills a field of `Facts`."""
+
+    field: str
+    service: str  # without `Service`
+    method: str
+    items: str = ""  # the repeated field of a paged response; empty: the response itself is the fact
+    pages_max: int = 0  # 0: all
+
+    def request(self, request_class: Any, *, namespace: str | None, page_size: int, page_token: str) -> Any:
+        """`namespace` None: every one that the caller may see."""
+        request = request_class()
+        if self.items:
+            options = getattr(request, "options", request)
+            options.namespace, options.all_namespaces = namespace or "", namespace is None
+            options.page_size, options.page_token = page_size, page_token
+        return request
+
+
+SOURCES: Final = (
+    Source("nodes", "Node", "ListNodes", "nodes"),
+    Source("workloads", "Workload", "ListWorkloads", "workloads"),
+    Source("services", "Discovery", "ListServices", "services"),
+    Source("volumes", "Volume", "ListVolumes", "volumes"),
+    Source("snapshots", "VolumeSnapshot", "ListVolumeSnapshots", "volumesnapshots"),
+    Source("ingresses", "Ingress", "ListIngresses", "ingresses"),
+    Source("incidents", "WorkflowRun", "ListIncidents", "incidents", pages_max=20),
+    Source("storage", "Repair", "GetStorageStatus"),
+)

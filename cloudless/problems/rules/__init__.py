@@ -1,0 +1,1 @@
+"""The rules of `find_problems`, one module for each subject."""

@@ -1,0 +1,131 @@
+"""Problems of backups. A backup is good if it is recent, holds the present fabric, and has a copy on another machine.
+
+All are warnings: a fabric with one coordinator and default settings works, and `doctor` exits with status 0 for it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from cloudless.problems.model import Facts, Problem, Severity
+from cloudless.wording import span
+
+INTERVALS_MAX: Final = 3
+DEFAULT_INTERVAL_MS: Final = 12 * 3_600_000  # for downloads from a coordinator that schedules no backups
+# The places of a `BackupCopy`.
+DISK, NETWORK_DIRECTORY, BUCKET, DOWNLOAD = "disk", "network directory", "bucket", "download"
+_WHERE: Final = {
+    NETWORK_DIRECTORY: "in a network directory",
+    BUCKET: "in the external bucket",
+    DOWNLOAD: "downloaded to another machine",
+}
+_TAKE_ONE: Final = "cloudlessctl cluster backup FILE"
+
+
+@dataclass(frozen=True, slots=True)
+class Copy:
+    """The newest backup of one coordinator in one place."""
+
+    place: str
+    machine: str  # of the coordinator
+    age_ms: int
+    recent: bool
+    complete: bool  # it has the latest important change
+
+
+@dataclass(frozen=True, slots=True)
+class GoodBackup:
+    age_ms: int
+    where: str
+
+
+def problems(facts: Facts) -> Iterator[Problem]:
+    statuses = facts.coordinators
+    failures = [problem for status in statuses if (problem := _of_schedule(status))]
+    yield from failures
+    if not statuses or good_backup(statuses):
+        return
+    if old := [status for status in statuses if not status.machine_id]:
+        if not failures and any(status.last_backup_at_ms for status in old):
+            cause = f"{old[0].coordinator_id} does not report what its backups hold, or whether they leave its machine"
+            yield _warning("", "Unverified", cause, f"upgrade it; meanwhile, on another machine: {_TAKE_ONE}")
+        return
+    copies = _copies(statuses)
+    if _survivor([copy for copy in copies if copy.recent]):
+        cause = "the copy on another machine lacks the latest changes to nodes, workloads, volumes, secrets or buckets"
+        step = f"scheduled backups follow within minutes; if you download them, run again: {_TAKE_ONE}"
+        yield _warning("", "Outdated", cause, step)
+        return
+    if not copies:
+        cause = "no backup exists yet" if any(s.backup_interval_ms for s in statuses) else "scheduled backups are off"
+    elif _survivor(copies):
+        cause = "the copy on another machine is too old"
+    else:
+        whose = "the coordinator's" if len(statuses) == 1 else "the coordinators'"
+        cause = f"every backup is on {whose} own machine"
+    cause += ": if that machine is lost, so are the fabric's state, its secrets and all objects"
+    step = f"set backup.s3, add coordinators on other machines, or run regularly on another machine: {_TAKE_ONE}"
+    yield _warning("", "NoRemoteCopy", cause, step)
+
+
+def good_backup(statuses: Sequence[Any]) -> GoodBackup | None:
+    """The backup that outlives any one machine, is recent and holds the present fabric."""
+    return _survivor([copy for copy in _copies(statuses) if copy.recent and copy.complete])
+
+
+def remote_backup(statuses: Sequence[Any]) -> GoodBackup | None:
+    """The newest backup that outlives any one machine, however old."""
+    return _survivor(_copies(statuses))
+
+
+def metadata_survives(statuses: Sequence[Any]) -> int | None:
+    """How many machines can be lost before the replicated state is. None: unknown, as with etcd, which holds it."""
+    if not statuses or statuses[0].store_engine == "etcd":
+        return None
+    return len({status.machine_id or status.coordinator_id for status in statuses}) - 1
+
+
+def _survivor(copies: Sequence[Copy]) -> GoodBackup | None:
+    found = [GoodBackup(copy.age_ms, _WHERE[copy.place]) for copy in copies if copy.place in _WHERE]
+    by_machine: dict[str, int] = {}
+    for copy in copies:
+        if copy.place == DISK:
+            by_machine[copy.machine] = min(copy.age_ms, by_machine.get(copy.machine, copy.age_ms))
+    if len(by_machine) > 1:  # the second newest is what the loss of the worst machine leaves
+        found.append(GoodBackup(sorted(by_machine.values())[1], f"on {len(by_machine)} machines"))
+    return min(found, key=lambda each: each.age_ms, default=None)
+
+
+def _copies(statuses: Sequence[Any]) -> list[Copy]:
+    changed_at_ms = max((status.fabric_changed_at_ms for status in statuses), default=0)
+    return [
+        Copy(
+            copy.place,
+            status.machine_id,
+            age_ms,
+            recent=age_ms <= INTERVALS_MAX * (status.backup_interval_ms or DEFAULT_INTERVAL_MS),
+            complete=copy.fabric_changed_at_ms >= changed_at_ms,
+        )
+        for status in statuses
+        for copy in status.backup_copies
+        for age_ms in (max(0, status.wall_clock_ms - copy.current_at_ms),)
+    ]
+
+
+def _of_schedule(status: Any) -> Problem | None:
+    name, interval_ms, made_at_ms = status.coordinator_id, status.backup_interval_ms, status.last_backup_at_ms
+    age_ms = max(0, status.wall_clock_ms - made_at_ms)
+    newest = f"the latest backup of {name} is {span(age_ms)} old" if made_at_ms else f"{name} has no backup"
+    if interval_ms and status.backup_failure:
+        step = f"fix the cause (it retries automatically), or back up elsewhere: {_TAKE_ONE}"
+        return _warning(name, "Failing", f"{newest}: {status.backup_failure}", step)
+    if interval_ms and made_at_ms and age_ms > INTERVALS_MAX * interval_ms:
+        cause = f"{newest}, but one is due every {span(interval_ms)}"
+        return _warning(name, "Overdue", cause, f"look for `backup` in its log; meanwhile: {_TAKE_ONE}")
+    return None
+
+
+def _warning(name: str, reason: str, cause: str, step: str) -> Problem:
+    return Problem(Severity.WARNING, "backup", name, reason, cause, step)

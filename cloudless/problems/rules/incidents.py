@@ -1,0 +1,24 @@
+"""Problems of workflows: runs that wait at an open incident."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import Any, Final
+
+from cloudless.problems.model import Facts, Problem, Severity
+from cloudless.wording import counted
+
+_MESSAGE_CHARACTERS_MAX: Final = 300
+
+
+def problems(facts: Facts) -> Iterator[Problem]:
+    by_workflow: dict[tuple[str, str], list[Any]] = defaultdict(list)
+    for incident in facts.incidents:
+        by_workflow[incident.namespace, incident.workflow].append(incident)
+    for (namespace, workflow), incidents in by_workflow.items():
+        first = min(incidents, key=lambda each: each.run_id)
+        error = (first.error.message or first.error.code)[:_MESSAGE_CHARACTERS_MAX]
+        cause = f"has {counted(len(incidents), 'open incident')}; run/{first.run_id} waits at {first.step}: {error}"
+        step = f"`cloudlessctl describe run {first.run_id} -n {namespace}` shows how to resolve it"
+        yield Problem(Severity.ERROR, "workflow", workflow, "Incidents", cause, step, namespace)

@@ -1,0 +1,56 @@
+"""Problems of nodes, from their status reports and from what the coordinators observed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from cloudless.api.v1 import types_pb2
+from cloudless.findings import missed
+from cloudless.problems.model import Facts, Problem, Severity
+from cloudless.wording import span
+
+SKEW_MS: Final = 2_000
+
+
+def problems(facts: Facts) -> Iterator[Problem]:
+    if facts.nodes is None:
+        return
+    if not facts.nodes:
+        step = "run the output of `cloudlessctl join` on a machine"
+        yield Problem(Severity.WARNING, "nodes", "", "NoNodes", "none has joined", step)
+    elif not any(is_ready(view.node) for view in facts.nodes):
+        cause, step = f"0 of {len(facts.nodes)} are ready", "check the network between the nodes and the coordinators"
+        yield Problem(Severity.CRITICAL, "nodes", "", "NoneReady", cause, step)
+    for view in facts.nodes:
+        yield from _of_node(view, facts.now_ms)
+
+
+def is_ready(node: Any) -> bool:
+    return bool(node.state == types_pb2.NODE_STATE_READY)
+
+
+def state_of(node: Any) -> str:
+    return str(types_pb2.NodeState.Name(node.state)).removeprefix("NODE_STATE_").title().replace("_", "")
+
+
+def _of_node(view: Any, now_ms: int) -> Iterator[Problem]:
+    node, name = view.node, view.node.id
+    if node.certificate_expires_at_ms and node.certificate_expires_at_ms <= now_ms:
+        step = f"if you trust the node and it is running: cloudlessctl node approve {name}"
+        yield Problem(Severity.CRITICAL, "node", name, "CertificateExpired", "its certificate has expired", step)
+    elif not is_ready(node):
+        severity = Severity.ERROR if node.state == types_pb2.NODE_STATE_LOST else Severity.WARNING
+        cause = f"is {state_of(node)}" + (f": {node.state_reason}" if node.state_reason else "")
+        step = "if the device is on and connected, run on it: cloudless-agent doctor"
+        yield Problem(severity, "node", name, "NotReady", cause, step)
+    connected = view.heartbeat_age_ms >= 0
+    if connected and abs(skew_ms := view.clock_skew_ms) > SKEW_MS:
+        cause = f"its clock is {span(abs(skew_ms))} {'ahead' if skew_ms > 0 else 'behind'}"
+        step = "synchronise the clock on the node: timedatectl set-ntp true"
+        yield Problem(Severity.WARNING, "node", name, "ClockSkew", cause, step)
+    if connected and view.usage.pressure:
+        step = f"check resource usage: cloudlessctl top nodes, cloudlessctl describe node {name}"
+        yield Problem(Severity.WARNING, "node", name, "Pressure", f"is low on {', '.join(view.usage.pressure)}", step)
+    for lack in missed([*node.device.runtimes, *node.device.features]):
+        yield Problem(Severity.WARNING, "node", name, "FeatureMissing", lack.text, lack.remedy, part=lack.check)

@@ -1,0 +1,60 @@
+"""Problems of persistent volumes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from cloudless.api.v1 import volume_pb2 as pb
+from cloudless.problems.model import Facts, Problem, Severity
+from cloudless.problems.rules.nodes import is_ready, state_of
+
+FULL_SHARE: Final = 0.9
+# A transfer that a user asked for has reported its failure; an automatic one is retried. Neither is shown for ever.
+FAILURE_SHOWN_MS: Final = 24 * 3_600_000
+
+
+def problems(facts: Facts) -> Iterator[Problem]:
+    absent = {view.node.id: state_of(view.node) for view in facts.nodes or () if not is_ready(view.node)}
+    for volume in facts.volumes:
+        if volume.deleting or volume.status.copy_of:
+            continue
+        namespace, name = volume.metadata.namespace, volume.metadata.name
+        describe = f"`cloudlessctl describe volume {name} -n {namespace}`"
+        for severity, reason, cause, step in _of_volume(volume.status, absent, describe, facts.now_ms):
+            yield Problem(severity, "volume", name, reason, cause, step, namespace)
+
+
+def _of_volume(
+    status: Any, absent: Mapping[str, str], describe: str, now_ms: int
+) -> Iterator[tuple[Severity, str, str, str]]:
+    if status.phase == pb.VOLUME_PHASE_LOST:
+        severity = Severity.WARNING if status.kept_from else Severity.CRITICAL
+        cause = status.message or "its node no longer has it"
+        yield severity, "Lost", cause, f"look for a copy or a snapshot to recover it from: {describe}"
+        return
+    if status.phase == pb.VOLUME_PHASE_UNCLAIMED and not status.kept_from:
+        cause = f"node {status.node_id} has data that no volume claims"
+        yield Severity.WARNING, "Unclaimed", cause, f"to use it, apply the volume with spec.node; see {describe}"
+    elif status.fill.failure:
+        cause = f"restoring snapshot {status.fill.snapshot} failed: {status.fill.failure}"
+        yield Severity.ERROR, "RestoreFailed", cause, f"see {describe}"
+    elif status.message and status.phase != pb.VOLUME_PHASE_PENDING and not status.kept_from:
+        yield Severity.WARNING, "Unhealthy", status.message, f"see {describe}"
+    if status.kept_from:
+        return  # nothing uses it
+    if status.node_id in absent:
+        cause = f"its node {status.node_id} is {absent[status.node_id]}"
+        yield (
+            Severity.WARNING,
+            "NodeAbsent",
+            cause,
+            "bring the node back; `cloudlessctl volume failover` needs a snapshot",
+        )
+    if 0 < FULL_SHARE * status.node_size_bytes <= status.used_bytes:
+        cause = f"is {min(100, 100 * status.used_bytes // status.node_size_bytes)}% full"
+        yield Severity.WARNING, "NearlyFull", cause, "raise its size, or delete files"
+    transfer = status.transfer
+    if transfer.phase == pb.TRANSFER_PHASE_FAILED and now_ms - transfer.phase_since_ms < FAILURE_SHOWN_MS:
+        cause = f"its last move, restore or failover failed: {transfer.message}"
+        yield Severity.WARNING, "TransferFailed", cause, f"the volume is unchanged; see {describe}"

@@ -1,0 +1,53 @@
+"""Problems of workloads."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from cloudless.api.v1 import spec_pb2
+from cloudless.api.v1 import types_pb2 as pb
+from cloudless.problems.model import Facts, Problem, Severity
+from cloudless.wording import counted
+
+STARTING_MS_MAX: Final = 10 * 60_000  # without progress, after which a workload that is not ready is stuck
+_RUN_TYPES: Final = (spec_pb2.WORKLOAD_TYPE_JOB, spec_pb2.WORKLOAD_TYPE_CRON)
+
+
+def problems(facts: Facts) -> Iterator[Problem]:
+    for workload in facts.workloads:
+        if not workload.deleting and (found := _of_workload(workload, facts.now_ms)):
+            namespace, name = workload.metadata.namespace, workload.metadata.name
+            severity, reason, cause, step = found
+            yield Problem(severity, "workload", name, reason, cause, step.format(f"{name} -n {namespace}"), namespace)
+
+
+def _of_workload(workload: Any, now_ms: int) -> tuple[Severity, str, str, str] | None:
+    """The severity, reason, cause and next step, which has `{}` for the workload's name."""
+    status, rollout = workload.status, workload.rollout
+    has_runs = workload.spec.type in _RUN_TYPES
+    cause = status.message or f"{status.ready} of {counted(status.desired, 'replica')} ready"
+    describe, logs = "`cloudlessctl describe workload {}` shows details", "`cloudlessctl logs workload/{}`"
+    if status.reason == "CrashLoopBackOff":
+        return Severity.ERROR, "CrashLoop", cause, f"read its output: {logs}"
+    if status.reason:
+        return Severity.ERROR, "Unhealthy" if status.reason == "Unhealthy" else "CannotStart", cause, describe
+    if status.phase == pb.WORKLOAD_PHASE_FAILED:
+        return Severity.ERROR, "Failed", cause, f"read its output: {logs}"
+    rolls = not has_runs and rollout.generation == workload.generation
+    if rolls and rollout.phase == pb.ROLLOUT_PHASE_FAILED and status.phase != pb.WORKLOAD_PHASE_AVAILABLE:
+        return Severity.ERROR, "RolloutFailed", cause, "correct its spec, or run `cloudlessctl rollout undo {}`"
+    if status.phase == pb.WORKLOAD_PHASE_PENDING and status.pending:
+        return Severity.WARNING, "Pending", cause, describe
+    if status.phase == pb.WORKLOAD_PHASE_DEGRADED:
+        return Severity.WARNING, "LastRunFailed" if has_runs else "Degraded", cause, describe
+    if rolls and rollout.phase == pb.ROLLOUT_PHASE_ROLLED_BACK:
+        cause = f"its last update was rolled back: {rollout.message}"
+        return Severity.WARNING, "RolledBack", cause, "correct its spec; `cloudlessctl rollout history {}` lists them"
+    if status.phase == pb.WORKLOAD_PHASE_PROGRESSING and not has_runs and status.ready < status.desired:
+        # After a finished rollout, nothing explains missing replicas. This is also how a coordinator that reports no
+        # `reason` shows a crash loop.
+        finished = rolls and rollout.phase == pb.ROLLOUT_PHASE_COMPLETE and status.message
+        if finished or now_ms - max(workload.updated_at_ms, rollout.progressed_at_ms) > STARTING_MS_MAX:
+            return Severity.WARNING if status.ready else Severity.ERROR, "Degraded", cause, describe
+    return None

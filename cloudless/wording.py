@@ -1,0 +1,24 @@
+"""Formats durations and counts for messages."""
+
+from __future__ import annotations
+
+import itertools
+from typing import Final
+
+_UNITS: Final = (("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000))
+
+
+def span(ms: int) -> str:
+    """A duration, rounded down to at most two units; the second one only while it matters."""
+    if ms < 1000:
+        return "0s"
+    for (unit, size), (finer, finer_size) in itertools.pairwise(_UNITS):
+        count, rest = divmod(ms, size)
+        if count:
+            second = rest // finer_size
+            return f"{count}{unit}{second}{finer}" if second and count < 10 else f"{count}{unit}"
+    return f"{ms // 1000}s"
+
+
+def counted(count: int, noun: str, plural: str = "") -> str:
+    return f"{count:,} {noun if count == 1 else plural or noun + 's'}"

@@ -1,0 +1,63 @@
+"""What a backup must hold to count as one of the present fabric, and when a change calls for an early one."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from cloudless.coordinator.core.state import State
+from cloudless.resources import KINDS
+
+# Scheduled snapshots come and go all day, as objects and runs do. The backup interval bounds their loss.
+_IMPORTANT: Final = frozenset(kind.singular for kind in KINDS if kind.name != "VolumeSnapshot")
+DOWNLOADED: Final = "cluster.backup_downloaded"
+GAP_MS_MIN: Final = 2_500
+GAP_MS_MAX: Final = 5 * 60_000
+_DUTY_FACTOR: Final = 20  # early backups take at most a twentieth of the time
+
+
+@dataclass(frozen=True, slots=True)
+class BackupCopy:
+    """The newest backup in one place. `current_at_ms`: when it was last known to be current. `fabric_changed_at_ms`:
+    it holds the important changes up to this time."""
+
+    place: str
+    current_at_ms: int
+    fabric_changed_at_ms: int
+
+
+def fabric_changed_at_ms(state: State) -> int:
+    """When a node or resource was last added or changed. Status reports, scaling and deletions do not count."""
+    return max(_change_times_ms(state), default=0)
+
+
+def _change_times_ms(state: State) -> Iterator[int]:
+    yield from (node.enrolled_at_ms for node in state.nodes.values())
+    for workload in state.workloads.values():
+        if workload.spec.step is None:
+            yield workload.history[-1].created_at_ms if workload.history else workload.created_at_ms
+    for contents in state.tables.values():
+        if contents.table.kind in _IMPORTANT:
+            yield from (getattr(record, "secret", record).updated_at_ms for record in contents.records.values())
+
+
+def last_download(state: State, place: str) -> BackupCopy | None:
+    """The newest backup that a user downloaded to another machine, for as long as its event is kept."""
+    for event in state.events.newest_first():
+        if event.type == DOWNLOADED:
+            return BackupCopy(place, int(event.metadata["taken_at_ms"]), int(event.metadata["fabric_changed_at_ms"]))
+    return None
+
+
+@dataclass(frozen=True, slots=True)
+class Pace:
+    """Spaces early backups: the first follows a change at once, and the gap doubles while changes keep coming."""
+
+    gap_ms: int = GAP_MS_MIN
+    not_before_ms: int = 0  # monotonic
+
+    def after_backup(self, *, now_ms: int, took_ms: int) -> Pace:
+        quiet = now_ms - took_ms - self.not_before_ms > GAP_MS_MAX
+        gap_ms = GAP_MS_MIN if quiet else min(2 * self.gap_ms, GAP_MS_MAX)
+        return Pace(gap_ms, now_ms + max(gap_ms, _DUTY_FACTOR * took_ms))

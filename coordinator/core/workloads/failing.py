@@ -1,0 +1,59 @@
+"""Tells a replica that keeps failing from one that is on its way."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from cloudless.coordinator.core.state import State
+from cloudless.core import image_volumes
+from cloudless.core.model import NodeState, Replica, ReplicaPhase
+
+CRASH_LOOP: Final = "CrashLoopBackOff"
+_ON_A_NODE: Final = (ReplicaPhase.PREPARING, ReplicaPhase.STARTING, ReplicaPhase.RUNNING, ReplicaPhase.READY)
+# The reasons with which an agent reports progress or a wait. Any other names an error that it retries.
+_TRANSIENT: Final = frozenset(
+    {
+        "",
+        image_volumes.REQUESTED,
+        "Completed",
+        "DeviceRebooted",
+        "Initializing",
+        "LeaseExpired",
+        "NotReady",
+        "Pulling",
+        "Restarting",
+        "StaleAttachment",
+        "VolumeCreating",
+        "VolumeInUse",
+        "VolumeMoving",
+        "VolumeRestoring",
+    }
+)
+
+
+def failing_reason(replica: Replica) -> str:
+    """Such as CrashLoopBackOff or ImagePullBackOff; empty if it does not keep failing."""
+    status = replica.status
+    if status.phase not in _ON_A_NODE:
+        return ""
+    if any(container.reason == CRASH_LOOP for container in status.containers):
+        return CRASH_LOOP
+    return "" if status.reason in _TRANSIENT or status.reason.startswith("Init:") else status.reason
+
+
+def failing(state: State, replicas: Iterable[Replica]) -> list[Replica]:
+    """Those that keep failing, crash loops first. The last report of an unreachable node says nothing."""
+    found = [
+        replica
+        for replica in replicas
+        if failing_reason(replica) and (node := state.nodes.get(replica.node_id)) and node.state is NodeState.READY
+    ]
+    return sorted(found, key=lambda replica: failing_reason(replica) != CRASH_LOOP)
+
+
+def in_words(replica: Replica) -> str:
+    looping = next((each for each in replica.status.containers if each.reason == CRASH_LOOP), None)
+    if looping is not None and looping.message:
+        return f"{replica.id}: {looping.name}: {looping.message}"
+    return f"{replica.id}: {replica.status.message or failing_reason(replica)}"

@@ -1,0 +1,87 @@
+"""ProblemService: gathers the facts through the API's own list handlers, and serves `find_problems`."""
+
+# ruff: noqa: N802 (gRPC names the handlers)
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from typing import Any, Final
+
+from google.protobuf.message_factory import GetMessageClass
+
+from cloudless.api.v1 import control_pb2, problem_pb2
+from cloudless.coordinator.core.rbac import EVERYWHERE
+from cloudless.coordinator.rpc.access import in_filter, namespace_or_default, view_visible
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.rpc.method import READ, Method, Servicer
+from cloudless.core.model import Role
+from cloudless.problems.find import find_problems
+from cloudless.problems.messages import to_message
+from cloudless.problems.model import SOURCES, Facts, Source
+
+PROBLEMS_MAX: Final = 1000
+_PAGE_SIZE: Final = 50  # a page holds the event loop
+
+
+class Problems:
+    def __init__(self, backend: Backend, servicers: Sequence[Servicer]) -> None:
+        self._backend = backend
+        self._servicers = {method.name: servicer for servicer in servicers for method in servicer.methods}
+        self._handlers: dict[str, Any] = {}
+        self._gathering = asyncio.Lock()  # every viewer may ask, and each call walks through the state
+
+    async def ListProblems(self, request: Any, context: Any) -> Any:
+        caller = current().caller
+        namespace = None if request.all_namespaces else namespace_or_default(request.namespace)
+        sees_fabric = caller.may(Role.VIEWER, EVERYWHERE)
+        coordinators = await self._statuses(context) if sees_fabric else []
+        async with self._gathering:
+            found = {source.field: await self._read(source, namespace, context) for source in SOURCES}
+            facts = Facts(self._backend.clock.now_ms(), coordinators, **found)
+            problems = await asyncio.to_thread(find_problems, facts)
+
+        def visible(of: str) -> bool:
+            return namespace in (None, of) and caller.may(Role.VIEWER, of) if of else sees_fabric
+
+        # The handlers of nodes and storage do not filter by the caller's roles.
+        shown = [problem for problem in problems if visible(problem.namespace)]
+        return problem_pb2.ListProblemsResponse(
+            problems=map(to_message, shown[:PROBLEMS_MAX]), omitted=len(shown[PROBLEMS_MAX:])
+        )
+
+    async def _statuses(self, context: Any) -> list[Any]:
+        own = await self._handler("GetStatus")(control_pb2.GetStatusRequest(omit_state_hash=True), context)
+        return [own, *await self._backend.peer_statuses()]
+
+    async def _read(self, source: Source, namespace: str | None, context: Any) -> Any:
+        request_class = GetMessageClass(
+            self._servicers[source.method].service.methods_by_name[source.method].input_type
+        )
+        items: list[Any] = []
+        token, pages = "", 0
+        while True:
+            request = source.request(request_class, namespace=namespace, page_size=_PAGE_SIZE, page_token=token)
+            response = await self._handler(source.method)(request, context)
+            if not source.items:
+                return response
+            items += getattr(response, source.items)
+            token, pages = response.next_page_token, pages + 1
+            if not token or pages == source.pages_max:
+                return items
+            await asyncio.sleep(0)
+
+    def _handler(self, method: str) -> Any:
+        if method not in self._handlers:
+            self._handlers[method] = getattr(self._servicers[method].create(self._backend), method)
+        return self._handlers[method]
+
+
+def servicer(servicers: Callable[[], Sequence[Servicer]]) -> Servicer:
+    """`servicers` returns all of them, of which this is itself one."""
+    return Servicer(
+        problem_pb2.DESCRIPTOR.services_by_name["ProblemService"],
+        lambda backend: Problems(backend, servicers()),
+        (Method("ListProblems", view_visible(in_filter), READ, "GET /v1/problems"),),
+    )

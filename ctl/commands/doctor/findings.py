@@ -1,0 +1,100 @@
+"""Shows the problems of a fabric as `doctor` findings, with an `ok` line for each subject that has none."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from cloudless.ctl.resources.ingress import dns
+from cloudless.ctl.resources.ingress.resource import hosts, some
+from cloudless.findings import OK, PROBLEM, WARNING, Finding
+from cloudless.problems.find import find_problems
+from cloudless.problems.model import Facts, Problem, Severity
+from cloudless.problems.rules.backups import good_backup
+from cloudless.problems.rules.coordinators import size
+from cloudless.problems.rules.nodes import is_ready
+from cloudless.wording import counted, span
+
+FINDINGS_MAX: Final = 20  # of one check about namespaced resources
+# The `check` of a finding, by the problem's reason for coordinators and by its kind otherwise; by default the kind.
+_OF_COORDINATORS: Final = {
+    "NoLeader": "leader",
+    "Silent": "members",
+    "NotVoting": "members",
+    "DiskLow": "disk",
+    "MasterKey": "master key",
+    "AuthorityExpiring": "authority",
+}
+_OF_KINDS: Final = {"backup": "backups", "storage": "object store", "bucket": "object store"}
+
+
+def findings_of(facts: Facts) -> list[Finding]:
+    by_check: dict[str, list[Problem]] = {}
+    for problem in find_problems(facts):
+        by_check.setdefault(_check(problem), []).append(problem)
+    found = {check: _findings(check, problems) for check, problems in by_check.items()}
+    for text in _misdirected(facts.ingresses):
+        found.setdefault("ingress", []).append(Finding(WARNING, "ingress", text, dns.REMEDY))
+    well = [Finding(OK, check, text) for check, text in _summaries(facts) if check not in found]
+    return [*well, *(finding for findings in found.values() for finding in findings)]
+
+
+def _check(problem: Problem) -> str:
+    if problem.kind == "node":
+        return f"node {problem.name}"
+    if problem.kind == "coordinator":
+        return _OF_COORDINATORS.get(problem.reason, problem.kind)
+    return _OF_KINDS.get(problem.kind, problem.kind)
+
+
+def _findings(check: str, problems: Sequence[Problem]) -> list[Finding]:
+    """One finding for each cause, however many resources it affects."""
+    affected: dict[tuple[str, str, str], list[str]] = {}
+    for problem in problems:
+        level = PROBLEM if problem.severity is Severity.CRITICAL else WARNING
+        names = affected.setdefault((level, problem.cause, problem.next_step), [])
+        if problem.namespace:
+            names.append(
+                f"bucket {problem.name}" if problem.kind == "bucket" else f"{problem.namespace}/{problem.name}"
+            )
+    found = [
+        Finding(level, check, f"{some(names)}: {cause}" if names else cause, step)
+        for (level, cause, step), names in affected.items()
+    ]
+    if len(found) > FINDINGS_MAX:
+        more = f"{len(found) - FINDINGS_MAX} more findings"
+        found[FINDINGS_MAX:] = [Finding(WARNING, check, more, "cloudlessctl get problems -A")]
+    return found
+
+
+def _misdirected(ingresses: Sequence[Any]) -> list[str]:
+    """Only this machine can tell how it resolves the hosts."""
+    named = dict.fromkeys(host for ingress in ingresses for host in hosts(ingress))
+    return list(dns.misdirected(named, _addresses(ingresses)).values())
+
+
+def _addresses(ingresses: Sequence[Any]) -> list[str]:
+    return sorted({address for ingress in ingresses for address in ingress.status.addresses})
+
+
+def _summaries(facts: Facts) -> Iterator[tuple[str, str]]:
+    """The check and text of each `ok` line."""
+    statuses = facts.coordinators
+    if free := [status.data_free_bytes for status in statuses if status.data_total_bytes]:
+        yield "disk", f"{size(min(free))} or more is free for each log"
+    if backup := good_backup(statuses):
+        yield "backups", f"the latest backup is {span(backup.age_ms)} old, {backup.where}"
+    if left := [each.authority_expires_at_ms - each.wall_clock_ms for each in statuses if each.authority_expires_at_ms]:
+        yield "authority", f"the CA can issue certificates for another {span(min(left))}"
+    if statuses and all(status.master_key_source not in ("", "derived") for status in statuses):
+        yield "master key", "every coordinator that answers has the external key"
+    if facts.nodes:
+        yield "nodes", f"{sum(is_ready(view.node) for view in facts.nodes)} of {len(facts.nodes)} are ready"
+    if (store := facts.storage) is not None and store.buckets:
+        where = f"{counted(len(store.buckets), 'bucket')} on {counted(len(store.holders), 'holder')}"
+        yield "object store", f"{where}; none is degraded"
+    if facts.ingresses:
+        yield "ingress", f"{len(facts.ingresses)} served at {some(_addresses(facts.ingresses))}"
+    for check, items in (("workload", facts.workloads), ("volume", facts.volumes)):
+        if items:
+            yield check, f"{counted(len(items), check)} without problems"

@@ -1,0 +1,48 @@
+"""Reads the facts for `find_problems` with the list RPCs, which coordinators of every version have."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from cloudless.client._rpcs import rpcs
+from cloudless.ctl.app import App
+from cloudless.errors import CloudlessError, PermissionDenied
+from cloudless.problems.model import SOURCES, Facts, Source
+
+_PAGE_SIZE: Final = 500
+
+
+def read_facts(app: App, coordinators: Sequence[Any], namespace: str | None) -> tuple[Facts, dict[str, CloudlessError]]:
+    """The facts, and for each field that could not be read, why. `namespace` None: all."""
+    found: dict[str, Any] = {}
+    unread: dict[str, CloudlessError] = {}
+    for source in SOURCES:
+        try:
+            found[source.field] = _read(app, source, namespace)
+        except CloudlessError as error:
+            unread[source.field] = error
+            if error.retryable:
+                break  # each of the others would wait as long
+    return Facts(app.clock.now_ms(), coordinators, **found), unread
+
+
+def is_expected(error: CloudlessError) -> bool:
+    """Whether the user may not read that list, or the coordinator is too old to have it."""
+    return isinstance(error, PermissionDenied) or error.reason == "UpgradeNotFinished"
+
+
+def _read(app: App, source: Source, namespace: str | None) -> Any:
+    items: list[Any] = []
+    token, pages = "", 0
+    while True:
+        request = source.request(
+            rpcs()[source.method].request, namespace=namespace, page_size=_PAGE_SIZE, page_token=token
+        )
+        response = app.client.call(source.service, source.method, request)
+        if not source.items:
+            return response
+        items += getattr(response, source.items)
+        token, pages = response.next_page_token, pages + 1
+        if not token or pages == source.pages_max:
+            return items

@@ -1,0 +1,37 @@
+"""Decides whether an available workload has run long enough for `--wait` to report success.
+
+A container without a probe is ready as soon as it starts, even if it exits a second later.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from cloudless.api.v1 import types_pb2
+
+STABLE_MS: Final = 5_000
+STABLE_VARIABLE: Final = "CLOUDLESS_WAIT_STABLE"
+_RECHECK_MS: Final = 200
+_UP: Final = (types_pb2.REPLICA_PHASE_READY, types_pb2.REPLICA_PHASE_SUCCEEDED)
+
+
+@dataclass(frozen=True, slots=True)
+class Hold:
+    runs: frozenset[tuple[str, int]]  # each replica's id and restart count
+    until_ms: int  # monotonic
+    disturbed: bool  # a replica was down, restarted or replaced since the workload was first seen available
+
+
+def hold(before: Hold | None, replicas: Sequence[Any], *, stable_ms: int, now_ms: int, wall_ms: int) -> Hold:
+    """Until when to keep watching. `before` is the last answer for this workload; `now_ms` is monotonic."""
+    present = [replica for replica in replicas if not replica.stopping]
+    runs = frozenset((replica.id, replica.status.restart_count) for replica in present)
+    if any(replica.status.phase not in _UP for replica in present):
+        return Hold(frozenset(), now_ms + _RECHECK_MS, disturbed=True)
+    if before is not None and before.runs == runs:
+        return before  # also where a node's clock is ahead, and its containers stay young
+    starts_ms = [each.started_at_ms for r in present for each in r.status.containers if each.state == "running"]
+    age_ms = max(0, wall_ms - max(starts_ms, default=0))
+    return Hold(runs, now_ms + stable_ms - age_ms, disturbed=before is not None)
