@@ -10,14 +10,14 @@ import asyncio
 import sys
 import threading
 import weakref
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final, TypeVar
 
-from cloudless.core.allowance import Allowance, Exceeded
+from cloudless.core.allowance import Allowance, Exceeded, in_background
 from cloudless.errors import ResourceExhausted
 
 T = TypeVar("T")
@@ -104,7 +104,7 @@ class _Pool:
             # A thread cannot be stopped: a caller that gave up leaves its work behind, and that still counts.
             if (abandoned := self._running.get(share)) is not None:
                 await asyncio.wait([abandoned])
-            future = asyncio.get_running_loop().run_in_executor(self._threads, _SWITCHING.often()(work))
+            future = asyncio.get_running_loop().run_in_executor(self._threads, _SWITCHING.often()(in_background), work)
             self._running[share] = future
             future.add_done_callback(partial(self._forget, share))
             return await asyncio.shield(future)
@@ -116,6 +116,12 @@ class _Pool:
 
 
 _POOLS: Final[weakref.WeakKeyDictionary[asyncio.AbstractEventLoop, _Pool]] = weakref.WeakKeyDictionary()
+
+
+def share_of(actor: str, namespaces: Iterable[str]) -> str:
+    """For a request whose namespace is not known before it is parsed. `namespaces` are those of the caller's roles."""
+    distinct = set(namespaces)
+    return distinct.pop() if len(distinct) == 1 and "*" not in distinct else actor
 
 
 async def run(share: str, function: Callable[..., T], *args: Any, size_bytes: int = 0) -> T:

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from cloudless import __version__
+from cloudless import __version__, work_pool
 from cloudless.client._rpcs import rpcs
 from cloudless.console.api_table import api_table
 from cloudless.console.exchange import Exchange, answer
@@ -28,6 +28,24 @@ _PAGES_MAX: Final = 40
 
 async def ask(api: Api, method: str, /, **fields: Any) -> Any:
     return await api.call(method, rpcs()[method].request(**fields))
+
+
+async def admit(api: Api, method: str) -> str:
+    """Call it before reading a body that is costly to parse. Returns the user's share of the work pool. Raises
+    PermissionDenied if the user may call the method in no namespace."""
+    user = await ask(api, "WhoAmI")
+    names = sorted({binding.namespace for binding in user.bindings})
+    for name in names or [""]:
+        if (verdict := await ask(api, "CanI", method=method, namespace=name)).allowed:
+            return work_pool.share_of(user.actor, names)
+    descriptor = rpcs()[method].descriptor
+    if not descriptor.client_streaming and not descriptor.server_streaming:
+        await ask(api, method)  # so that the coordinator refuses, and records that in the audit log
+    raise PermissionDenied(
+        f"{user.actor} may not call {method}: {verdict.explanation}",
+        reason="RoleRequired",
+        remedy="ask an administrator for the role",
+    )
 
 
 async def session(exchange: Exchange) -> web.Response:

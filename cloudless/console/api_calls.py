@@ -12,9 +12,11 @@ from typing import Any, Final
 from aiohttp import web
 from yarl import URL
 
+from cloudless import work_pool
 from cloudless.client._rpcs import rpcs
+from cloudless.console.account import admit
 from cloudless.console.api_table import api_table
-from cloudless.console.exchange import LARGE_BYTES, Exchange, answer, read_body
+from cloudless.console.exchange import LARGE_BYTES, Exchange, answer, check_length, read_body
 from cloudless.console.guards import DATA_HEADERS
 from cloudless.errors import CloudlessError, InvalidArgument, NotFound
 from cloudless.identity.channel import MAX_MESSAGE_BYTES, REQUEST_AGE_METADATA
@@ -26,6 +28,7 @@ PREFIX: Final = "/v1/"
 _OPENAPI: Final = "/v1/openapi.json"
 _OPENAPI_FILE: Final = Path(__file__).parents[1] / "coordinator" / "rpc" / "gateway" / "openapi.json"
 _BODY_BYTES_MAX: Final = 2 * MAX_MESSAGE_BYTES
+_SMALL_BYTES: Final = 2048  # parsing so much costs less than asking for the role first
 _REQUEST_ID: Final = re.compile(r"[!-~]{0,128}")
 _AGE: Final = re.compile(r"[0-9]{1,12}")
 
@@ -53,9 +56,14 @@ async def serve(exchange: Exchange) -> web.StreamResponse:
     request = exchange.request
     if (request.method, request.path) == ("GET", _OPENAPI):
         return answer(await asyncio.to_thread(_OPENAPI_FILE.read_text, "utf-8"))
-    arguments = request.method, request.rel_url, await read_body(request, _BODY_BYTES_MAX)
-    is_large = len(arguments[2]) > LARGE_BYTES
-    route, message = await asyncio.to_thread(request_of, *arguments) if is_large else request_of(*arguments)
+    target = request.method, request.rel_url
+    if request.body_exists and (request.content_length is None or request.content_length > _SMALL_BYTES):
+        check_length(request.content_length or 0, _BODY_BYTES_MAX)
+        share = await admit(exchange.api, request_of(*target)[0].method)
+        body = await read_body(request, _BODY_BYTES_MAX)
+        route, message = await work_pool.compute(share, request_of, *target, body, size_bytes=len(body))
+    else:
+        route, message = request_of(*target, await read_body(request, _SMALL_BYTES))
     if is_stream(route):
         return await _stream(exchange, route, message)
     request_id, age = request.headers.get("Idempotency-Key", ""), request.headers.get(REQUEST_AGE_METADATA, "0")

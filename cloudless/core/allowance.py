@@ -35,6 +35,21 @@ class Allowance:
 
 
 _CURRENT: Final[ContextVar[Allowance | None]] = ContextVar("allowance", default=None)
+_IN_BACKGROUND: Final = ContextVar("in_background", default=False)
+
+
+def in_background(function: Callable[[], T]) -> T:
+    """For the thread that repeats a computation."""
+    token = _IN_BACKGROUND.set(True)
+    try:
+        return function()
+    finally:
+        _IN_BACKGROUND.reset(token)
+
+
+def is_background() -> bool:
+    """Whether to prefer slow code in Python to one long call of C, which would keep the event loop waiting."""
+    return _IN_BACKGROUND.get()
 
 
 def spend(units: int) -> None:

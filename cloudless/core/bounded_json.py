@@ -1,4 +1,4 @@
-"""Reads JSON from outside in bounded memory, and without keeping the interpreter from other threads for long."""
+"""Reads and writes JSON from outside in bounded memory, without keeping the interpreter from other threads."""
 
 from __future__ import annotations
 
@@ -8,8 +8,13 @@ import json.scanner
 from collections.abc import Callable
 from typing import Any, Final
 
+from cloudless.core import allowance
+
 VALUES_MAX: Final = 500_000  # each takes up to 100 bytes of memory, for as little as 3 of text
-_AT_ONCE_MAX: Final = 30_000  # values that the C scanner, which nothing interrupts, reads in a few milliseconds
+# What the C scanner, which nothing interrupts, reads in a few milliseconds.
+_AT_ONCE_VALUES_MAX: Final = 30_000
+_AT_ONCE_CHARS_MAX: Final = 256 * 2**10
+CHARS_PER_UNIT: Final = 32
 
 _Scan = Callable[[str, int], tuple[Any, int]]
 
@@ -21,11 +26,20 @@ class TooManyValues(ValueError):
 
 def loads(text: str | bytes, *, object_pairs_hook: Callable[[list[tuple[str, Any]]], Any] | None = None) -> Any:
     """As `json.loads`. Raises ValueError, RecursionError."""
+    allowance.spend(len(text) // CHARS_PER_UNIT)
     if not isinstance(text, str):
         text = text.decode(json.detect_encoding(text), "surrogatepass")
-    if len(text) <= _AT_ONCE_MAX or sum(map(text.count, ",[{")) <= _AT_ONCE_MAX:
+    if len(text) <= _AT_ONCE_CHARS_MAX and (values := sum(map(text.count, ",[{"))) <= _AT_ONCE_VALUES_MAX:
+        allowance.spend(2 * values)  # with what the caller does for each
         return json.loads(text, object_pairs_hook=object_pairs_hook)
     return _CountingDecoder(object_pairs_hook).decode(text)
+
+
+def dumps(encoder: json.JSONEncoder, value: Any) -> str:
+    """As `encoder.encode`."""
+    text = "".join(encoder.iterencode(value)) if allowance.is_background() else encoder.encode(value)
+    allowance.spend(len(text) // CHARS_PER_UNIT)
+    return text
 
 
 class _CountingDecoder(json.JSONDecoder):

@@ -9,9 +9,11 @@ from typing import Any, Final
 
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 
+from cloudless.core import bounded_json
 from cloudless.errors import InvalidArgument
 
 _SUFFIX: Final = "_json"
+_ENCODER: Final = json.JSONEncoder(ensure_ascii=False, sort_keys=True, separators=(",", ":"))
 
 
 def is_inline(field: FieldDescriptor) -> bool:
@@ -65,8 +67,7 @@ def to_text(message: Descriptor, tree: dict[str, Any]) -> None:
                 )
             for name in dict.fromkeys((name_of(field), field.name.removesuffix(_SUFFIX))):
                 if name in each:
-                    text = json.dumps(each.pop(name), ensure_ascii=False, sort_keys=True, separators=(",", ":"))
-                    each[field.camelcase_name] = text
+                    each[field.camelcase_name] = bounded_json.dumps(_ENCODER, each.pop(name))
 
 
 def to_values(message: Descriptor, tree: dict[str, Any]) -> None:

@@ -12,6 +12,7 @@ import base64
 import binascii
 import json
 import re
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
@@ -19,6 +20,7 @@ from google.protobuf import json_format
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
+from cloudless.core import bounded_json
 from cloudless.errors import InvalidArgument
 from cloudless.transcoding import inline_json
 
@@ -47,7 +49,9 @@ def to_json(message: Message) -> str:
 
 def _parse(message: Message, body: bytes) -> None:
     try:
-        tree = json.loads(body, object_pairs_hook=_once)
+        tree = bounded_json.loads(body, object_pairs_hook=_once)
+    except bounded_json.TooManyValues as error:
+        raise InvalidArgument(f"the body is too large: {error}", reason="BadJson") from None
     except (ValueError, RecursionError) as error:  # UnicodeDecodeError is one, too
         raise InvalidArgument(f"the body is not JSON: {error}", reason="BadJson") from None
     if not isinstance(tree, dict):
@@ -86,8 +90,8 @@ def _is_base64(value: Any) -> bool:
 def _once(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     tree = dict(pairs)
     if len(tree) != len(pairs):
-        names = [name for name, _ in pairs]
-        raise ValueError(f"{next(name for name in names if names.count(name) > 1)!r} is there twice")
+        times = Counter(name for name, _ in pairs)
+        raise ValueError(f"{next(name for name in times if times[name] > 1)!r} is there twice")
     return tree
 
 

@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from cloudless import work_pool
 from cloudless.coordinator.core import rbac
 from cloudless.core.model import Role, RoleBinding
 from cloudless.errors import Internal
@@ -37,6 +38,11 @@ class Principal:
     def __post_init__(self) -> None:
         if not self.actor:
             object.__setattr__(self, "actor", f"{self.kind}/{self.name}")
+
+    @property
+    def share(self) -> str:
+        """Whose part of the work pool a request uses before its namespace is known."""
+        return work_pool.share_of(self.actor, (binding.namespace for binding in self.bindings))
 
     def may(self, role: Role, namespace: str) -> bool:
         """Whether a binding grants `role` or more in `namespace` (`*`: cluster-wide)."""

@@ -71,8 +71,11 @@ def evaluate(value: Value, context: Context) -> Any:
     """A JSON value. Raises ExpressionError."""
     if value.language is Language.JSON:
         return json_values.decode(value.text)
-    allowance.spend(_EVALUATION_UNITS + len(value.text) // (8 if value.language is Language.TEMPLATE else 1))
+    allowance.spend(
+        _EVALUATION_UNITS + len(value.text) // (1 if value.language in (Language.FEEL, Language.SIMPLE) else 8)
+    )
     if value.language in (Language.FEEL, Language.SIMPLE) and len(value.text) > tokens.SHORT_CHARS_MAX:
+        allowance.spend(4 * len(value.text))
         context.charge(_FEEL_CHAR_COST * len(value.text))  # it may have left the cache
     meter = Meter()
     try:

@@ -13,19 +13,16 @@ from cloudless.errors import InvalidArgument
 NULL: Final = "null"
 _ENCODER: Final = json.JSONEncoder(ensure_ascii=False, allow_nan=False, sort_keys=True, separators=(",", ":"))
 _CACHED_FROM_CHARS: Final = 1024
-_CHARS_PER_UNIT: Final = 32
 
 
 def encode(value: Any) -> str:
     """Raises ValueError or TypeError for what JSON cannot hold."""
-    text = _ENCODER.encode(value)
-    allowance.spend(len(text) // _CHARS_PER_UNIT)
-    return text
+    return bounded_json.dumps(_ENCODER, value)
 
 
 def decode(text: str) -> Any:
     """The value of canonical text. Large values are shared between callers, so never change a result."""
-    allowance.spend(len(text) // _CHARS_PER_UNIT)
+    allowance.spend(len(text) // bounded_json.CHARS_PER_UNIT)
     return _decode_large(text) if len(text) >= _CACHED_FROM_CHARS else json.loads(text)
 
 
@@ -42,7 +39,6 @@ def canonical(text: str | bytes, what: str) -> str:
     """The canonical form of JSON text from outside; empty text is null. Raises InvalidArgument, naming `what`."""
     if len(text) > 8 * VALUE_BYTES_MAX:  # room for indentation and escapes
         raise _too_large(what, len(text))
-    allowance.spend(len(text) // _CHARS_PER_UNIT)
     text = text.removeprefix("\ufeff") if isinstance(text, str) else text
     try:
         value = bounded_json.loads(text) if text.strip() else None

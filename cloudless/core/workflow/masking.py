@@ -7,6 +7,7 @@ import json
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
+from cloudless.core import allowance
 from cloudless.core.workflow import json_values
 from cloudless.core.workflow.graph import Graph
 from cloudless.core.workflow.run import STEP_STATE, VARIABLE, Run
@@ -33,6 +34,7 @@ class Mask:
         """Notes the masked values in JSON text, which is the value of the field `name`."""
         if not self._names or not text:
             return
+        allowance.spend(len(text) // 4)
         for value in self._hidden(json_values.decode(text), name.casefold() in self._names):
             if len(value) >= COPY_CHARS_MIN and value not in self._copies:
                 self._copies.add(value)

@@ -7,6 +7,7 @@ from __future__ import annotations
 from contextlib import aclosing
 from typing import Any, Final
 
+from cloudless import work_pool
 from cloudless.api.v1 import builtin_pb2 as pb
 from cloudless.coordinator.resources.run.decoding import graph_of
 from cloudless.coordinator.resources.run.engine import engine_of
@@ -45,7 +46,7 @@ class Inference:
         start = StartRequest(
             namespace,
             workflow,
-            _input(request, provider),
+            await work_pool.compute(namespace, _input, request, provider, size_bytes=request.ByteSize()),
             actor=current().caller.actor,
             cause="inference",
             traceparent=tracing.traceparent(),

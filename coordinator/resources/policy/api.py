@@ -4,12 +4,13 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterable
+from functools import partial
 from typing import Any, Final
 
 from google.protobuf.unknown_fields import UnknownFieldSet
 
+from cloudless import work_pool
 from cloudless.api.v1 import policy_pb2, types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.core.policy.evaluation import PolicySet
@@ -50,10 +51,9 @@ _POLICIES: Final = Collection.of(TABLE)
 class Policies:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
-        self._turns = asyncio.Semaphore(1)
 
     async def PutPolicy(self, request: Any, context: Any) -> Any:
-        metadata, spec = _policy(request)
+        metadata, spec = await work_pool.run(current().caller.share, _policy, request, size_bytes=request.ByteSize())
         key = (metadata.namespace, metadata.name)
         expected = request.expected_revision if request.HasField("expected_revision") else None
         if request.dry_run:
@@ -108,20 +108,22 @@ class Policies:
             if len(items) > TESTED_MAX:
                 raise InvalidArgument(f"{len(items)} {what} in one test; at most {TESTED_MAX}", reason="BatchTooLarge")
         state, caller = self._backend.state, current().caller
+        in_turn = partial(work_pool.run, caller.share, size_bytes=request.ByteSize())
         given: dict[tuple[str, str], Policy] = {}
         for number, message in enumerate(request.policies):
-            metadata, spec = _policy(message, f"policies[{number}].")
+            metadata, spec = await in_turn(_policy, message, f"policies[{number}].")
             if not caller.may(Role.ADMIN, metadata.namespace or EVERYWHERE):
                 raise _not_an_admin(caller.actor, metadata)
             given[metadata.namespace, metadata.name] = Policy(metadata, spec)
         asked = policies_of(state)
         if given or request.only_given:
             stored = {} if request.only_given else dict(state.table(Policy))
-            asked = PolicySet((stored | given).values())
-        workloads = [_workload(message, f"workloads[{n}].") for n, message in enumerate(request.workloads)]
+            asked = await in_turn(PolicySet, (stored | given).values())
+        workloads = [
+            await in_turn(_workload, message, f"workloads[{n}].") for n, message in enumerate(request.workloads)
+        ]
         asking = [(metadata, spec, *self._actor(request.actor, metadata)) for metadata, spec in workloads]
-        async with self._turns:
-            verdicts = await asyncio.to_thread(_verdicts, asked, asking)
+        verdicts = await in_turn(_verdicts, asked, asking)
         return policy_pb2.TestPoliciesResponse(verdicts=verdicts, policies=len(asked))
 
     def _actor(self, asked: str, metadata: Metadata) -> tuple[str, str]:

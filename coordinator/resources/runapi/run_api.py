@@ -7,18 +7,19 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import aclosing
 from typing import Any, Final
 
+from cloudless import work_pool
 from cloudless.api.v1 import run_pb2 as pb
 from cloudless.coordinator.resources.run import index
 from cloudless.coordinator.resources.run.decoding import graph_of
 from cloudless.coordinator.resources.run.engine import engine_of
 from cloudless.coordinator.resources.run.starts import StartRequest
-from cloudless.coordinator.resources.runapi import callers, listing, operations, reading, retention, views
+from cloudless.coordinator.resources.runapi import callers, listing, operations, payloads, reading, retention, views
 from cloudless.coordinator.resources.runapi.watching import Watches
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.backend import Backend, required
 from cloudless.coordinator.rpc.call import current
 from cloudless.core.model import Role
-from cloudless.core.workflow import events, json_values, limits
+from cloudless.core.workflow import events, limits
 from cloudless.core.workflow.graph import Graph
 from cloudless.core.workflow.masking import Mask, mask_of
 from cloudless.core.workflow.run import ROOT_TOKEN, Phase, Run, Token
@@ -60,7 +61,7 @@ class RunService:
         start = StartRequest(
             namespace_or_default(request.namespace),
             required(request.workflow, "workflow"),
-            json_values.canonical(request.input_json, "the input"),
+            await payloads.canonical(request.namespace, request.input_json, "the input"),
             actor=call.caller.actor,
             key=callers.short_text(request.key or call.metadata.get(IDEMPOTENCY_KEY_METADATA, ""), "key"),
             date_ms=callers.in_range(request.date_ms, "date_ms", _DATE_MS_MAX) if dated else None,
@@ -74,7 +75,9 @@ class RunService:
     async def GetWorkflowRun(self, request: pb.GetWorkflowRunRequest, _: Any) -> pb.GetWorkflowRunResponse:
         namespace = namespace_or_default(request.namespace)
         run, progress = await reading.load_with_progress(self._engine, namespace, request.id)
-        return pb.GetWorkflowRunResponse(run=views.detailed(progress.graph, run, progress))
+        return pb.GetWorkflowRunResponse(
+            run=await work_pool.compute(namespace, views.detailed, progress.graph, run, progress)
+        )
 
     async def ListWorkflowRuns(self, request: pb.ListWorkflowRunsRequest, _: Any) -> pb.ListWorkflowRunsResponse:
         caller = current().caller
@@ -111,7 +114,7 @@ class RunService:
         namespace = namespace_or_default(request.namespace)
         if request.outcome_only:
             graph, run = await self._watches.outcome(namespace, request.id)
-            yield pb.WatchWorkflowRunResponse(run=views.detailed(graph, run, None))
+            yield pb.WatchWorkflowRunResponse(run=await work_pool.compute(namespace, views.detailed, graph, run, None))
             return
         async with aclosing(self._watches.states(namespace, request.id)) as states:
             async for run, progress in states:
@@ -129,7 +132,7 @@ class RunService:
         if graph_of(version).definition.mask:  # its mask must know the values of the newest record
             version, run = await reading.load(self._engine, namespace, request.id)
         return pb.ListWorkflowRunHistoryResponse(
-            records=views.history(graph_of(version), run, records),
+            records=await work_pool.compute(namespace, views.history, graph_of(version), run, records),
             next_page_token=str(records[-1].sequence) if more else "",
         )
 
@@ -137,9 +140,10 @@ class RunService:
         self, request: pb.GetWorkflowRunContextRequest, _: Any
     ) -> pb.GetWorkflowRunContextResponse:
         version, run = await reading.load(self._engine, namespace_or_default(request.namespace), request.id)
-        context = views.context(graph_of(version), run, request.token or ROOT_TOKEN)
+        share, graph = version.namespace, graph_of(version)
+        context = await work_pool.compute(share, views.context, graph, run, request.token or ROOT_TOKEN)
         if request.scopes:
-            context.scopes_json = views.scopes(graph_of(version), run)
+            context.scopes_json = await work_pool.compute(share, views.scopes, graph, run)
         return context
 
     async def CancelWorkflowRun(self, request: pb.CancelWorkflowRunRequest, _: Any) -> pb.CancelWorkflowRunResponse:
@@ -197,7 +201,8 @@ class RunService:
     async def SetWorkflowRunVariables(
         self, request: pb.SetWorkflowRunVariablesRequest, _: Any
     ) -> pb.SetWorkflowRunVariablesResponse:
-        target, variables = self._target(request), json_values.canonical(request.variables_json, "the variables")
+        target = self._target(request)
+        variables = await payloads.canonical(request.namespace, request.variables_json, "the variables")
         event = events.SetVariables(variables, request.token or ROOT_TOKEN, request.local, actor=target.actor)
         return pb.SetWorkflowRunVariablesResponse(run=_brief(await operations.send(self._engine, target, event)))
 
@@ -212,6 +217,7 @@ class RunService:
             target,
             events.Move(cancelled, tuple(request.start_steps), request.scope, actor=target.actor),
             cancel_steps=_few(request.cancel_steps, "cancel_steps"),
-            variables=request.variables_json and json_values.canonical(request.variables_json, "the variables"),
+            variables=request.variables_json
+            and await payloads.canonical(request.namespace, request.variables_json, "the variables"),
         )
         return pb.MoveWorkflowRunResponse(run=_brief(done))

@@ -3,13 +3,14 @@
 
 from __future__ import annotations
 
-import asyncio
 import bisect
 import itertools
+from functools import partial
 from typing import Any, Final
 
 from msgspec.structs import asdict, replace
 
+from cloudless import work_pool
 from cloudless.api.v1 import lineage_pb2
 from cloudless.api.v1 import trigger_pb2 as pb
 from cloudless.coordinator.resources.run import starts
@@ -17,6 +18,7 @@ from cloudless.coordinator.resources.run.decoding import graph_of
 from cloudless.coordinator.resources.run.engine import engine_of
 from cloudless.coordinator.resources.run.records import WorkflowVersion
 from cloudless.coordinator.resources.run.transaction import Transaction
+from cloudless.coordinator.resources.runapi import payloads
 from cloudless.coordinator.resources.trigger import backfills, dates, lineage, loop, metrics, records, schedules, timers
 from cloudless.coordinator.resources.trigger.declarations import no_input
 from cloudless.coordinator.resources.trigger.messages import Message
@@ -69,18 +71,22 @@ class Triggers:
     async def _set_paused(self, request: Any, *, paused: bool) -> bool:
         known, actor = await self._version_for_write(request), current().caller.actor
         return await self._engine.transact(
-            lambda transaction: schedules.set_paused(transaction, _latest(transaction, known), actor, paused=paused)
+            lambda transaction: schedules.set_paused(transaction, _latest(transaction, known), actor, paused=paused),
+            namespace=known.namespace,
         )
 
     async def CreateBackfill(self, request: Any, context: Any) -> Any:
-        version, options = await self._version_for_write(request), _backfill_options(request)
+        version, options = await self._version_for_write(request), await _backfill_options(request)
+        namespace = version.namespace
         if options["input"] == json_values.NULL:
-            options["input"] = no_input(version)
+            options["input"] = await work_pool.compute(namespace, no_input, version)
         schema = graph_of(version).root.schema
-        if schema and (why := schemas.violation(schema, options["input"])) is not None:
+        if schema and (why := await work_pool.compute(namespace, schemas.violation, schema, options["input"])):
             raise InvalidArgument(f"the input does not match the workflow's schema: {why}", reason="InvalidInput")
         start, end, store = required(request.start, "start"), required(request.end, "end"), self._backend.store
-        planned, due = await asyncio.to_thread(backfills.plan, version, start, end, now_ms=store.now_ms())
+        planned, due = await work_pool.run(
+            namespace, partial(backfills.plan, version, start, end, now_ms=store.now_ms())
+        )
         wanted = replace(planned, actor=current().caller.actor, request=derived_id("backfill", length=20), **options)
         if request.dry_run:
             found = await store.tables.read(lambda tables: dates.look_up(tables, version, due, manual=True))
@@ -88,7 +94,7 @@ class Triggers:
             preview = replace(wanted, skipped=len(due) - len(dates_ms))
             return pb.CreateBackfillResponse(backfill=_backfill(version, preview), dates_ms=dates_ms)
         created = await self._engine.transact(
-            lambda transaction: backfills.create(transaction, self._catalog, version, wanted)
+            lambda transaction: backfills.create(transaction, self._catalog, version, wanted), namespace=namespace
         )
         return pb.CreateBackfillResponse(backfill=_backfill(version, created))
 
@@ -101,12 +107,13 @@ class Triggers:
         known = await self._version_for_write(request)
         note_for_audit(detail=f"backfill={request.id}")
         cancelled = await self._engine.transact(
-            lambda transaction: backfills.cancel(transaction, _latest(transaction, known), request.id)
+            lambda transaction: backfills.cancel(transaction, _latest(transaction, known), request.id),
+            namespace=known.namespace,
         )
         return pb.CancelBackfillResponse(backfill=_backfill(known, cancelled))
 
     async def PublishMessage(self, request: Any, context: Any) -> Any:
-        message = _message(request, ttl_ms=request.ttl_ms, id=request.id)
+        message = await _message(request, ttl_ms=request.ttl_ms, id=request.id)
         receipt, duplicate = await self._publish(message)
         return pb.PublishMessageResponse(
             key=receipt.number,
@@ -117,7 +124,7 @@ class Triggers:
         )
 
     async def CorrelateMessage(self, request: Any, context: Any) -> Any:
-        receipt, _ = await self._publish(_message(request, must_correlate=True))
+        receipt, _ = await self._publish(await _message(request, must_correlate=True))
         return pb.CorrelateMessageResponse(key=receipt.number, receivers=_receivers(receipt))
 
     async def _publish(self, message: Message) -> tuple[Receipt, bool]:
@@ -156,13 +163,13 @@ def _latest(transaction: Transaction, known: WorkflowVersion) -> WorkflowVersion
     return starts.require_version(transaction, known.namespace, known.name)
 
 
-def _backfill_options(request: Any) -> dict[str, Any]:
+async def _backfill_options(request: Any) -> dict[str, Any]:
     if request.reprocess not in ("", *Reprocess):
         raise InvalidArgument("reprocess is none, failed or all", reason="InvalidBackfill")
     if not 0 <= request.max_active_runs <= backfills.ACTIVE_RUNS_MAX:
         cause = f"a backfill has 1 to {backfills.ACTIVE_RUNS_MAX} active runs at a time"
         raise InvalidArgument(cause, reason="InvalidBackfill")
-    text = json_values.canonical(request.input_json, "the input")
+    text = await payloads.canonical(request.namespace, request.input_json, "the input")
     if json_values.size(text) > backfills.INPUT_BYTES_MAX:
         raise InvalidArgument("the input of a backfill has at most 16 KiB", reason="ValueTooLarge")
     reprocess = Reprocess(request.reprocess or Reprocess.NONE)
@@ -175,12 +182,12 @@ def _backfill(version: WorkflowVersion, backfill: Backfill) -> pb.Backfill:
     return pb.Backfill(namespace=version.namespace, workflow=version.name, **shown)
 
 
-def _message(request: Any, **more: Any) -> Message:
+async def _message(request: Any, **more: Any) -> Message:
     return Message(
         namespace_or_default(request.namespace),
         request.name,
         request.correlation_key,
-        json_values.canonical(request.payload_json, "the message's payload"),
+        await payloads.canonical(request.namespace, request.payload_json, "the message's payload"),
         request=derived_id("message", length=20),
         actor=current().caller.actor,
         traceparent=tracing.traceparent(),

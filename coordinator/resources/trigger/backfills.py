@@ -164,7 +164,11 @@ async def _take_turn(engine: Engine, current: WorkflowVersion, backfill: Backfil
         phases = {run_id: Phase(StoredRun(*row).phase) if row else Phase.SUCCEEDED for run_id, row in rows.items()}
         return dates.look_up(view, current, coming, manual=True), phases
 
-    await engine.transact_on(look_up, lambda transaction, found: _advance(transaction, current, backfill.id, *found))
+    await engine.transact_on(
+        look_up,
+        lambda transaction, found: _advance(transaction, current, backfill.id, *found),
+        namespace=current.namespace,
+    )
 
 
 def _advance(

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Any
 
+from cloudless import work_pool
 from cloudless.api.v1 import convert, workflow_pb2
 from cloudless.coordinator.core.commands import PutWorkload
 from cloudless.coordinator.core.policy.admission import Denied
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.resources.stepjob.jobs import WORKFLOW_LABEL
 from cloudless.coordinator.resources.workflow.state import PutWorkflow, StoredWorkflow
+from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.backend import Backend, refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.services.admission import Admissions, role_in
@@ -25,14 +27,11 @@ from cloudless.resources.workflow.bpmn.names import workflow_name
 from cloudless.resources.workflow.job_steps import walk
 from cloudless.resources.workflow.model import WorkflowSpec
 
-_COMPILING_MAX: Final = 1  # threads; more would only take the interpreter from the event loop
-
 
 class Preparation:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._admissions = Admissions(backend)
-        self._compiling = asyncio.Semaphore(_COMPILING_MAX)
 
     async def command(self, request: Any) -> tuple[PutWorkflow, list[str]]:
         """The command, and warnings for the author. Raises InvalidArgument and PermissionDenied."""
@@ -42,8 +41,8 @@ class Preparation:
                 reason="DefinitionTooLarge",
                 remedy="split it into workflows that call each other",
             )
-        async with self._compiling:
-            put, spec, warnings = await asyncio.to_thread(_compiled, request)
+        namespace = namespace_or_default(request.metadata.namespace)
+        put, spec, warnings = await work_pool.run(namespace, _compiled, request, size_bytes=size)
         _refuse_other_process(self._backend.state, put.metadata, spec)
         await self._admit(put.metadata, spec)
         put = replace(put, author_role=role_in(current().caller, put.metadata.namespace))

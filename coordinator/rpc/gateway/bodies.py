@@ -1,17 +1,18 @@
-"""Reads request bodies within size limits, and parses large ones in a separate thread."""
+"""Reads request bodies within size limits, and parses large ones in the work pool."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
 from aiohttp import HttpVersion11, web
 from aiohttp.http_exceptions import HttpProcessingError
 from google.protobuf.message import Message
 
+from cloudless import work_pool
 from cloudless.coordinator.rpc import request_timeout
+from cloudless.coordinator.rpc.call import ANONYMOUS, current
 from cloudless.coordinator.rpc.gateway.manifests import YAML, fill_manifests
 from cloudless.errors import InvalidArgument, ResourceExhausted
 from cloudless.identity.channel import MAX_MESSAGE_BYTES
@@ -25,31 +26,17 @@ _JSON_BYTES_MAX: Final = 2 * MAX_MESSAGE_BYTES  # JSON takes more room than the 
 _YAML_BYTES_MAX: Final = 2**20  # takes a second to read; hundreds of workloads
 
 
-class Bodies:
-    """Large bodies are read by one thread, one after the other, so that calls, heartbeats and elections go on
-    meanwhile, however many come at once."""
-
-    def __init__(self) -> None:
-        self._reader = ThreadPoolExecutor(1, thread_name_prefix="http-body")
-
-    def close(self) -> None:
-        """Those that wait are given up."""
-        self._reader.shutdown(wait=False, cancel_futures=True)
-
-    async def fill(
-        self, message: Message, parameters: Sequence[tuple[str, str]], request: web.BaseRequest, warnings: list[str]
-    ) -> Message:
-        """Writes into an empty message what a request says, and returns it; `parameters` are those of path and query.
-        Adds those of a manifest to `warnings`.
-        Raises ResourceExhausted (TooLarge), DeadlineExceeded (RequestTimeout), InvalidArgument."""
-        yaml = request.content_type in YAML
-        body = await received(request, _YAML_BYTES_MAX if yaml else _JSON_BYTES_MAX)
-        if yaml or len(body) > LARGE_BYTES:  # a few aliases of YAML can mean a lot
-            loop = asyncio.get_running_loop()
-            await loop.run_in_executor(self._reader, _fill, message, parameters, body, yaml, warnings)
-        else:
-            _fill(message, parameters, body, yaml, warnings)
-        return message
+async def filled(
+    empty: Message, parameters: Sequence[tuple[str, str]], request: web.BaseRequest, warnings: list[str]
+) -> Message:
+    """A message of the type of `empty` with what a request says; `parameters` are those of path and query. Adds the
+    warnings of a manifest to `warnings`.
+    Raises ResourceExhausted (TooLarge, SlowDown), DeadlineExceeded (RequestTimeout), InvalidArgument."""
+    yaml = request.content_type in YAML
+    body = await received(request, _YAML_BYTES_MAX if yaml else _JSON_BYTES_MAX)
+    parse = work_pool.run if yaml else work_pool.compute  # a few aliases of YAML can mean a lot
+    share = (current().principal or ANONYMOUS).share
+    return await parse(share, _filled, type(empty), parameters, body, yaml, warnings, size_bytes=len(body))
 
 
 async def received(request: web.BaseRequest, bytes_max: int) -> bytes:
@@ -86,10 +73,12 @@ async def _ask_for_it(request: web.BaseRequest) -> None:
         request.writer.output_size = 0  # the answer has not begun
 
 
-def _fill(
-    message: Message, parameters: Sequence[tuple[str, str]], body: bytes, yaml: bool, warnings: list[str]
-) -> None:
+def _filled(
+    kind: type[Message], parameters: Sequence[tuple[str, str]], body: bytes, yaml: bool, warnings: list[str]
+) -> Message:
+    message = kind()
     if yaml:
         parameters, body = fill_manifests(message, body, parameters, warnings), b""
     fill(message, parameters, body)
     check_request_size(message)
+    return message

@@ -6,7 +6,6 @@ pipeline with the request's credentials, so authentication, roles, limits, metri
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
 import importlib
 import json
@@ -24,12 +23,14 @@ import structlog
 from aiohttp import web
 from google.protobuf.message import Message
 
+from cloudless import work_pool
 from cloudless.coordinator.rpc.access import API
 from cloudless.coordinator.rpc.authentication import Authentication
 from cloudless.coordinator.rpc.gateway import bodies, inner_calls
 from cloudless.coordinator.rpc.gateway.context import HttpContext
 from cloudless.coordinator.rpc.pipeline import Pipeline
 from cloudless.coordinator.rpc.registry import METHODS
+from cloudless.core import bounded_json
 from cloudless.errors import CloudlessError, Internal, InvalidArgument, NotFound, Unauthenticated
 from cloudless.identity.bearer import AUTHORIZATION_METADATA
 from cloudless.identity.channel import MAX_MESSAGE_BYTES, REQUEST_ID_METADATA
@@ -41,6 +42,7 @@ log = structlog.get_logger(__name__)
 PACKAGES: Final[tuple[str, ...]] = ("airflow", "camunda")
 JSON: Final = "application/json"
 _ANONYMOUS_BYTES_MAX: Final = 8192
+_STRICT: Final = json.JSONEncoder(ensure_ascii=False, allow_nan=False)
 _NOT_ADMITTED: Final = (401, 403, 429, 503)
 
 
@@ -113,7 +115,7 @@ class Exchange:
     async def json(self) -> dict[str, Any]:
         """The body, which must be an object; an empty body or null counts as an empty one."""
         body = await self.body()
-        return _object(body) if len(body) <= bodies.LARGE_BYTES else await asyncio.to_thread(_object, body)
+        return await work_pool.compute(self.namespace, _object, body, size_bytes=len(body))
 
     async def call(self, rpc: str, request: Message, *, token: str | None = None) -> Any:
         """The response of a unary RPC, `Service/Method`. Raises its error. `token` replaces the credentials."""
@@ -137,8 +139,10 @@ class Exchange:
 
 def _object(body: bytes) -> dict[str, Any]:
     try:
-        tree = json.loads(body) if body.strip() else None
-        json.dumps(tree, ensure_ascii=False, allow_nan=False).encode()  # no message can hold NaN or half a surrogate
+        tree = bounded_json.loads(body) if body.strip() else None
+        bounded_json.dumps(_STRICT, tree).encode()  # no message can hold NaN or half a surrogate
+    except bounded_json.TooManyValues as error:
+        raise InvalidArgument(f"the body is too large: {error}", reason="BadJson") from None
     except (ValueError, RecursionError) as error:
         raise InvalidArgument(f"the body is not JSON: {str(error)[:200]}", reason="BadJson") from None
     if tree is not None and not isinstance(tree, dict):

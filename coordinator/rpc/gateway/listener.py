@@ -27,7 +27,7 @@ from cloudless.coordinator.rpc import addresses
 from cloudless.coordinator.rpc.access import LOGIN
 from cloudless.coordinator.rpc.authentication import Authentication
 from cloudless.coordinator.rpc.call import Unread
-from cloudless.coordinator.rpc.gateway.bodies import LARGE_BYTES, WITHOUT_BODY, Bodies
+from cloudless.coordinator.rpc.gateway.bodies import LARGE_BYTES, WITHOUT_BODY, filled
 from cloudless.coordinator.rpc.gateway.context import HttpContext
 from cloudless.coordinator.rpc.gateway.foreign import ForeignGateway, api_at
 from cloudless.coordinator.rpc.gateway.manifests import YAML, warning_headers
@@ -69,7 +69,6 @@ class Gateway:
         self._probation = probation or Probation()
         self._pipeline = pipeline
         self._authentication = authentication
-        self._bodies = Bodies()
         self._foreign = ForeignGateway(pipeline, authentication)
         self._protocol = web.Server(
             self._handle, handler_cancellation=True, keepalive_timeout=_KEEPALIVE_S, logger=_library()
@@ -100,7 +99,6 @@ class Gateway:
         if self._console is not None:
             await self._console.close()
         await self._protocol.shutdown(grace_s)
-        self._bodies.close()
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         if self._console is not None and self._console.claims(request) and api_at(request.rel_url.raw_path) is None:
@@ -135,7 +133,7 @@ class Gateway:
             parameters = route.parameters(variables, request.rel_url.query.items())
             message = handler.request_deserializer(b"")
             if request.body_exists or request.method not in WITHOUT_BODY:
-                message = Unread(partial(self._bodies.fill, message, parameters, request, answer.warnings))
+                message = Unread(partial(filled, message, parameters, request, answer.warnings))
             else:
                 fill(message, parameters, b"")
         except CloudlessError as error:
