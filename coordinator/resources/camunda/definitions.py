@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 import email
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from typing import Any, Final
 
+from cloudless import work_pool
 from cloudless.api.v1 import control_pb2, convert, workflow_pb2
 from cloudless.coordinator.resources.camunda import keys, searching
 from cloudless.coordinator.resources.camunda.fields import TENANT, unsupported
@@ -151,7 +151,8 @@ def form_fields(form_id: str, *, version: int, generation: int) -> Item:
 async def deploy(exchange: Exchange) -> Reply:
     """Every process is validated before the first is stored."""
     content_type = exchange.headers.get("Content-Type", "")
-    workflows, forms = await asyncio.to_thread(_deployment, content_type, await exchange.body())
+    body = await exchange.body()
+    workflows, forms = await work_pool.run(exchange.namespace, _deployment, content_type, body, size_bytes=len(body))
     stored = {}
     for dry_run in (True, False) if len(workflows) > 1 else (False,):
         for name, (_, spec) in workflows.items():

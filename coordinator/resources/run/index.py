@@ -35,7 +35,9 @@ Bucket: TypeAlias = tuple[str, ...]
 Member: TypeAlias = tuple[str, int, int]  # namespace, run, token
 Entry: TypeAlias = tuple[Bucket, int]  # with the token
 
-_RUNS_PER_TURN: Final = 200
+_UPDATES_PER_TURN: Final = 200
+_BYTES_PER_UPDATE: Final = 4096  # a large graph or run takes long to decode, and counts as several
+_PARTS_PER_UPDATE: Final = 20
 _KINDS: Final = (RUNS.kind, RECORDS.kind, VERSIONS.kind)
 
 
@@ -107,8 +109,11 @@ class RunIndex:
             except (Compacted, WatchLagged):
                 self._watch_again()
             state = self._seen = self._store.snapshot.state
-            for _ in range(min(len(self._dirty), _RUNS_PER_TURN)):
-                self._update(state, *self._dirty.popitem(last=False)[0])
+            updates = 0
+            while self._dirty and updates < _UPDATES_PER_TURN:
+                kind, key = self._dirty.popitem(last=False)[0]
+                updates += _weight(state, kind, key)
+                self._update(state, kind, key)
             if not self._dirty:
                 return
             await asyncio.sleep(0)
@@ -167,6 +172,14 @@ class RunIndex:
         if len(self._timers) > 2 * len(self._wake_ms) + 1000:
             self._timers = [(time_ms, each) for each, time_ms in self._wake_ms.items()]
             heapq.heapify(self._timers)
+
+
+def _weight(state: State, kind: str, key: Key) -> int:
+    if kind == RUNS.kind and (live := state.table(LiveRun).get(key)) is not None:
+        return 1 + len(live.parts) // _PARTS_PER_UPDATE
+    if kind == VERSIONS.kind and (version := state.table(WorkflowVersion).get(key)) is not None:
+        return 1 + len(version.spec) // _BYTES_PER_UPDATE
+    return 1
 
 
 def _entries(graph: Graph, run: Run) -> Iterator[Entry]:

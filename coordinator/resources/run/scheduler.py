@@ -50,7 +50,7 @@ class RunScheduler:
         self._paused = FairQueue[RunKey]()
         self._turns: set[RunKey] = set()  # one for each namespace, because a turn may compute for seconds
         self._paused_long = FairQueue[RunKey]()
-        self._long_turn: RunKey | None = None
+        self._long_turns: set[RunKey] = set()
         self._rest: asyncio.TimerHandle | None = None  # while it runs, no long run gets a turn
         engine.index.on_run.append(self._on_run)
 
@@ -108,9 +108,11 @@ class RunScheduler:
             if take(key):
                 self._turns.add(key)
                 turns[key[0]] += 1
-        while self._long_turn is None and self._rest is None and self._paused_long:
-            if take(key := self._paused_long.pop()):
-                self._long_turn = key
+        long_turns = {key[0] for key in self._long_turns}
+        while self._rest is None and (key := self._paused_long.pop_if(lambda namespace: namespace not in long_turns)):
+            if take(key):
+                self._long_turns.add(key)
+                long_turns.add(key[0])
         return found
 
     def _sort_due(self, now_ms: int) -> None:
@@ -133,7 +135,7 @@ class RunScheduler:
 
     async def _work(self, key: RunKey) -> None:
         loop = asyncio.get_running_loop()
-        began_s, rests = loop.time(), self._long_turn == key
+        began_s, rests = loop.time(), key in self._long_turns
         try:
             await self._engine.transact(
                 lambda transaction: self._decide(transaction, key), namespace=key[0], linearizable=False
@@ -151,7 +153,7 @@ class RunScheduler:
             self._busy.discard(key)
             self._sending.discard(key)
             self._turns.discard(key)
-            self._long_turn = None if self._long_turn == key else self._long_turn
+            self._long_turns.discard(key)
             self._engine.index.restore_timer(*key)
             self._note_outbox(key)
             self._wake.set()
@@ -164,5 +166,5 @@ class RunScheduler:
         run = transaction.run(*key)
         if run is None or transaction.full or not is_due(run.header.wake_ms, transaction.now_ms):
             return
-        if not run.header.paused or key in self._turns or self._long_turn == key:
+        if not run.header.paused or key in self._turns or key in self._long_turns:
             transaction.send(*key, events.Tick())

@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any, Final
 
+from cloudless import work_pool
 from cloudless.api.v1 import task_pb2 as pb
 from cloudless.api.v1 import workflow_pb2
 from cloudless.api.v1.convert import from_proto
@@ -14,7 +15,7 @@ from cloudless.coordinator.resources.run.decoding import graph_of
 from cloudless.coordinator.resources.run.engine import engine_of
 from cloudless.coordinator.resources.run.polling import Poll
 from cloudless.coordinator.resources.run.records import WorkflowVersion, find_version
-from cloudless.coordinator.resources.runapi import callers, listing, people, reading, views, workers
+from cloudless.coordinator.resources.runapi import callers, listing, payloads, people, reading, views, workers
 from cloudless.coordinator.resources.runapi.callers import in_range, person_in, short_text
 from cloudless.coordinator.resources.runapi.operations import Done, Target
 from cloudless.coordinator.rpc.access import namespace_or_default
@@ -124,7 +125,7 @@ class HumanTaskService:
         graph = graph_of(version)
         task = _shown(graph, run, _choice(request).of(graph, run, person_in(version.namespace)), whole=True)
         if task.type == "user" and task.headers:  # an embedded form needs the whole file parsed
-            task.schema_json = await asyncio.to_thread(_camunda_schema, version.spec, dict(task.headers))
+            task.schema_json = await work_pool.run(version.namespace, _camunda_schema, version.spec, dict(task.headers))
         if request.with_process:
             task.process.CopyFrom(_process(version))
             task.process.form = await asyncio.to_thread(_camunda_form, version.spec, dict(task.headers))
@@ -138,7 +139,7 @@ class HumanTaskService:
         return pb.ReleaseHumanTaskResponse(task=_task_of(await people.release(self._engine, *self._acting(request))))
 
     async def CompleteHumanTask(self, request: pb.CompleteHumanTaskRequest, _: Any) -> pb.CompleteHumanTaskResponse:
-        output = json_values.canonical(request.output_json, "the output")
+        output = await payloads.canonical(request.namespace, request.output_json, "the output")
         done = await people.complete(self._engine, *self._acting(request), output, request.comment)
         return pb.CompleteHumanTaskResponse(step=done.answer.partition(" ")[2], phase=done.run.header.phase.value)
 
@@ -196,7 +197,7 @@ class WorkerService:
             if request.next.namespace not in ("", task.namespace) or request.next.wait_ms:
                 raise InvalidArgument("next can have no other namespace, and cannot wait", reason="BadValue")
             then = _poll(request.next, task.namespace)
-        output = json_values.canonical(request.output_json, "the output")
+        output = await payloads.canonical(request.namespace, request.output_json, "the output")
         failure, leased = await workers.complete(self._engine, task, output, actor=current().caller.actor, then=then)
         rejection = "" if failure is None else f"{failure.code}: {failure.message}"
         return pb.CompleteTaskResponse(tasks=map(views.worker_task, leased), rejection=rejection)
@@ -213,9 +214,11 @@ class WorkerService:
             Failure(short_text(request.code, "code") or "WorkerError", request.message, request.business),
             retries=_optional(request, "retries", RETRIES_MAX),
             delay_ms=_optional(request, "delay_ms", LEASE_MS_MAX),
-            payload=json_values.canonical(request.payload_json, "the payload"),
+            payload=await payloads.canonical(request.namespace, request.payload_json, "the payload"),
             actor=current().caller.actor,
         )
-        variables = request.variables_json and json_values.canonical(request.variables_json, "the variables")
+        variables = request.variables_json and await payloads.canonical(
+            request.namespace, request.variables_json, "the variables"
+        )
         await workers.fail(self._engine, task, event, variables=variables)
         return pb.FailTaskResponse()

@@ -176,7 +176,7 @@ def _start(transaction: Transaction, catalog: Catalog, current: WorkflowVersion,
             continue
         key = dates.start_key("scheduled", date_ms)
         request = starts.StartRequest(
-            current.namespace, current.name, no_input(current), ACTOR, "schedule", key, date_ms
+            current.namespace, current.name, transaction.compute(no_input, current), ACTOR, "schedule", key, date_ms
         )
         try:
             starts.start(transaction, request)
