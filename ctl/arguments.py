@@ -20,6 +20,14 @@ def duration_ms(text: str, what: str) -> int:
         raise usage(f"{what}: {error}", "write a duration such as 30s, 1m30s or 250ms") from None
 
 
+def positive_duration_ms(text: str, what: str) -> int:
+    """For a request field in which 0 selects the default: the result is 0 only if the flag is not given."""
+    value_ms = duration_ms(text, what) if text else 0
+    if text and not value_ms:
+        raise usage(f"{what} must be more than 0", "write a longer duration, or leave it out for the default")
+    return value_ms
+
+
 def pairs(texts: Iterable[str], what: str) -> dict[str, str]:
     """`a=b` each, or several joined by commas."""
     found: dict[str, str] = {}

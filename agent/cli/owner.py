@@ -147,6 +147,10 @@ def _set(config: AgentConfig, given: argparse.Namespace) -> int:
         raise InvalidArgument("no change was specified", reason="BadUsage", remedy=f"see: {PROGRAM} set --help")
     _make_folder(path)
     _say(_described(config, terms_file.write_terms(config.owner, path, stated)))
+    for name, switch in (("disk", "--allow-volumes"), ("object_disk", "--allow-objects")):
+        if (text := getattr(given, f"set_{name}")) and not quantity.parse_bytes(text):
+            warning = f"{wanted[name].flag} 0 selects the default size; to lend no space, use {switch} false"
+            sys.stderr.write(f"{PROGRAM}: warning: {warning}\n")
     return 0
 
 

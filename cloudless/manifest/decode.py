@@ -12,7 +12,7 @@ import json
 import math
 import re
 from collections.abc import Callable, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
 from cloudless.core import defaults, quantity
 from cloudless.core.spec import WorkloadSpec
@@ -37,6 +37,16 @@ _PARSERS: Final[Mapping[str, tuple[Callable[[str], int], str]]] = {
     "grace": (quantity.parse_grace, "write a duration such as 30s, or auto"),
 }
 MISSING: Final = object()
+Attributes: TypeAlias = tuple[str | int, ...]  # the way from a spec to one of its values
+
+
+class EmptyValue(NamedTuple):
+    """A value that is stored as if its field had been left out."""
+
+    field: str  # Class.key
+    attributes: Attributes
+    path: str
+    is_number: bool
 
 
 def describe(node: Node) -> str:
@@ -58,14 +68,14 @@ def child(path: str, key: str) -> str:
 
 
 class Decoder:
-    """Reads the documents of one file. `problems` and `zeros` grow; paths are spelled as in the manifest."""
+    """Reads the documents of one file. `problems` and `empty_values` grow; paths are spelled as in the manifest."""
 
     def __init__(self, file: str) -> None:
         self.file = file
         self.problems: list[Problem] = []
         self.positions: dict[str, tuple[int, int]] = {}
         self.suggested: set[str] = set()  # paths that a misspelt key was probably meant for
-        self.zeros: list[tuple[tuple[str | int, ...], str]] = []  # numbers written as zero: attributes, path
+        self.empty_values: list[EmptyValue] = []
 
     def report(self, path: str, message: str, remedy: str = "", *, at: tuple[int, int] | None = None) -> None:
         line, column = at or self.locate(path)
@@ -77,9 +87,7 @@ class Decoder:
             path = path[: max(path.rfind("."), path.rfind("["), 0)]
         return self.positions.get(path, (0, 0))
 
-    def object(
-        self, cls: type[D], node: Node, path: str, attributes: tuple[str | int, ...] = (), base: D | None = None
-    ) -> D:
+    def object(self, cls: type[D], node: Node, path: str, attributes: Attributes = (), base: D | None = None) -> D:
         """An instance of the dataclass `cls`: `base`, or its defaults, with what the node states."""
         if not isinstance(node, MappingNode):
             self.report(path, f"expected a mapping, got {describe(node)}", "write key: value lines under it")
@@ -101,11 +109,14 @@ class Decoder:
                 read = self.value(field.type, value, here, (*attributes, field.attribute))
                 if read is not MISSING:
                     values[field.attribute] = read
+                if not (read or read is False or field.optional):
+                    name, way = f"{cls.__name__}.{field.key}", (*attributes, field.attribute)
+                    self.empty_values.append(EmptyValue(name, way, here, read == 0))
         if base is None:
             return cls(**values)
         return dataclasses.replace(base, **values)  # type: ignore[type-var]
 
-    def value(self, kind: Type, node: Node, path: str, attributes: tuple[str | int, ...]) -> Any:
+    def value(self, kind: Type, node: Node, path: str, attributes: Attributes) -> Any:
         """The value of a field, or MISSING where none is stated or it cannot be read."""
         if isinstance(node, Scalar) and node.kind == "null":
             return MISSING
@@ -124,10 +135,7 @@ class Decoder:
         if not isinstance(node, Scalar):
             self.report(path, f"expected {_EXPECTED[kind.kind]}, got {describe(node)}", _REMEDY[kind.kind])
             return MISSING
-        read = getattr(self, f"_{kind.kind}", self._quantity)(kind, node, path)
-        if read == 0 and read is not False:
-            self.zeros.append((attributes, path))
-        return read
+        return getattr(self, f"_{kind.kind}", self._quantity)(kind, node, path)
 
     def _is(self, node: Node, cls: type, path: str) -> bool:
         if isinstance(node, cls):
@@ -140,7 +148,7 @@ class Decoder:
         self.report(path, f"expected {expected}, got {describe(node)}", remedy)
         return False
 
-    def _list(self, kind: Type, node: Node, path: str, attributes: tuple[str | int, ...]) -> Any:
+    def _list(self, kind: Type, node: Node, path: str, attributes: Attributes) -> Any:
         if not self._is(node, SequenceNode, path):
             return MISSING
         assert isinstance(node, SequenceNode)

@@ -5,11 +5,12 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from itertools import islice
+from typing import Final
 
-from cloudless.core import defaults, quantity, validation
-from cloudless.core.spec import NO_RETRIES, WorkloadSpec
-from cloudless.manifest import schema
+from cloudless.core import defaults, validation
+from cloudless.core.spec import WorkloadSpec
+from cloudless.manifest import empty_values, schema
 from cloudless.manifest.compose_files import is_compose, load_compose
 from cloudless.manifest.decode import Decoder, describe, suggest
 from cloudless.manifest.documents import CLASSES, Manifest, NamespaceManifest, Parsed
@@ -19,12 +20,6 @@ from cloudless.manifest.reader import DocumentReader, read_document
 from cloudless.manifest.workstation import Workstation
 from cloudless.resources.document import Document
 
-_UNITS: Final[tuple[tuple[str, Callable[[Any], str]], ...]] = (  # how attributes end, and how they are written
-    ("_ms", quantity.format_duration),
-    ("_millis", quantity.format_cpu),
-    ("_bytes", quantity.format_bytes),
-    ("_bps", quantity.format_bitrate),
-)
 _XML: Final = re.compile(rb"(\xef\xbb\xbf|\xff\xfe|\xfe\xff)?\s*<[?!A-Za-z]")
 _PROBLEMS_MAX: Final = 1000  # of one file. Aliases can repeat a mistake so often that explaining each takes minutes.
 
@@ -84,8 +79,10 @@ def parse(
     warnings: list[Problem] = []
     work, projects = foreign.LocalWork(), [source.project for source in sources]
     files = foreign.translated(files, namespace, warnings, workstation=workstation, projects=projects, work=work)
-    parsed = _decoded(files, namespace, foreign.file_of, foreign.as_written)
-    return replace(parsed, warnings=tuple(warnings), builds=tuple(work.builds), uploads=tuple(work.uploads))
+    parsed = _decoded(files, namespace, foreign.file_of, foreign.as_written, foreign.is_translated)
+    return replace(
+        parsed, warnings=(*warnings, *parsed.warnings), builds=tuple(work.builds), uploads=tuple(work.uploads)
+    )
 
 
 def _is_bpmn(source: Source) -> bool:
@@ -106,10 +103,12 @@ def _decoded(
     namespace: str,
     file_of: Callable[[Node], str] = lambda _: "",
     as_written: Callable[[Node, list[Problem]], list[Problem]] = lambda _, problems: problems,
+    is_translated: Callable[[Node], bool] = lambda _: False,
 ) -> Parsed:
-    """The two functions lead from a translated document back to the user's file and fields."""
+    """The functions lead from a translated document back to the user's file and fields."""
     parsed: list[Document] = []
     problems: list[Problem] = []
+    warnings: list[Problem] = []
     seen: dict[tuple[type, str, str], Document] = {}
     for file, documents, found in files:
         for document in documents:
@@ -124,6 +123,9 @@ def _decoded(
             if manifest is None:
                 continue
             parsed.append(manifest)
+            # In Kubernetes and Compose, empty text and lists are the usual way to leave a field out.
+            replaced = empty_values.warnings(decoder, manifest, only_numbers=is_translated(document))
+            warnings += as_written(document, list(islice(replaced, max(0, _PROBLEMS_MAX - len(warnings)))))
             if isinstance(manifest, NamespaceManifest):
                 continue  # each file may name the one that it is about
             first = seen.setdefault((type(manifest), *manifest.key), manifest)
@@ -134,7 +136,7 @@ def _decoded(
                 twice = Problem(file, manifest.line, 1, "metadata.name", what, "rename one of the two")
                 found += as_written(document, [twice])
         problems += sorted(set(found))
-    return Parsed.from_documents(parsed, problems)
+    return replace(Parsed.from_documents(parsed, problems), warnings=tuple(warnings))
 
 
 def _is_foreign(root: Node) -> bool:
@@ -190,33 +192,7 @@ def _workload(decoder: Decoder, root: Mapping, namespace: str) -> Manifest:
     metadata, spec = reader.metadata(), reader.spec(WorkloadSpec, defaults.STARTING_SPEC)
     _, filled = defaults.apply(metadata, spec)
     violations = reader.uncovered(validation.validate(metadata, filled))
-    for attributes, path in decoder.zeros:
-        value = _at(filled, attributes)
-        if value:
-            _zero(decoder, path, str(attributes[-1]), value)
+    empty_values.refuse_zeros(decoder, filled)
     for violation in violations:
         decoder.report(violation.path, violation.message, violation.remedy)
     return Manifest(decoder.file, int(root.line), metadata, spec)
-
-
-def _at(value: Any, attributes: tuple[str | int, ...]) -> Any:
-    for attribute in attributes:
-        if isinstance(attribute, int):
-            value = value[attribute] if attribute < len(value) else None
-        else:
-            value = getattr(value, attribute, None)
-    return value
-
-
-def _zero(decoder: Decoder, path: str, attribute: str, value: object) -> None:
-    """A zero that reads as "not stated" would silently become the default: refuse it instead."""
-    if path == "spec.rollout.maxSurge":
-        decoder.report(path, "maxSurge and maxUnavailable cannot both be 0", "raise one of the two")
-        return
-    write = next((write for unit, write in _UNITS if attribute.endswith(unit)), str)
-    if attribute == "offline_grace_ms":
-        write = quantity.format_grace
-    remedy = f"leave it out for the default of {write(value)}, or raise it"
-    if path == "spec.restartPolicy.maxRetries":
-        remedy = f"write {NO_RETRIES} for none; the default is {value}"
-    decoder.report(path, "0 is not allowed here", remedy)

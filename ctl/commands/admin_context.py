@@ -11,7 +11,7 @@ import typer
 from cloudless import kinds
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import duration_ms, usage
+from cloudless.ctl.arguments import positive_duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.output.times import instant
@@ -75,7 +75,7 @@ def admin_context(
     path = Path(output or f"{user}.yaml").expanduser()
     if output != STDOUT:
         _check_free(path, force=force)
-    ttl_ms = duration_ms(ttl, "--ttl") if ttl else IdentityConfig().user_certificate_ttl_ms
+    ttl_ms = positive_duration_ms(ttl, "--ttl") or IdentityConfig().user_certificate_ttl_ms
     authority = local.open_authority(directory, app.clock)
     known = coordinators or local.known_coordinators(directory)
     if not known:

@@ -9,7 +9,7 @@ import typer
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import duration_ms
+from cloudless.ctl.arguments import positive_duration_ms
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands.admin_context import admin_context
@@ -134,7 +134,7 @@ def add(
     cloudlessctl cluster add c2 > join.token
     """
     _check_format(format)
-    request = control_pb2.AddCoordinatorRequest(id=id, ttl_ms=duration_ms(ttl, "--ttl") if ttl else 0)
+    request = control_pb2.AddCoordinatorRequest(id=id, ttl_ms=positive_duration_ms(ttl, "--ttl"))
     answer = app.client.call("Cluster", "AddCoordinator", request, write=True)
     if format != "table":
         _structured(app, format, {"jwt": answer.jwt, "token": formats.plain(answer.token)})

@@ -9,7 +9,7 @@ import typer
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import duration_ms, pairs, usage
+from cloudless.ctl.arguments import pairs, positive_duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands import delete as delete_
@@ -35,7 +35,7 @@ def make(app: App, pattern: str, *, region: str, zone: str, labels: Sequence[str
         region=region,
         zone=zone,
         labels=pairs(labels, "--label"),
-        ttl_ms=duration_ms(ttl, "--ttl") if ttl else 0,
+        ttl_ms=positive_duration_ms(ttl, "--ttl"),
         max_uses=uses,
     )
     return app.client.call("Token", "CreateToken", request, write=True)

@@ -12,7 +12,7 @@ import typer
 
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import duration_ms, usage
+from cloudless.ctl.arguments import positive_duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands import delete as delete_
@@ -95,7 +95,7 @@ def put(
     cloudlessctl user put prometheus --role viewer --pem prometheus/
     """
     request = control_pb2.PutUserRequest(
-        name=name, bindings=role_bindings(app, bindings), ttl_ms=duration_ms(ttl, "--ttl") if ttl else 0
+        name=name, bindings=role_bindings(app, bindings), ttl_ms=positive_duration_ms(ttl, "--ttl")
     )
     if out and pem:
         raise usage("--out and --pem are mutually exclusive", "omit one of them")

@@ -22,7 +22,7 @@ from cloudless.manifest.foreign import compose, kubernetes
 from cloudless.manifest.foreign.compose_loading import load_project
 from cloudless.manifest.foreign.compose_origins import located, scope_of
 from cloudless.manifest.foreign.kubernetes_values import items_below
-from cloudless.manifest.foreign.origins import in_source_terms
+from cloudless.manifest.foreign.origins import PlacedMapping, in_source_terms
 from cloudless.manifest.foreign.reading import ExpansionExceeded, Translation, word
 from cloudless.manifest.loader import Mapping, Node
 from cloudless.manifest.local_work import ImageBuild, VolumeUpload
@@ -123,6 +123,10 @@ def _projects(files: Files, keys: Sequence[str]) -> dict[int, list[_Project]]:
 def file_of(document: Node) -> str:
     """The file in which a document of a Compose project was written; empty for other documents."""
     return scope_of((document.line, document.column)).file
+
+
+def is_translated(document: Node) -> bool:
+    return isinstance(document, PlacedMapping)
 
 
 def as_written(document: Node, problems: Iterable[Problem]) -> list[Problem]:

@@ -164,6 +164,9 @@ def _health_check(source: Reader, container: Writer) -> None:
         put(check, "command", words[1:], at)
     elif words and words[0] != "NONE":
         source.refuse("test", "the list must start with CMD, CMD-SHELL or NONE", "put CMD before the program")
+    source.warn_of_zero(
+        "interval", "timeout", "start_interval", "retries", outcome="the image's or the default applies"
+    )
     for old in ("interval", "timeout", "start_period", "start_interval"):
         put(check, re.sub("_(.)", lambda found: found[1].upper(), old), duration(source, old), source.place(old))
     put(check, "retries", integer(source, "retries"), source.place("retries"))

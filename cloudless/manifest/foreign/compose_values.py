@@ -117,6 +117,7 @@ def size(source: Reader, key: str) -> int:
 
 def file_mode(source: Reader, key: str) -> int:
     """A number is taken as it is, and text as octal. 0 if there is none."""
+    source.warn_of_zero(key, outcome="the default mode applies")
     node = source.take(key)
     if isinstance(node, Scalar) and node.kind == "int" and re.fullmatch("[0-9]{1,4}", node.text):
         return int(node.text)

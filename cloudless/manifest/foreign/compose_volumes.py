@@ -41,6 +41,7 @@ def mounted(
     """Takes `shm_size` from a service, and `volumes` and `tmpfs` unless the caller has read its `mounts` already."""
     project = project or Project(source.translation)
     mounter = Mounter(source, target, container)
+    source.warn_of_zero("shm_size", outcome="the size is 64Mi")
     if shm_bytes := size(source, "shm_size"):
         put(target, "spec.shmSize", str(shm_bytes), source.place("shm_size"))
     for mount in mounts_of(source).values() if mounts is None else mounts:

@@ -71,6 +71,8 @@ def _resources(source: Reader, target: Writer) -> None:
     gpus: dict[str, tuple[int, tuple[int, int]]] = {}
     for side in ("requests", "limits"):
         amounts = source.inner(side)
+        if side == "requests":
+            amounts.warn_of_zero("cpu", "memory", outcome="the limit is reserved, or else the default request")
         if millis := amount(amounts, "cpu", per_unit=1000):
             # Kubernetes, too, raises a limit to the smallest quota that the kernel accepts.
             millis = max(millis, CPU_LIMIT_MILLIS_MIN) if side == "limits" else millis
@@ -123,6 +125,7 @@ def _probe(source: Reader) -> Writer:
         written.put("grpc.port", grpc.take("port"), grpc.place("port"))
         put_word(written, "grpc.service", grpc, "service")
         grpc.close()
+    source.warn_of_zero("periodSeconds", "timeoutSeconds", "successThreshold", "failureThreshold")
     for key in ("initialDelay", "period", "timeout"):
         put_seconds(written, key, source, f"{key}Seconds")
     for key in ("successThreshold", "failureThreshold"):

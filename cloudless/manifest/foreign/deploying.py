@@ -64,6 +64,8 @@ def _resources(source: Reader, resources: Reader, container: Writer) -> None:
     limits, requests = resources.inner("limits"), resources.inner("reservations")
     storage = keyed(source, "storage_opt")
     quota, period = integer(source, "cpu_quota") or 0, integer(source, "cpu_period") or _CFS_PERIOD_US
+    source.warn_of_zero("mem_reservation", outcome="the default request is reserved")
+    requests.warn_of_zero("cpus", "memory", outcome="the default request is reserved")
     stated = (
         ("limits.cpu", source, "cpu_quota", quota * 1000 // period),
         ("limits.cpu", source, "cpus", _millis(source, "cpus")),
@@ -135,6 +137,8 @@ def _updates(source: Reader, target: Writer, *, alone: bool) -> None:
     if order not in ("", "stop-first", "start-first"):
         source.refuse("order", f"{order[:60]!r} is not an order", "use stop-first or start-first")
     if order == "start-first":
+        if at_once == 0:
+            source.warn("parallelism", "0 is not supported with start-first, so one replica is replaced at a time")
         target.number("spec.rollout.maxSurge", at_once or 1, at)
     elif at_once == 0 or alone:
         target.text("spec.rollout.strategy", "Recreate", at)
@@ -169,6 +173,7 @@ def _restarts(service: Reader, source: Reader, target: Writer, *, is_job: bool) 
     put(target, "spec.restartPolicy.policy", policy, at)
     put(target, "spec.restartPolicy.keepFinished", policy in ("Never", "OnFailure"), at)
     put(target, "spec.restartPolicy.maxRetries", retries, at)
+    source.warn_of_zero("delay", "window")
     put(target, "spec.restartPolicy.backoff.initial", duration(source, "delay"), source.place("delay"))
     put(target, "spec.restartPolicy.backoff.reset", duration(source, "window"), source.place("window"))
     source.close()

@@ -56,6 +56,7 @@ def placement(source: Reader, target: Writer, namespace: str, labels: Mapping[st
         terms = affinity.inner(key)
         rows = [_pod_term(term, 0, namespace, labels) for term in terms.items(REQUIRED)]
         for preferred in terms.items(PREFERRED):
+            preferred.warn_of_zero("weight", outcome="the weight is 1")
             weight = integer(preferred, "weight") or 1
             rows.append(_pod_term(preferred.inner("podAffinityTerm"), weight, namespace, labels))
             preferred.close()
@@ -84,6 +85,7 @@ def _node_affinity(source: Reader, selector: Writer) -> list[Node]:
         term.switch("required", on=True, at=required.at)
     for preferred in source.items(PREFERRED):
         term = _node_term(preferred.inner("preference"))
+        preferred.warn_of_zero("weight", outcome="the weight is 1")
         term.number("weight", integer(preferred, "weight") or 1, preferred.place("weight"))
         preferred.close()
         terms.append(term)
@@ -155,6 +157,7 @@ def _toleration(source: Reader) -> Node:
 
 def _spread(source: Reader, labels: Mapping[str, str]) -> Node:
     written = Writer(source.at)
+    source.warn_of_zero("maxSkew", outcome="the skew may be 1")
     put_number(written, "maxSkew", source, "maxSkew")
     _topology(source, written)
     if source.word("whenUnsatisfiable") != "ScheduleAnyway":

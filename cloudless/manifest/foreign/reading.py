@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
@@ -19,6 +20,7 @@ LEAVE_OUT: Final = "leave it out"
 WRITTEN_BY_KUBERNETES: Final = (
     "creationTimestamp", "generation", "managedFields", "ownerReferences", "resourceVersion", "selfLink", "uid",
 )  # fmt: skip
+_ZERO: Final = re.compile(r"[-+]?[0.]{1,20}(?:[A-Za-zµ]{1,3}[0.]{0,20}){0,3}")  # with any unit
 _SUGGESTIONS_MAX: Final = 200  # of one file; finding a similar name is slow
 
 
@@ -207,6 +209,12 @@ class Reader:
         """For a value of an honoured field that is ignored or changed."""
         self._left.pop(key, None)
         self.translation.warn(self.place(key), self.below(key), consequence, remedy)
+
+    def warn_of_zero(self, *keys: str, outcome: str = "the default applies") -> None:
+        """Call before reading fields in which 0 cannot be honoured."""
+        for key in keys:
+            if _ZERO.fullmatch(self.peek(key)):
+                self.warn(key, f"0 counts as not set, so {outcome}", "leave it out, or change it")
 
     def close(self) -> None:
         """Warns of, or refuses, each field that was not taken."""

@@ -73,6 +73,7 @@ def bare_pod(source: Reader, target: Writer, configs: ConfigMaps, namespace: str
     _begin(source, target, "job" if has_deadline else "service")
     target.text("spec.restartPolicy.policy", policy, at)
     if has_deadline:
+        spec.warn_of_zero("activeDeadlineSeconds", outcome="there is no deadline")
         put_seconds(target, "spec.completion.activeDeadline", spec, "activeDeadlineSeconds")
         target.number("spec.restartPolicy.maxRetries", NO_RETRIES if policy == "Never" else _UNBOUNDED_RETRIES, at)
     else:
@@ -148,6 +149,7 @@ def replica_set(_source: Reader, _target: Writer) -> None:
 
 
 def deployment(source: Reader, target: Writer) -> None:
+    source.warn_of_zero("progressDeadlineSeconds")
     put_seconds(target, "spec.rollout.progressDeadline", source, "progressDeadlineSeconds")
     rolling = _strategy(source, "strategy", target)
     if text_below(target.node, "spec", "rollout", "strategy") != "Recreate":
@@ -179,6 +181,7 @@ def stateful_set(source: Reader, target: Writer) -> None:
         source.refuse("podManagementPolicy", f"{policy[:40]!r} is not a policy", "use OrderedReady or Parallel")
     rolling = _strategy(source, "updateStrategy", target)
     put_number(target, "spec.ordinals.partition", rolling, "partition")
+    rolling.warn_of_zero("maxUnavailable", outcome="one replica is replaced at a time")
     _put_bounds(rolling, target, surge=0, unavailable=_share(rolling, "maxUnavailable", target, round_up=False) or 1)
     rolling.close()
     source.inner("persistentVolumeClaimRetentionPolicy").close()
@@ -295,6 +298,9 @@ def cron_job(source: Reader, target: Writer, configs: ConfigMaps, namespace: str
     put_switch(target, "spec.schedule.suspend", spec, "suspend")
     successful, failed = integer(spec, "successfulJobsHistoryLimit"), integer(spec, "failedJobsHistoryLimit")
     kept = max(1, 3 if successful is None else successful, failed or 0)
+    for key, limit in (("successfulJobsHistoryLimit", successful), ("failedJobsHistoryLimit", failed)):
+        if limit == 0:
+            spec.warn(key, f"0 is not supported: the latest {min(kept, HISTORY_MAX)} are kept, whatever their result")
     target.number("spec.schedule.history", min(kept, HISTORY_MAX), spec.place("successfulJobsHistoryLimit"))
     if (deadline_s := integer(spec, "startingDeadlineSeconds")) is not None:
         skips = deadline_s <= _SHORT_DEADLINE_S

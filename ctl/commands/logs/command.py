@@ -106,7 +106,7 @@ def logs(
         raise usage("cannot follow the logs of a previous run: omit -f or -p")
     if container and all_containers:
         raise usage("-c and --all-containers are mutually exclusive")
-    since_ms = duration_ms(since, "--since") if since else 0
+    since_ms = max(1, duration_ms(since, "--since")) if since else 0  # 0 would ask for the whole log
     kind, slash, name = what.partition("/")
     if slash and resources.find(kind).kind.name == "Ingress":
         if container or all_containers or all_replicas or previous:

@@ -8,7 +8,7 @@ import typer
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import duration_ms, usage
+from cloudless.ctl.arguments import positive_duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands.network.ping import pinged, target_of, way
@@ -99,7 +99,7 @@ def ping(
     """
     _checked(format)
     request = control_pb2.PingRequest(source=source, count=count, size_bytes=size, port=port)
-    request.interval_ms = duration_ms(interval, "--interval")
+    request.interval_ms = positive_duration_ms(interval, "--interval")
     target_of(request, target, namespace=app.namespace)
     summary = pinged(app, request, quiet=format != "table")
     if format != "table":

@@ -10,7 +10,7 @@ import typer
 
 from cloudless.api.v1 import secret_pb2
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import duration_ms, usage
+from cloudless.ctl.arguments import positive_duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.secret.versions import Name
@@ -42,7 +42,7 @@ def token(
     cloudlessctl secret token db --audience billing --ttl 1h --max-uses 1 > db.token
     """
     formats.check_data(format)
-    ttl_ms = duration_ms(ttl, "--ttl")
+    ttl_ms = positive_duration_ms(ttl, "--ttl")
     if not 0 < ttl_ms < 2**63:
         raise usage("--ttl: an access token lives from 1s to 24h")
     request = secret_pb2.GenerateAccessTokenRequest(

@@ -34,6 +34,21 @@ def fabric(control: FakeControl, ctl: Ctl) -> FakeControl:
     return control
 
 
+@pytest.mark.parametrize(
+    "words",
+    [
+        "token create --ttl 0s",
+        "user put ada --role viewer --ttl 0s",
+        "cluster add c2 --ttl 0s",
+        "secret token db --audience ci --ttl 0s",
+        "network ping laptop-9 n2 --interval 0s",
+    ],
+)
+def test_a_zero_duration_does_not_become_the_default(fabric: FakeControl, ctl: Ctl, words: str) -> None:
+    done = ctl(*words.split())
+    assert (done.code, "must be more than 0" in done.err) == (2, True), done.err
+
+
 # values that are empty, as those of a script's variable that is not set
 
 

@@ -506,6 +506,11 @@ def run(tmp_path: Path, capsys: pytest.CaptureFixture[str]):
     return call
 
 
+def test_set_warns_that_a_size_of_zero_is_the_default(run) -> None:
+    code, _, err = run("set", "--disk", "0", "--object-disk", "1Gi")
+    assert (code, err.count("warning"), "--allow-volumes false" in err) == (0, 1, True)
+
+
 def test_set_changes_what_is_named_and_unset_gives_it_back(run, tmp_path: Path) -> None:
     assert run("set", "--share", "0.5", "--hours", "22:00-06:00, Sat 00:00-24:00", "--memory", "1Gi")[0] == 0
     assert run("set", "--allow-metered", "true", "--unset", "memory")[0] == 0

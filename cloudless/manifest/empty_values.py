@@ -1,0 +1,184 @@
+"""Reports the empty values of a manifest (0, 0s, "" and []) that do not get the meaning that they seem to have.
+
+Stored specs cannot tell such a value from a field that was left out. Where leaving the field out selects a default,
+only the parser can tell the user. Fields are named `Class.key`, so that this module imports no kind.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
+from typing import Any, Final
+
+from cloudless.core import defaults, quantity
+from cloudless.core.spec import NO_RETRIES, WorkloadSpec, WorkloadType
+from cloudless.manifest.decode import Attributes, Decoder, EmptyValue
+from cloudless.manifest.problem import Problem
+from cloudless.resources.document import Document
+
+
+def _each(outcome: str, names: str) -> dict[str, str]:
+    return dict.fromkeys(names.split(), outcome)
+
+
+# What happens when the field is left out, and so also when it is empty. `core.defaults` is asked directly instead.
+REPLACED: Final[Mapping[str, str]] = {
+    "Metadata.namespace": "the default namespace applies, if the kind needs one",
+    # Workloads
+    **_each("the image's own applies", "Container.command Container.workingDir Container.stopSignal"),
+    **_each("the image's own applies, or else the default", "HealthCheck.command HealthCheck.interval"),
+    **_each("the image's own applies, or else the default", "HealthCheck.timeout HealthCheck.startInterval"),
+    **_each("the image's own applies, or else the default", "HealthCheck.retries HealthCheck.startPeriod"),
+    **_each("the image's user applies", "SecurityContext.user SecurityContext.group"),
+    **_each("the weight is 100", "Affinity.weight AntiAffinity.weight NodeAffinity.weight"),
+    **_each("the default mode applies", "EphemeralVolume.mode FileItem.mode DownwardFile.mode"),
+    **_each("the mode is 0444", "ConfigVolume.defaultMode SecretVolume.defaultMode"),
+    **_each("the mode is 0444", "ConfigMapVolume.defaultMode ProjectedVolume.defaultMode"),
+    **_each("all keys are included", "SecretVolume.items ConfigMapVolume.items"),
+    **_each("the volume starts small and grows", "VolumeTemplate.size VolumeSpec.size"),
+    "Container.args": "the image's own apply, unless command is set",
+    "SecurityContext.runtimeClassName": "the default runtime applies",
+    "ResourceFieldReference.containerName": "the container with the variable is meant",
+    "ResourceFieldReference.divisor": "the divisor is 1",
+    "Device.containerPath": "hostPath applies",
+    "Device.permissions": "the permissions are rwm",
+    "HostPathVolume.type": "anything that exists at the path is accepted",
+    "Completion.ttlAfterFinished": "the job is never deleted",
+    "Completion.activeDeadline": "there is no deadline",
+    "EphemeralVolume.sizeLimit": "there is no limit",
+    "WorkloadSpec.shmSize": "the size is 64Mi",
+    "WorkloadSpec.hostname": "the replica's name applies",
+    "WorkloadSpec.replicaLabels": "the workload's labels apply",
+    # Policies
+    **_each("there is no limit", "VolumeCondition.maxSize ResourceCondition.maxReplicas"),
+    **_each("there is no limit", "ResourceCondition.maxLimitPercentOfRequest"),
+    **_each("all of them match", "PolicyMatch.namespaces PolicyMatch.types PolicyMatch.actors PolicyMatch.roles"),
+    **_each("all of them match", "CapabilityCondition.add HostPortCondition.ports HostPortCondition.protocols"),
+    **_each("all of them match", "VolumeCondition.kinds EgressCondition.destinations EgressCondition.ports"),
+    **_each("all of them match", "SourceCondition.kinds PrivilegedCondition.containers ResourceCondition.containers"),
+    **_each("all of them match", "SecurityContextCondition.containers"),
+    **_each("all paths and devices match, unless the other list has entries", "HostAccessCondition.paths"),
+    # Networks
+    **_each("all ports are allowed", "EgressRule.ports NetworkPolicyRule.ports NetworkPolicyPort.port"),
+    **_each("the protocol is http", "IngressRule.protocol IngressBackend.protocol"),
+    "NetworkPolicyRule.peers": "all peers are allowed",
+    "ServicePort.nodeAddress": "the port is open on all addresses",
+    "ServiceSpec.nodeSelector": "all nodes open the node ports",
+    "ServiceSpec.ipFamilies": "the family is IPv4",
+    "IngressSpec.maxBodySize": "there is no limit",
+    "IngressSpec.timeout": "the timeout is 60s",
+    "IngressSpec.allowFrom": "all clients are allowed",
+    "IngressRule.host": "the rule serves every host that no other rule names",
+    "IngressRule.path": "the path is /",
+    "IngressRule.pathType": "the type is Prefix",
+    "IngressSpec.tls": "each host gets its default issuer; issuer: none turns TLS off",
+    "IngressTls.hosts": "the entry covers every host that no other entry names",
+    "IngressTls.issuer": "the host's default issuer applies",
+    # Storage
+    **_each("the rule removes nothing by it", "ExpiryRule.after ExpiryRule.noncurrentAfter ExpiryRule.uploadsAfter"),
+    "VolumeSpec.node": "the first replica's node gets the volume",
+    "VolumeSpec.onDrain": "a drain moves the volume",
+    "SnapshotPolicy.timeZone": "the time zone is UTC",
+    "SnapshotPolicy.keep": "7 snapshots are kept",
+    "SnapshotPolicy.keepFor": "no snapshot is deleted for its age",
+    "SnapshotPolicy.maxPause": "the replicas may be frozen for 10s",
+    "SnapshotHook.container": "the hook runs in the first container",
+    "SnapshotHook.timeout": "the timeout is 30s",
+    "SnapshotDestination.region": "the region is us-east-1",
+    "BucketSpec.replicationFactor": "each object has 3 copies",
+    "BucketSpec.storageClass": "the class is hot",
+    "BucketSpec.quota": "there is no limit",
+    "CorsRule.maxAgeSeconds": "the browser's default applies",
+    # Autoscalers
+    "AutoscalerSpec.minReplicas": "at least 1 replica runs: without one there is no use to scale up on",
+    "AutoscalerSpec.metrics": "the target is 80 percent of the CPU request",
+    "AutoscalerMetric.container": "all containers count",
+    "ScalingRules.policies": "the default rates apply; select: Disabled stops the scaling",
+    "ScalingRules.select": "Max applies",
+    # Workflows
+    **_each("there is no limit", "WorkflowSpec.maxActiveRuns StepForEach.parallelism StepLoop.maxRounds"),
+    **_each("any operator may answer", "FormStep.candidates ApprovalStep.approvers"),
+    **_each("the step's name is the title", "FormStep.title ApprovalStep.title"),
+    **_each("the default code applies", "FailStep.code StepInterrupt.code"),
+    "WorkflowSchedule.timeZone": "the time zone is UTC",
+    "WorkflowSpec.timeout": "there is no timeout",
+    "WorkflowSpec.due": "no run is overdue",
+    "WorkflowSpec.retention": "finished runs are kept for 30d",
+    "WorkflowLineage.namespace": "the workflow's namespace applies",
+    "WorkflowStep.timeout": "the step has the default timeout of its type, or none",
+    "WorkflowStep.when": "the step always runs",
+    "SwitchCase.when": "this is the default branch",
+    "HttpStep.method": "the method is GET, or POST with a body",
+    "AiStep.model": "the provider's model applies",
+    "AiStep.maxTokens": "the provider's limit applies",
+    "PromptReference.version": "the highest version applies",
+    "StepNotification.message": "the default text is sent",
+    "StepRetry.factor": "the factor is 2",
+    "StepRetry.maxDelay": "the longest delay is 1h",
+    "StepCatch.codes": "all errors are caught",
+}
+# In these fields 0 is an amount. In the other fields of the same class it removes a bound.
+_REQUESTS: Final = frozenset({"requests", "min_requests", "min_limits"})
+_UNITS: Final[tuple[tuple[str, Callable[[Any], str]], ...]] = (  # how attributes end, and how they are written
+    ("offline_grace_ms", quantity.format_grace),
+    ("_ms", quantity.format_duration),
+    ("_millis", quantity.format_cpu),
+    ("_bytes", quantity.format_bytes),
+    ("_bps", quantity.format_bitrate),
+)
+
+
+def refuse_zeros(decoder: Decoder, filled: WorkloadSpec) -> None:
+    """Refuses each zero of a workload for which `filled`, the spec with its defaults, has another value."""
+    for empty in decoder.empty_values:
+        if empty.is_number and (default := _at(filled, empty.attributes)):
+            if empty.path == "spec.rollout.maxSurge":
+                decoder.report(empty.path, "maxSurge and maxUnavailable cannot both be 0", "raise one of the two")
+                continue
+            remedy = f"leave it out for the default of {_written(empty, default)}, or raise it"
+            if empty.path == "spec.restartPolicy.maxRetries":
+                remedy = f"write {NO_RETRIES} for none; the default is {default}"
+            decoder.report(empty.path, "0 is not allowed here", remedy)
+
+
+def warnings(decoder: Decoder, document: Document, *, only_numbers: bool = False) -> Iterator[Problem]:
+    """These are no errors, because earlier releases accepted such files. A field with a problem gets none."""
+    refused = {problem.path for problem in decoder.problems}
+    spec, filled = getattr(document, "spec", None), dict[Attributes, WorkloadSpec]()
+    for empty in decoder.empty_values:
+        if empty.path in refused or (only_numbers and not empty.is_number):
+            continue
+        if outcome := _outcome(empty, spec, filled):
+            what = f"{'0' if empty.is_number else 'an empty value'} counts as not set, so {outcome}"
+            yield Problem(decoder.file, *decoder.locate(empty.path), empty.path, what, "leave it out, or change it")
+
+
+def _outcome(empty: EmptyValue, spec: Any, filled: dict[Attributes, WorkloadSpec]) -> str:
+    if empty.path.startswith("spec.") and (default := _default(spec, empty.attributes, filled)):
+        return f"the default of {_written(empty, default)} applies"
+    if empty.field.startswith("ResourceAmounts.") and empty.attributes[-2] not in _REQUESTS:
+        return "there is no limit"
+    return REPLACED.get(empty.field, "")
+
+
+def _default(spec: Any, attributes: Attributes, filled: dict[Attributes, WorkloadSpec]) -> Any:
+    """What `core.defaults` gives a field of a workload, or of a step's job. `filled` keeps the specs."""
+    for depth in range(len(attributes)):
+        if isinstance(workload := _at(spec, above := attributes[:depth]), WorkloadSpec):
+            if above not in filled:
+                filled[above] = defaults.spec_of(replace(workload, type=WorkloadType.JOB) if above else workload)
+            return _at(filled[above], attributes[depth:])
+    return None
+
+
+def _at(value: Any, attributes: Attributes) -> Any:
+    for attribute in attributes:
+        if isinstance(attribute, int):
+            value = value[attribute] if value is not None and attribute < len(value) else None
+        else:
+            value = getattr(value, attribute, None)
+    return value
+
+
+def _written(empty: EmptyValue, value: Any) -> str:
+    return next((write for unit, write in _UNITS if str(empty.attributes[-1]).endswith(unit)), str)(value)
