@@ -38,6 +38,7 @@ from cloudless.testing.sim import authority
 from cloudless.testing.sim.authority import TRUST_DOMAIN
 from cloudless.testing.sim.hosts import Host
 from cloudless.testing.sim.networks import VIRTUAL_IPS
+from cloudless.testing.sim_raft import backups
 from cloudless.testing.sim_raft.process_transport import ProcessTransport
 
 if TYPE_CHECKING:
@@ -55,6 +56,7 @@ class SimCoordinator(Host):
     def __init__(self, world: World, name: str) -> None:
         super().__init__(world, name)
         self.disk = SimDisk(self.rng.getrandbits(32), base=self.clock.seconds)
+        self._options = RaftOptions(address=name)
         self.store: Store[State] | None = None
         self.hub: SessionHub | None = None
         self._reconciler: ReconcileLoop[State, WorkloadKey] | None = None
@@ -139,7 +141,7 @@ class SimCoordinator(Host):
         assert process is not None
         transport = ProcessTransport(world.loop, process, world.members.transport(self.name))
         watched = _WatchedHost(world.ledger, self.name, host)
-        engine = await open_raft(parts, watched, transport=transport, options=RaftOptions(address=self.name))
+        engine = await open_raft(parts, watched, transport=transport, options=self._options)
         propose = engine.propose
 
         async def fenced(data: bytes, *, term: int | None = None) -> Any:
@@ -150,6 +152,12 @@ class SimCoordinator(Host):
         engine.propose = fenced  # type: ignore[method-assign]
         engine.on_leadership(lambda leading: world.ledger.leads(self.name, engine.term, leading))
         return engine
+
+    def restore(self, backup: backups.Backup) -> None:
+        """Starts on a new disk, as the only member."""
+        self.disk = SimDisk(self.rng.getrandbits(32), base=self.clock.seconds)
+        self._options = backups.restore(backup, self.disk, DATA, member=self.name)
+        self.start()
 
     def end(self, *, silently: bool = False) -> None:
         self.store = self.hub = self._reconciler = None

@@ -55,6 +55,7 @@ class Ledger:
         self.entries: dict[int, tuple[int, bytes]] = {}  # index -> term, data
         self.states: dict[int, State] = {}
         self.last_index = 0
+        self.restored = False  # from a backup: the log is another one, and only `restores` checks it
         self.events: list[EventKey] = []  # all that ever were, in their order
         self.counts: Counter[str] = Counter()  # of what happened, for people
         self._plans: dict[bytes, int] = {}  # what the leader's loops proposed: the term of the plan
@@ -78,7 +79,7 @@ class Ledger:
     # The log
 
     def leads(self, name: str, term: int, leading: bool) -> None:
-        if leading:
+        if leading and not self.restored:
             self._world.note(f"{name} leads in term {term}")
             self.counts["terms"] += 1
             with self._world.checking():
@@ -88,6 +89,13 @@ class Ledger:
         self._plans[data] = term
 
     def applied(self, name: str, entry: LogEntry, host: Any) -> None:
+        if self.restored:
+            self.last_index, self.states[entry.index] = entry.index, host.snapshot.state
+            if not is_internal(entry.data):
+                command, state = log_entry.decode(entry.data).command, host.snapshot.state
+                self._world.note(f"{entry.index}: {type(command).__name__} {_words(command)}")
+                self._world.volumes.entry(entry.index, command, state, state)
+            return
         with self._world.checking():
             known = self.entries.get(entry.index)
             if known is not None:
@@ -268,6 +276,8 @@ class Ledger:
 
     def assigned(self, agent: SimAgent, revision: int, assignments: Sequence[Assignment]) -> None:
         """An agent accepted what it was told."""
+        if self.restored:
+            return
         node_id = agent.identity
         with self._world.checking():
             newest = self._revisions.get(agent.name, 0)
@@ -284,12 +294,16 @@ class Ledger:
 
     def starts(self, agent: SimAgent, replica_id: str) -> None:
         """An agent makes its runtime start a replica: one that was assigned to this node, and to no other."""
+        if self.restored:
+            return
         with self._world.checking():
             nodes = self._placed.get(replica_id, {})
             assert agent.identity in nodes, f"{agent.name} starts {replica_id}, which was assigned to {list(nodes)}"
 
     def stops(self, agent: SimAgent, replica_id: str, call: str) -> None:
         """An agent makes its runtime stop a replica."""
+        if self.restored:
+            return
         node_id = agent.identity
         with self._world.checking():
             self.counts["stops"] += 1

@@ -56,6 +56,7 @@ _VOLUMES: Final = _with(volumes=True, agents=3, services=1, safety_s=8.0, think_
 _VOLUMES_AWAY: Final = replace(_VOLUMES, faults=(("vanish", 1.0),), pause_s=3.0, safety_s=14.0, node_lease_ms=4_000)
 MOVES: Final = replace(_VOLUMES, transfers=True, faults=(("drain_holder", 1.0),), safety_s=12.0)
 FAILOVERS: Final = replace(MOVES, faults=(("lose_holder", 1.0),), pause_s=12.0, safety_s=40.0, think_s=3.0)
+RESTORES: Final = replace(MOVES, restores=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -297,6 +298,20 @@ MUTANTS: Final = (
         (("status=status)", "status=status, deleting=keep)"),),
         profile=FAILOVERS,
         first=1,
+    ),
+    Mutant(
+        "a restore seals no repository",
+        "followed the restored backup was pruned",
+        "coordinator.core.volumes.snapshots:is_sealed",
+        (("restored_since(repository.known_at, index)", "False"),),
+        profile=RESTORES,
+    ),
+    Mutant(
+        "a restored record keeps its name against a newer copy",
+        "after the restore",
+        "coordinator.core.volumes.found_copies:prefer_if_newer",
+        (("not _is_stale(t, volume, epoch)", "True"),),
+        profile=RESTORES,
     ),
     Mutant(
         "a dependency's previous generation counts",

@@ -92,6 +92,7 @@ class Profile:
     deletions: float = 0.0  # the share of the users' writes that delete a replica
     volumes: bool = False  # devices lend disk space, and `volume_users` are at work
     transfers: bool = False  # with `volumes`: agents take snapshots, drains move volumes, and `transfer_users` act
+    restores: bool = False  # with `transfers`: snapshots are external, and at the end an older backup is restored
     start_order: bool = False  # the users of `start_order` are at work
     init_containers: bool = False  # the workloads of `workloads.Author` have an init container and a sidecar
     adaptive_heartbeats: bool = False  # the fabric counts as large, and devices on battery send heartbeats less often
@@ -163,7 +164,8 @@ def widened(profile: Profile, seed: int) -> Profile:
 
 def with_volumes(seed: int, *, coordinators: int = 0) -> Profile:
     """A seed's profile for the runs with persistent volumes: a small fabric in which disks are lost, too. A third
-    of them also have dependencies between workloads. Three fifths have snapshots, moves and failovers."""
+    of them also have dependencies between workloads. Three fifths have snapshots, moves and failovers, and half of
+    those end with the restore of an older backup."""
     drawn = widened(draw(random.Random(seed), coordinators=coordinators), seed)
     profile = replace(
         drawn,
@@ -180,6 +182,7 @@ def with_volumes(seed: int, *, coordinators: int = 0) -> Profile:
     )
     if seed % 5 in (1, 4):
         return profile
+    profile = replace(profile, restores=seed % 2 == 0)
     if seed % 5 == 2:  # a failover needs a long absence with few other faults
         faults = (*profile.faults, ("drain_holder", 5.0), ("lose_holder", 40.0))
         return replace(profile, transfers=True, faults=faults, safety_s=60.0, pause_s=9.0, think_s=2.0)

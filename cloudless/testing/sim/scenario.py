@@ -24,6 +24,7 @@ from cloudless.testing.sim.clients import EventReader, Work
 from cloudless.testing.sim.faults import Nemesis
 from cloudless.testing.sim.operators import People
 from cloudless.testing.sim.profile import Profile, draw, widened, with_volumes
+from cloudless.testing.sim.restores import restore_older_backup
 from cloudless.testing.sim.start_order import ChainUsers
 from cloudless.testing.sim.transfer_users import TransferUsers
 from cloudless.testing.sim.volume_users import VolumeUsers
@@ -166,6 +167,10 @@ async def _main(world: World, seed: int, rng: random.Random, bugs: list[str]) ->
     await until(lambda: checks.differing(world, index), seconds=10.0)
     # One that lagged behind may get a later snapshot from the leader.
     assert world.ledger.counts["states recovered"] > profile.coordinators // 2, "no majority has its log"
+    if profile.restores:
+        reading.cancel()
+        tasks.remove(reading)
+        await restore_older_backup(world, random.Random(f"restore-{seed}"), until)
     world.ledger.history.add(live, loop.callbacks)
     counts = Counter(world.ledger.counts)
     counts["readers' moves"] = reader.attachments

@@ -17,13 +17,14 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.errors import CloudlessError
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeSpec
-from cloudless.resources.volume.policy import FailoverPolicy, SnapshotPolicy, VolumeSource
+from cloudless.resources.volume.policy import FailoverPolicy, SnapshotDestination, SnapshotPolicy, VolumeSource
 from cloudless.resources.volume.transfer import TransferKind
 from cloudless.resources.volumesnapshot.model import VolumeSnapshot, VolumeSnapshotSpec
 from cloudless.testing.sim.volume_users import NAMESPACE, VolumeUsers
 
 FAILOVER_MS: Final = 20_000  # less than a manifest may ask for, so that runs stay short
 _SCHEDULE: Final = SnapshotPolicy("* * * * *", keep=1)
+_EXTERNAL: Final = SnapshotDestination("https://s3.example", bucket="backups", secret="s3")  # noqa: S106 (its name)
 
 
 class TransferUsers(VolumeUsers):
@@ -32,7 +33,10 @@ class TransferUsers(VolumeUsers):
     def _volume(self, name: str) -> PutVolume:
         put = super()._volume(name)
         failover = FailoverPolicy(FAILOVER_MS) if name == "a" else None
-        return replace(put, spec=replace(put.spec, snapshots=_SCHEDULE if name != "c" else None, failover=failover))
+        snapshots = _SCHEDULE if name != "c" else None
+        if self._world.profile.restores:
+            snapshots = replace(snapshots or SnapshotPolicy(), destination=_EXTERNAL)
+        return replace(put, spec=replace(put.spec, snapshots=snapshots, failover=failover))
 
     def _wish(self) -> commands.Command:
         state = self._state

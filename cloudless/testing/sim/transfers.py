@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.resources.volumesnapshot.commands import RecordVolumeTask, StartVolumeTransfer
+from cloudless.coordinator.resources.volumesnapshot.key_holders import pruners
 from cloudless.core.volume_tasks import VolumeTask
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
@@ -181,7 +182,6 @@ class TransferChecks(VolumeChecks):
             transfer = volume.status.transfer
             if volume.status.copy_of or (transfer and transfer.phase not in (TransferPhase.DONE, TransferPhase.FAILED)):
                 return f"volume {key[1]} is still in a transfer: {transfer}"
-        unpruned = sorted(
-            key[1] for key, each in state.table(VolumeRepository).items() if each.horizon and not each.failures
-        )
+        due = (each for each in state.table(VolumeRepository).values() if each.horizon and not each.failures)
+        unpruned = sorted(each.metadata.name for each in due if pruners(state, each))
         return f"repositories {unpruned} are not pruned" if unpruned else super().missing(state)

@@ -25,6 +25,7 @@ from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.coordinator.wal.record import HardState, LogEntry
 from cloudless.testing.fakes.disk import SimDisk
+from cloudless.testing.sim_raft import backups
 from cloudless.testing.sim_raft.process_transport import ProcessTransport
 from cloudless.testing.sim_storage.world import Host, World
 
@@ -38,6 +39,7 @@ class StoreHost(Host):
     def __init__(self, world: World, name: str, members: Sequence[str]) -> None:
         super().__init__(world, name)
         self.disk = SimDisk(self.rng.getrandbits(32), base=self.clock.seconds)
+        self._options = RaftOptions(address=name)
         voters = encode_configuration(Configuration("sim", tuple(Member(each, each) for each in members)))
         log = Log.open(self.disk, _DATA / "wal", segment_bytes=_SEGMENT_BYTES, salt=lambda: 1, seconds=lambda: 0.0)
         log.append([LogEntry(1, 1, voters)], hard_state=HardState(1))
@@ -63,6 +65,12 @@ class StoreHost(Host):
             engine=self._open_engine,
         )
 
+    def restore(self, backup: backups.Backup) -> None:
+        """Starts on a new disk, as the only member."""
+        self.disk = SimDisk(self.rng.getrandbits(32), base=self.clock.seconds)
+        self._options = backups.restore(backup, self.disk, _DATA, member=self.name)
+        self.start()
+
     def end(self, *, power_cut: bool = False) -> None:
         if self.process is not None:
             super().end(power_cut=power_cut)
@@ -73,7 +81,7 @@ class StoreHost(Host):
     async def _open_engine(self, parts: EngineParts, host: StateHost) -> Engine:
         assert self.process is not None
         transport = ProcessTransport(self.world.loop, self.process, self.world.members.transport(self.name))
-        return await open_raft(parts, host, transport=transport, options=RaftOptions(address=self.name))
+        return await open_raft(parts, host, transport=transport, options=self._options)
 
 
 class SimCoordinator(StoreHost):

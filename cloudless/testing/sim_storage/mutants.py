@@ -114,6 +114,12 @@ MUTANTS: Final = (
         first=2,
     ),
     Mutant(
+        "a restore does not suspend collection",
+        (("coordinator.core.maintenance:Maintenance.suspended", "restored_since(self.resumed, index)", "False"),),
+        replace(_CALM, restores=True, bodies=30, fault_phase_s=15.0),
+        "discarded after a restore",
+    ),
+    Mutant(
         "a write ignores changes since it read its key",
         ((_OBJECT + "apply:change_objects", "changed.intersection(digests)", "False"),),
         _LEADERS,

@@ -51,6 +51,7 @@ class Profile:
     repair: RepairConfig = HASTY
     deleted_readable_s: float = 1.0
     heartbeat_ms: int = 200
+    restores: bool = False  # the run ends with the restore of an older backup, not with the loss of two nodes
 
 
 def draw(rng: random.Random) -> Profile:

@@ -1,4 +1,5 @@
-"""One run: clients under faults; repair and collection without faults; then the loss of two nodes at once."""
+"""One run: clients under faults; repair and collection without faults; then the loss of two nodes at once, or the
+restore of an older backup."""
 
 from __future__ import annotations
 
@@ -7,12 +8,13 @@ import gc
 import logging
 import random
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final, cast
 
 from cloudless.coordinator.resources.repair.state import RequestMaintenance
 from cloudless.testing.sim.scenario import listening
 from cloudless.testing.sim_raft.processes import ProcessLoop
+from cloudless.testing.sim_storage import restores
 from cloudless.testing.sim_storage.clients import Clients
 from cloudless.testing.sim_storage.fabric import REPLICATION_FACTOR, Fabric
 from cloudless.testing.sim_storage.faults import Faults
@@ -43,7 +45,7 @@ def run_seed(
 ) -> Outcome:
     """`script` takes the place of the three phases."""
     rng, loop = random.Random(seed), ProcessLoop(limit_s=_LIMIT_S)
-    world = World(loop, rng, profile or draw(rng), trace)
+    world = World(loop, rng, profile or replace(draw(rng), restores=seed % 3 == 1), trace)
     world.note(str(world.profile))
     counts: list[tuple[str, int]] = []
 
@@ -71,6 +73,10 @@ async def _phases(fabric: Fabric) -> None:
     until_s = world.loop.time() + world.profile.fault_phase_s
     async with asyncio.TaskGroup() as group:
         watching = group.create_task(_watch(world, oracle))
+        if world.profile.restores:
+            older = group.create_task(
+                restores.back_up(fabric, after_s=world.rng.uniform(0, world.profile.fault_phase_s))
+            )
         world.stalling = True
         await asyncio.gather(faults.run(until_s), *(clients.run(until_s) for _ in range(world.profile.clients)))
         world.stalling = False
@@ -78,6 +84,10 @@ async def _phases(fabric: Fabric) -> None:
         await _settle(world, oracle)
         watching.cancel()
     readable = [key for key in clients.keys if await _is_readable(fabric, clients, oracle, key)]
+    if world.profile.restores:
+        oracle.check_histories()
+        await restores.restore_older_then_newer(fabric, clients, older.result(), readable)
+        return
     for node in world.rng.sample(fabric.members, REPLICATION_FACTOR - 1):
         faults.destroy(node)
     survivor = next(node for node in fabric.members if node.serving)

@@ -73,14 +73,15 @@ def prefer_if_newer(t: Transition, copy: PersistentVolume, *, epoch: int) -> boo
         if not replica.stopping:
             t.put_replica(replace(replica, stopping=True, stop_reason="VolumeLost"))
     t.remove(TABLE, TABLE.key(copy))
-    _offer(t, volume, replace(copy.status, epoch=epoch, found_epoch=epoch, kept_from=""))
+    _offer(t, replace(volume, deleting=False), replace(copy.status, epoch=epoch, found_epoch=epoch, kept_from=""))
     if old.phase is not VolumePhase.LOST and old.uid:
         sizes = (old.size_bytes, old.node_size_bytes, old.used_bytes)
         status = VolumeStatus(VolumePhase.UNCLAIMED, old.node_id, old.uid, old.epoch, *sizes)
         status = replace(status, found_epoch=old.found_epoch, kept_from=volume.metadata.name)
-        t.put(TABLE, PersistentVolume(metadata, created_at_ms=t.now_ms, status=status))
-        text = f"its older copy on {old.node_id} is kept as volume {metadata.name}"
-        table.emit(t, volume, "copy_kept", text, Severity.WARNING)
+        t.put(TABLE, PersistentVolume(metadata, created_at_ms=t.now_ms, status=status, deleting=volume.deleting))
+        if not volume.deleting:
+            text = f"its older copy on {old.node_id} is kept as volume {metadata.name}"
+            table.emit(t, volume, "copy_kept", text, Severity.WARNING)
     return True
 
 
@@ -96,7 +97,7 @@ def newest_kept(state: State, volume: PersistentVolume) -> PersistentVolume | No
 
 def _is_stale(t: Transition, volume: PersistentVolume, epoch: int) -> bool:
     status = volume.status
-    if volume.deleting or status.copy_of or not restored_since(0, t.index):
+    if status.copy_of or not restored_since(0, t.index):
         return False
     # A node's word stops running replicas only until an admin has accepted the restore.
     if status.phase not in (VolumePhase.LOST, VolumePhase.UNCLAIMED) and not maintenance_of(t.state).suspended(t.index):
