@@ -13,7 +13,7 @@ from cloudless.coordinator.controllers import runner
 from cloudless.coordinator.sessions import failure_detector
 from cloudless.coordinator.sessions import session as agent_session
 from cloudless.testing.sim import checks
-from cloudless.testing.sim.mutants import FAILOVERS
+from cloudless.testing.sim.mutants import FAILOVERS, RESTORES
 from cloudless.testing.sim.profile import Profile
 from cloudless.testing.sim.scenario import SimulationFailed, run_seed
 from cloudless.testing.soak import repetitions
@@ -47,6 +47,12 @@ def test_moves_lose_nothing_and_failovers_only_what_followed_their_snapshot():
     counts = Counter(dict(run_seed(3, volumes=True).counts)) + Counter(dict(run_seed(1, profile=FAILOVERS).counts))
     happened = ("moves", "automatic failovers", "writes lost by failovers", "snapshots pruned", "transfers failed")
     assert not [name for name in happened if not counts[name]], counts
+
+
+def test_the_restore_of_an_older_backup_destroys_nothing_and_finds_the_newest_copies():
+    counts = dict(run_seed(1, profile=RESTORES).counts)
+    assert counts["copies that a restored backup did not know"] > 0
+    assert counts["snapshots that a restored backup did not know"] > 0
 
 
 def test_dependents_wait_and_what_has_finished_stays():

@@ -18,7 +18,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
         return
     if status.collection_suspended:
         cause = "garbage collection is suspended after a restore"
-        step = "if no newer backup will be restored: `cloudlessctl storage resume`"
+        step = "once all nodes have connected, if no newer backup will be restored: `cloudlessctl storage resume`"
         yield Problem(Severity.WARNING, "storage", "", "CollectionSuspended", cause, step)
     if status.sealed_repositories:
         repositories = counted(status.sealed_repositories, "snapshot repository", "snapshot repositories")

@@ -16,11 +16,19 @@ FAILURE_SHOWN_MS: Final = 24 * 3_600_000
 
 def problems(facts: Facts) -> Iterator[Problem]:
     absent = {view.node.id: state_of(view.node) for view in facts.nodes or () if not is_ready(view.node)}
+    by_name = {(each.metadata.namespace, each.metadata.name): each.status for each in facts.volumes}
     for volume in facts.volumes:
         if volume.deleting or volume.status.copy_of:
             continue
         namespace, name = volume.metadata.namespace, volume.metadata.name
         describe = f"`cloudlessctl describe volume {name} -n {namespace}`"
+        used = by_name.get((namespace, volume.status.kept_from))
+        if used is not None and volume.status.found_epoch > used.found_epoch:
+            cause = (
+                f"node {volume.status.node_id} has this copy of {volume.status.kept_from}, which may have newer data"
+            )
+            step = f"to read it, apply it with spec.node: {volume.status.node_id}; see {describe}"
+            yield Problem(Severity.WARNING, "volume", name, "CopyFound", cause, step, namespace)
         for severity, reason, cause, step in _of_volume(volume.status, absent, describe, facts.now_ms):
             yield Problem(severity, "volume", name, reason, cause, step, namespace)
 

@@ -2,11 +2,15 @@
 
 import pytest
 
+from cloudless.api.v1 import volume_pb2
+from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.commands import AnnounceCoordinator, RemoveNode, ReportNode, RestartWorkload
 from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.resources.repair.state import RequestMaintenance
 from cloudless.coordinator.resources.volumesnapshot.commands import DeleteVolumeSnapshot
 from cloudless.core.model import NodeState
+from cloudless.problems.model import Facts
+from cloudless.problems.rules.volumes import problems
 from cloudless.resources.volume.model import VolumePhase, VolumeSpec
 from cloudless.resources.volume.policy import SnapshotDestination, SnapshotPolicy
 from cloudless.resources.volume.transfer import TransferKind
@@ -149,6 +153,8 @@ def test_after_resume_a_report_stops_no_replica_and_a_lost_volume_names_the_copy
     fabric.do(RequestMaintenance(resume=True))
     fabric.set_state("b", NodeState.READY)
     assert [each.node_id for each in fabric.ready("db")] == ["a"]
+    listed = [to_proto(fabric.volume(name), volume_pb2.PersistentVolume) for name in fabric.volume_names()]
+    assert [each.reason for each in problems(Facts(now_ms=fabric.now_ms, volumes=listed))] == ["CopyFound"]
     fabric.disks["a"].clear()
     fabric.settle()
     assert f"b has a copy: apply volume {fabric.volume_names()[1]} " in fabric.replicas("db")[0].status.message
