@@ -13,9 +13,12 @@ import typing
 from collections.abc import Mapping
 from enum import StrEnum
 from functools import cache
-from typing import Any, Union
+from typing import Any, Final, Union
 
+from cloudless.core import allowance
 from cloudless.core.fields import KEY
+
+_ENTRY_UNITS: Final = 5  # an expression may try a regular expression on each entry
 
 
 def view_of(value: Any) -> dict[str, Any]:
@@ -46,6 +49,8 @@ def _plain(item: Any) -> Any:
         return item.value
     if isinstance(item, str | int | bool):
         return item
+    if isinstance(item, tuple | Mapping):
+        allowance.spend(_ENTRY_UNITS * len(item))
     if isinstance(item, tuple):
         return [_plain(element) for element in item]
     if isinstance(item, Mapping):

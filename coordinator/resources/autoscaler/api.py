@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 from typing import Any, Final
 
 from cloudless.api.v1 import autoscaler_pb2
-from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.autoscaling.targets import why_inactive
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.resources.autoscaler.state import TABLE, DeleteAutoscaler, PutAutoscaler
@@ -26,7 +26,7 @@ from cloudless.coordinator.rpc.backend import Backend, refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
-from cloudless.core import defaults
+from cloudless.coordinator.rpc.request_reading import read_manifest
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.core.validation import validate_metadata
@@ -41,11 +41,7 @@ class Autoscalers:
         self._backend = backend
 
     async def PutAutoscaler(self, request: Any, context: Any) -> Any:
-        metadata, spec = (
-            defaults.metadata_of(from_proto(request.metadata, Metadata)),
-            from_proto(request.spec, AutoscalerSpec),
-        )
-        refuse_violations(validate_autoscaler(metadata, spec))
+        metadata, spec = await read_manifest(request, AutoscalerSpec, validate_autoscaler)
         put = PutAutoscaler(
             metadata, spec, request.expected_revision if request.HasField("expected_revision") else None
         )

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any, Final
 
 from cloudless.api.v1 import bucket_pb2
-from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.object_store import usage_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.storage_nodes import holders
@@ -30,10 +30,9 @@ from cloudless.coordinator.rpc.backend import Backend, refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
-from cloudless.core import defaults
+from cloudless.coordinator.rpc.request_reading import read_manifest
 from cloudless.core.model import Role
 from cloudless.core.replacing import replace
-from cloudless.core.spec import Metadata
 from cloudless.core.validation import validate_name
 from cloudless.resources.bucket.model import Bucket, BucketSpec, BucketStatus, is_internal
 from cloudless.resources.bucket.rules import validate_bucket, validate_bucket_name
@@ -47,11 +46,7 @@ class Buckets:
         self._envelope = Envelope.of(backend.keyring)
 
     async def PutBucket(self, request: Any, context: Any) -> Any:
-        metadata, spec = (
-            defaults.metadata_of(from_proto(request.metadata, Metadata)),
-            from_proto(request.spec, BucketSpec),
-        )
-        refuse_violations(validate_bucket(metadata, spec))
+        metadata, spec = await read_manifest(request, BucketSpec, validate_bucket)
         expected = request.expected_revision if request.HasField("expected_revision") else None
         put = partial(
             sealing.put_bucket, envelope=self._envelope, metadata=metadata, spec=spec, expected_revision=expected

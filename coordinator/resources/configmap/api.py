@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 from typing import Any, Final
 
 from cloudless.api.v1 import configmap_pb2
-from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.resources.configmap.state import TABLE, DeleteConfigMap, PutConfigMap
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import (
@@ -24,7 +24,7 @@ from cloudless.coordinator.rpc.backend import Backend, refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
-from cloudless.core import defaults
+from cloudless.coordinator.rpc.request_reading import read_manifest
 from cloudless.core.spec import Metadata
 from cloudless.core.validation import validate_metadata
 from cloudless.errors import NotFound
@@ -38,11 +38,7 @@ class ConfigMaps:
         self._backend = backend
 
     async def PutConfigMap(self, request: Any, context: Any) -> Any:
-        metadata, spec = (
-            defaults.metadata_of(from_proto(request.metadata, Metadata)),
-            from_proto(request.spec, ConfigMapSpec),
-        )
-        refuse_violations(validate_config_map(metadata, spec))
+        metadata, spec = await read_manifest(request, ConfigMapSpec, validate_config_map)
         put = PutConfigMap(metadata, spec, request.expected_revision if request.HasField("expected_revision") else None)
         if request.dry_run:
             result, state = self._backend.dry_run(put)

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any, Final
 
 from cloudless.api.v1 import networkpolicy_pb2
-from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.network.policies import selected_by
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.resources.networkpolicy.state import TABLE, DeleteNetworkPolicy, PutNetworkPolicy
@@ -27,7 +27,7 @@ from cloudless.coordinator.rpc.backend import Backend, refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
-from cloudless.core import defaults
+from cloudless.coordinator.rpc.request_reading import read_manifest
 from cloudless.core.spec import Metadata
 from cloudless.core.validation import validate_metadata
 from cloudless.core.violations import Violation
@@ -44,14 +44,10 @@ class NetworkPolicies:
         self._backend = backend
 
     async def PutNetworkPolicy(self, request: Any, context: Any) -> Any:
-        metadata, spec = (
-            defaults.metadata_of(from_proto(request.metadata, Metadata)),
-            from_proto(request.spec, NetworkPolicySpec),
-        )
         if (size_bytes := request.spec.ByteSize()) > POLICY_BYTES_MAX:
             remedy = f"use at most {POLICY_BYTES_MAX}, or split it"
             refuse_violations([Violation("spec", f"the policy has {size_bytes} bytes", remedy)])
-        refuse_violations(validate_network_policy(metadata, spec))
+        metadata, spec = await read_manifest(request, NetworkPolicySpec, validate_network_policy)
         put = PutNetworkPolicy(
             metadata, spec, request.expected_revision if request.HasField("expected_revision") else None
         )

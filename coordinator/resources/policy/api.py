@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable
 from functools import partial
 from typing import Any, Final
@@ -33,6 +34,7 @@ from cloudless.coordinator.rpc.backend import Backend, refuse_violations, requir
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.coordinator.rpc.request_reading import check_parts, read
 from cloudless.coordinator.rpc.services.admission import role_in
 from cloudless.core import defaults, selectors
 from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label
@@ -53,7 +55,7 @@ class Policies:
         self._backend = backend
 
     async def PutPolicy(self, request: Any, context: Any) -> Any:
-        metadata, spec = await work_pool.run(current().caller.share, _policy, request, size_bytes=request.ByteSize())
+        metadata, spec = await read(request, _policy)
         key = (metadata.namespace, metadata.name)
         expected = request.expected_revision if request.HasField("expected_revision") else None
         if request.dry_run:
@@ -109,19 +111,19 @@ class Policies:
                 raise InvalidArgument(f"{len(items)} {what} in one test; at most {TESTED_MAX}", reason="BatchTooLarge")
         state, caller = self._backend.state, current().caller
         in_turn = partial(work_pool.run, caller.share, size_bytes=request.ByteSize())
+        await in_turn(check_parts, request)
         given: dict[tuple[str, str], Policy] = {}
         for number, message in enumerate(request.policies):
-            metadata, spec = await in_turn(_policy, message, f"policies[{number}].")
+            metadata, spec = await read(message, _policy, f"policies[{number}].")
             if not caller.may(Role.ADMIN, metadata.namespace or EVERYWHERE):
                 raise _not_an_admin(caller.actor, metadata)
             given[metadata.namespace, metadata.name] = Policy(metadata, spec)
+            await asyncio.sleep(0)
         asked = policies_of(state)
         if given or request.only_given:
             stored = {} if request.only_given else dict(state.table(Policy))
             asked = await in_turn(PolicySet, (stored | given).values())
-        workloads = [
-            await in_turn(_workload, message, f"workloads[{n}].") for n, message in enumerate(request.workloads)
-        ]
+        workloads = [await read(message, _workload, f"workloads[{n}].") for n, message in enumerate(request.workloads)]
         asking = [(metadata, spec, *self._actor(request.actor, metadata)) for metadata, spec in workloads]
         verdicts = await in_turn(_verdicts, asked, asking)
         return policy_pb2.TestPoliciesResponse(verdicts=verdicts, policies=len(asked))

@@ -30,6 +30,7 @@ from cloudless.coordinator.rpc.backend import Backend, refuse_violations, requir
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.coordinator.rpc.request_reading import check_parts
 from cloudless.core import selectors
 from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label, is_dns_name
 from cloudless.core.model import Role
@@ -41,6 +42,7 @@ from cloudless.core.validation import validate_metadata
 from cloudless.core.violations import Violation
 from cloudless.errors import Conflict, NotFound
 
+_PARTS_MAX: Final = 5000  # of a request, which is validated on the event loop
 _ATTEMPTS: Final = 5
 _SECRETS: Final = Collection.of(TABLE)
 
@@ -51,6 +53,7 @@ class Secrets:
         self._envelope = Envelope.of(backend.keyring)
 
     async def PutSecret(self, request: Any, context: Any) -> Any:
+        check_parts(request, _PARTS_MAX)
         wanted, data = _wanted(request, request.type), dict(request.data)
         metadata = wanted.metadata
         # A secret is read without its values, so writing it back must not erase them.
@@ -71,6 +74,7 @@ class Secrets:
         )
 
     async def CreateSecret(self, request: Any, context: Any) -> Any:
+        check_parts(request, _PARTS_MAX)
         wanted, data = _wanted(request, request.type or OPAQUE), dict(request.data)
         refuse_violations(self._violations(wanted, data, None))
         if (wanted.metadata.namespace, wanted.metadata.name) in self._backend.state.table(SecretRecord):
@@ -79,6 +83,7 @@ class Secrets:
         return secret_pb2.CreateSecretResponse(secret=_shown(self._backend.state, wanted, result))
 
     async def UpdateSecret(self, request: Any, context: Any) -> Any:
+        check_parts(request, _PARTS_MAX)
         name, data = required(request.name, "name"), dict(request.data)
         expected = request.expected_revision if request.HasField("expected_revision") else None
 

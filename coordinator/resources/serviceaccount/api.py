@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 from typing import Any, Final
 
 from cloudless.api.v1 import serviceaccount_pb2
-from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.resources.apitoken import api as api_tokens
 from cloudless.coordinator.resources.login import api as login
 from cloudless.coordinator.resources.serviceaccount import tokens
@@ -27,7 +27,7 @@ from cloudless.coordinator.rpc.backend import Backend, refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
-from cloudless.core import defaults
+from cloudless.coordinator.rpc.request_reading import read_manifest
 from cloudless.core.spec import Metadata
 from cloudless.core.validation import validate_metadata
 from cloudless.errors import NotFound
@@ -45,11 +45,7 @@ class ServiceAccounts:
         self._backend = backend
 
     async def PutServiceAccount(self, request: Any, context: Any) -> Any:
-        metadata, spec = (
-            defaults.metadata_of(from_proto(request.metadata, Metadata)),
-            from_proto(request.spec, ServiceAccountSpec),
-        )
-        refuse_violations(validate_service_account(metadata, spec))
+        metadata, spec = await read_manifest(request, ServiceAccountSpec, validate_service_account)
         put = PutServiceAccount(
             metadata, spec, request.expected_revision if request.HasField("expected_revision") else None
         )

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 from typing import Any, Final
 
 from cloudless.api.v1 import volumesnapshot_pb2 as pb
-from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.volumes.snapshots import SNAPSHOTS, capture_obstacle
 from cloudless.coordinator.resources.volumesnapshot import task_api, transfer_api
@@ -27,7 +27,7 @@ from cloudless.coordinator.rpc.backend import Backend, refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
-from cloudless.core import defaults
+from cloudless.coordinator.rpc.request_reading import read_manifest
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.core.validation import validate_metadata
@@ -48,9 +48,7 @@ class VolumeSnapshots:
         self._backend = backend
 
     async def PutVolumeSnapshot(self, request: Any, context: Any) -> Any:
-        metadata = defaults.metadata_of(from_proto(request.metadata, Metadata))
-        spec = from_proto(request.spec, VolumeSnapshotSpec)
-        refuse_violations(validate_snapshot(metadata, spec))
+        metadata, spec = await read_manifest(request, VolumeSnapshotSpec, validate_snapshot)
         expected = request.expected_revision if request.HasField("expected_revision") else None
         put = PutVolumeSnapshot(metadata, spec, expected)
         if request.dry_run:

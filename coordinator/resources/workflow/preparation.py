@@ -16,6 +16,7 @@ from cloudless.coordinator.resources.workflow.state import PutWorkflow, StoredWo
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.backend import Backend, refuse_violations
 from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.rpc.request_reading import check_parts
 from cloudless.coordinator.rpc.services.admission import Admissions, role_in
 from cloudless.core import defaults, step_jobs
 from cloudless.core.quick import replace
@@ -65,6 +66,7 @@ class Preparation:
 def _compiled(request: Any) -> tuple[PutWorkflow, WorkflowSpec, tuple[str, ...]]:
     from cloudless.resources.workflow.compiler import compile_workflow  # a fabric without workflows never loads it
 
+    check_parts(request)
     metadata = defaults.metadata_of(convert.from_proto(request.metadata, Metadata))
     spec = convert.from_proto(request.spec, WorkflowSpec)
     compiled = compile_workflow(metadata, spec)

@@ -19,6 +19,7 @@ from cloudless.coordinator.rpc.access import (
 )
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
+from cloudless.coordinator.rpc.request_reading import SMALL_BYTES
 from cloudless.coordinator.rpc.services.admission import Admissions
 from cloudless.coordinator.rpc.services.port_forward_cp import Inside
 from cloudless.coordinator.rpc.services.rollouts import Rollouts
@@ -33,8 +34,11 @@ class WorkloadService(Workloads, Rollouts, Inside):
 
 def _decode_update(data: bytes) -> Any:
     """Updates are the most frequent write, and building a protobuf message for one costs as much as its handler.
-    Without data, returns the empty message that the HTTP gateway fills."""
-    return decode(data, Update, control_pb2.UpdateWorkloadRequest) if data else control_pb2.UpdateWorkloadRequest()
+    Without data, returns the empty message that the HTTP gateway fills. A large one is converted later, once
+    its caller is authorised."""
+    if 0 < len(data) <= SMALL_BYTES:
+        return decode(data, Update, control_pb2.UpdateWorkloadRequest)
+    return control_pb2.UpdateWorkloadRequest.FromString(data)
 
 
 SERVICER: Final = Servicer(

@@ -1,0 +1,65 @@
+"""Converts and validates requests. A large one may have millions of parts, so it is read in the work pool."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Any, Final, TypeVar
+
+from google.protobuf.message import Message
+
+from cloudless import work_pool
+from cloudless.api.v1.convert import from_proto
+from cloudless.coordinator.rpc.backend import refuse_violations
+from cloudless.coordinator.rpc.call import current
+from cloudless.core import defaults
+from cloudless.core.spec import Metadata
+from cloudless.core.violations import Violation
+from cloudless.errors import ResourceExhausted
+from cloudless.transcoding.statuses import TOO_LARGE
+
+T = TypeVar("T")
+
+SMALL_BYTES: Final = 1024  # a part can have two bytes, and take 30 microseconds to convert and validate
+PARTS_MAX: Final = 200_000  # each takes hundreds of bytes once it is converted
+
+
+async def read(request: Message, function: Callable[..., T], *args: Any) -> T:
+    """Calls `function(request, *args)`, which must be pure. Raises ResourceExhausted (TooLarge, SlowDown)."""
+    if (size_bytes := request.ByteSize()) <= SMALL_BYTES:
+        return function(request, *args)
+
+    def counted() -> T:
+        check_parts(request)
+        return function(request, *args)
+
+    return await work_pool.run(current().caller.share, counted, size_bytes=size_bytes)
+
+
+async def read_manifest(
+    request: Any, spec_type: type[T], validate: Callable[[Metadata, T], Iterable[Violation]]
+) -> tuple[Metadata, T]:
+    """The request's metadata, with its defaults, and spec. Raises as `read`, and InvalidArgument (InvalidSpec)."""
+
+    def valid(message: Any) -> tuple[Metadata, T]:
+        metadata = defaults.metadata_of(from_proto(message.metadata, Metadata))
+        spec = from_proto(message.spec, spec_type)
+        refuse_violations(validate(metadata, spec))
+        return metadata, spec
+
+    return await read(request, valid)
+
+
+def check_parts(request: Message, parts_max: int = PARTS_MAX) -> None:
+    """Parts are the entries of lists and maps, at any depth. Raises ResourceExhausted (TooLarge)."""
+    parts, todo = 0, [request]
+    while todo:
+        for field, value in todo.pop().ListFields():
+            parts += len(value) if field.is_repeated else 0
+            if parts > parts_max:
+                raise ResourceExhausted(
+                    f"the lists and maps of the request have more than {parts_max:,} entries",
+                    reason=TOO_LARGE,
+                    remedy="make it smaller, or split it into several requests",
+                )
+            if field.message_type is not None and not field.message_type.GetOptions().map_entry:
+                todo += value if field.is_repeated else [value]
