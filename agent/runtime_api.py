@@ -50,6 +50,16 @@ class Sandbox:
 
 
 @dataclass(frozen=True, slots=True)
+class ReplicaVolume:
+    """A mounted directory that is deleted with its replica. `marker` exists once the image's files are copied to it."""
+
+    path: str  # in the container
+    directory: Path
+    marker: Path
+    of_image: bool  # else it is an ephemeral volume
+
+
+@dataclass(frozen=True, slots=True)
 class ContainerView:
     """One container as the runtime sees it now. Times are wall clock ms, 0: not (yet)."""
 
@@ -64,7 +74,7 @@ class ContainerView:
     finished_at_ms: int = 0
     image_digest: str = ""
     image_health_check: HealthCheck | None = None  # of a running container that has a `health_check`
-    image_volumes: tuple[str, ...] = field(default=(), compare=False)  # paths of the image's VOLUMEs; from `list` only
+    volumes: tuple[ReplicaVolume, ...] = field(default=(), compare=False)  # from `list` only
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Collection, Sequence
 from typing import Final
 
-from cloudless.agent.runtime_api import ContainerStats, Runtime
+from cloudless.agent.runtime_api import ContainerStats, ReplicaVolume, Runtime
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.errors import CloudlessError
 
+_ENTRIES_MAX = 50_000  # that are looked at in one volume
 INTERVAL_MS_MIN: Final = 100
 INTERVAL_MS_MAX: Final = 5_000
 _AT_ONCE: Final = 8
@@ -41,14 +43,41 @@ async def measured(
 
 
 async def image_volumes(runtime: Runtime, replica_ids: Collection[str]) -> list[pb.ContainerUsage]:
-    """The image volumes of these replicas' containers, also of those that have exited. Raises as `Runtime.list`."""
+    """The image volumes of these replicas' containers, also of those that have exited, and which of those and of their
+    ephemeral volumes hold nothing of the application. Raises as `Runtime.list`."""
     return [
-        pb.ContainerUsage(replica_id=view.replica_id, container=view.name, image_volumes=view.image_volumes)
+        pb.ContainerUsage(
+            replica_id=view.replica_id,
+            container=view.name,
+            image_volumes=[each.path for each in view.volumes if each.of_image],
+            unwritten_volumes=[each.path for each in view.volumes if await asyncio.to_thread(is_unwritten, each)],
+        )
         for sandbox in await runtime.list()
         if sandbox.replica_id in replica_ids
         for view in sandbox.containers
-        if view.image_volumes
+        if view.volumes
     ]
+
+
+def is_unwritten(volume: ReplicaVolume) -> bool:
+    """Whether it has no file but the image's own, unchanged. False if in doubt. It goes by ctime, which a container
+    cannot set. Blocks."""
+    try:
+        seeded_ns = volume.marker.stat().st_ctime_ns if volume.marker.exists() else 0
+        directories, seen = [str(volume.directory)], 0
+        while directories:
+            with os.scandir(directories.pop()) as entries:
+                for entry in entries:
+                    seen += 1
+                    if seen > _ENTRIES_MAX:
+                        return False
+                    if entry.is_dir(follow_symlinks=False):
+                        directories.append(entry.path)
+                    elif entry.stat(follow_symlinks=False).st_ctime_ns > seeded_ns:
+                        return False
+    except OSError:
+        return False
+    return True
 
 
 async def _read(

@@ -56,13 +56,17 @@ class Client(Connection):
         return Resources(self._transport, Collection(kind_of(cls), cls, self.namespace))
 
     def apply(
-        self, *manifests: _writes.Manifests, namespace: str | None = None, dry_run: bool = False
+        self,
+        *manifests: _writes.Manifests,
+        namespace: str | None = None,
+        dry_run: bool = False,
+        erase_data: bool = False,
     ) -> list[Applied]:
         """Creates or updates resources from YAML or JSON text, mappings, or the `Path`s of files. `namespace` is for
         manifests that name none. If a manifest is invalid, nothing is applied. If a coordinator refuses one, others may
-        have been applied."""
+        have been applied. Without `erase_data`, a change that erases an application's data is refused."""
         documents = _writes.read(manifests, namespace or self.namespace)
-        return run(self._transport, _writes.apply(documents, dry_run=dry_run))
+        return run(self._transport, _writes.apply(documents, dry_run=dry_run, erase_data=erase_data))
 
     def call(self, request: Message, response: type[M]) -> M:
         """Calls the unary RPC that takes this request, with failover and retries. A write is applied at most once."""
@@ -114,13 +118,18 @@ class Resources(Generic[T]):
 
 
 class Workloads(Resources[Workload]):
-    def scale(self, name: str, replicas: int, *, namespace: str | None = None) -> Workload:
-        steps = _workloads.change(self._collection, "ScaleWorkload", name, namespace, replicas=replicas)
+    def scale(self, name: str, replicas: int, *, namespace: str | None = None, erase_data: bool = False) -> Workload:
+        steps = _workloads.change(
+            self._collection, "ScaleWorkload", name, namespace, replicas=replicas, erase_data=erase_data
+        )
         return run(self._transport, steps)
 
-    def restart(self, name: str, *, namespace: str | None = None) -> Workload:
+    def restart(self, name: str, *, namespace: str | None = None, erase_data: bool = False) -> Workload:
         """Starts a rollout that replaces every replica."""
-        return run(self._transport, _workloads.change(self._collection, "RestartWorkload", name, namespace))
+        return run(
+            self._transport,
+            _workloads.change(self._collection, "RestartWorkload", name, namespace, erase_data=erase_data),
+        )
 
     def wait(
         self,

@@ -15,11 +15,11 @@ BATCH_MAX: Final = 500
 BATCH_BYTES_MAX: Final = 3 * 2**20  # below the transport's 4 MiB
 
 
-def workload_batches(documents: Sequence[Any], *, dry_run: bool) -> Iterator[Any]:
+def workload_batches(documents: Sequence[Any], *, dry_run: bool, erase_data: bool = False) -> Iterator[Any]:
     """The requests that apply the workloads, in order."""
     from cloudless.api.v1 import convert
 
-    batch = control_pb2.ApplyWorkloadsRequest(dry_run=dry_run)
+    batch = control_pb2.ApplyWorkloadsRequest(dry_run=dry_run, erase_data=erase_data)
     size = 0
     for document in documents:
         message = control_pb2.WorkloadManifest()
@@ -28,7 +28,7 @@ def workload_batches(documents: Sequence[Any], *, dry_run: bool) -> Iterator[Any
         bytes_more = message.ByteSize()
         if batch.workloads and (len(batch.workloads) >= BATCH_MAX or size + bytes_more > BATCH_BYTES_MAX):
             yield batch
-            batch, size = control_pb2.ApplyWorkloadsRequest(dry_run=dry_run), 0
+            batch, size = control_pb2.ApplyWorkloadsRequest(dry_run=dry_run, erase_data=erase_data), 0
         batch.workloads.append(message)
         size += bytes_more
     if batch.workloads:

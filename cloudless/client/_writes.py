@@ -61,9 +61,9 @@ def read(manifests: Sequence[Manifests], namespace: str) -> list[Document]:
     return [document for document in parsed.documents if document.kind is not NAMESPACE]
 
 
-def apply(documents: Sequence[Document], *, dry_run: bool) -> Steps[list[Applied]]:
+def apply(documents: Sequence[Document], *, dry_run: bool, erase_data: bool = False) -> Steps[list[Applied]]:
     yield from check_coordinators(documents)
-    calls = list(write_calls(documents, dry_run=dry_run))
+    calls = list(write_calls(documents, dry_run=dry_run, erase_data=erase_data))
     for _, each in calls:  # before the first write
         check_request_size(each.request)
     applied: list[Applied] = []
@@ -127,11 +127,14 @@ def check_coordinators(documents: Sequence[Document]) -> Steps[None]:
         check_schemas(members, documents, consequence=_NOTHING, program="client library")
 
 
-def write_calls(documents: Sequence[Document], *, dry_run: bool) -> Iterator[tuple[str, Call]]:
+def write_calls(
+    documents: Sequence[Document], *, dry_run: bool, erase_data: bool = False
+) -> Iterator[tuple[str, Call]]:
     for kind, group in groupby(documents, key=lambda document: document.kind):
         if kind is WORKLOAD:
             rpc = rpcs()["ApplyWorkloads"]
-            yield from ((kind.name, rpc.call(batch)) for batch in workload_batches(list(group), dry_run=dry_run))
+            batches = workload_batches(list(group), dry_run=dry_run, erase_data=erase_data)
+            yield from ((kind.name, rpc.call(batch)) for batch in batches)
             continue
         for document in group:
             write = _put_call(document)

@@ -50,6 +50,7 @@ class Pasted(Form, frozen=True):
     namespace: str = ""
     project: str = ""
     variables: dict[str, str] = {}
+    erase: bool = False  # protected data
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,7 +148,8 @@ async def _serve(exchange: Exchange, *, dry_run: bool) -> web.Response:
             check_schemas(members, documents, consequence=_NOTHING, program="console")
         deployed = _Deployed(api, loop, warnings)
         await asyncio.to_thread(deployed.check, parsed)
-        calls = await loop.run_in_executor(_PARSER, lambda: list(write_calls(documents, dry_run=dry_run)))
+        writes = write_calls(documents, dry_run=dry_run, erase_data=pasted.erase)
+        calls = await loop.run_in_executor(_PARSER, list, writes)
         result["resources"] = await _write(api, calls, dry_run=dry_run)
         if not any("error" in each for each in result["resources"]):
             for kind, space, name in await asyncio.to_thread(former_routes, deployed, parsed):

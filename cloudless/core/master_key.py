@@ -6,7 +6,10 @@ mirror `proto/cloudless/api/v1/master_key.proto` field for field.
 
 from __future__ import annotations
 
+from typing import Annotated
+
 from cloudless.core.quick import quick_frozen
+from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
 
 
@@ -40,6 +43,7 @@ class MasterKeys:
     answers: tuple[CoordinatorReport, ...] = ()  # on the candidate; an empty text confirms it
     purge_index: int = 0  # entries up to here may hold data under a former root key; 0: none do
     purged: tuple[CoordinatorReport, ...] = ()  # the text names copies that the operator must remove
+    delete_backups: Annotated[bool, Since(17)] = False  # the purge also deletes the scheduled backups
 
 
 @quick_frozen

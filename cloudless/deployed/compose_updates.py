@@ -72,19 +72,10 @@ def _note_upgrade(deployed: Deployed, mine: Manifest, stored: WorkloadSpec) -> N
     if not compose_upgrade.is_first_translation(stored) or compose_upgrade.is_first_translation(mine.spec):
         return
     name = f"workload/{mine.metadata.name}"
-    lasting = {each.name for each in mine.spec.volumes if each.persistent is not None}
-    ephemeral = {mount.mount_path for mount in stored.containers[0].volume_mounts}
-    paths = ", ".join(
-        path for (_, path), (own, _, _) in _mounts(mine.spec).items() if own in lasting and path in ephemeral
-    )
     if compose_upgrade.as_first_translated(defaults.spec_of(mine.spec), stored):
         deployed.note(
             f"note: {name} keeps the limits, restarts and other defaults of an earlier release until it changes"
         )
-        if paths:
-            deployed.note(f"warning: its next change erases {paths} once; save the data first with `cloudlessctl cp`")
-    elif paths:
-        deployed.note(f"warning: an earlier release created {name}, so this update erases {paths}; later ones keep it")
 
 
 def superseded(deployed: Deployed, read: Parsed, *, keep_used: bool = True) -> list[tuple[str, str]]:

@@ -141,9 +141,9 @@ class ScheduledBackups:
             if await asyncio.to_thread(coverage.fabric_changed_at_ms, snapshot.state) > self._covered_ms:
                 return
 
-    async def purge(self, index: int) -> list[str]:
-        """Deletes the backups in the data directory that were taken up to this entry, after writing a new one. Returns
-        the copies that are left for the operator to delete, in words. Raises CloudlessError, OSError."""
+    async def purge(self, index: int, *, delete: bool) -> list[str]:
+        """Writes a new backup. With `delete`, then deletes those in the data directory that were taken up to this
+        entry. Returns the copies that are left for the operator to delete, in words. Raises CloudlessError, OSError."""
         async with self._writing:
             default, own = (self._data_dir / FOLDER).resolve(), self._folder.directory.resolve()
             inside = {default, own} if own.is_relative_to(self._data_dir.resolve()) else {default}
@@ -155,9 +155,11 @@ class ScheduledBackups:
                 now_ms = max(self._clock.now_ms(), newest.made_at_ms + 1000 if newest else 0)
                 async with read_contents(self._store, self._read_identity, self._clock) as made:
                     self._newest = await self._write(made, now_ms)
-            for path in old:
+            for path in old if delete else ():
                 path.unlink(missing_ok=True)
             left = [str(path) for path in await asyncio.to_thread(purge.recoveries_up_to, self._data_dir, index)]
+            if not delete:
+                left += [f"the earlier backups in {each}" for each in sorted({path.parent for path in old})]
             if self._s3.endpoint:
                 self._uploads.poke()
                 left.append(f"the earlier backups in s3://{self._s3.bucket}/{self._s3.prefix}")

@@ -26,6 +26,9 @@ Container = Annotated[
     str, typer.Option("-c", "--container", metavar="NAME", help="Container name; the first container by default.")
 ]
 IgnoreNotFound = Annotated[bool, typer.Option("--ignore-not-found", help="Succeed if the resource does not exist.")]
+EraseData = Annotated[
+    bool, typer.Option("--erase-data", help="Go on even if that erases data which is in no persistent volume.")
+]
 Watch = Annotated[bool, typer.Option("-w", "--watch", help="Watch for changes.")]
 Timeout = Annotated[str, typer.Option("--timeout", metavar="DURATION", help="How long to wait.")]
 

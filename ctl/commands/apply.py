@@ -12,6 +12,7 @@ import typer
 from cloudless.api.v1 import control_pb2
 from cloudless.client._manifests import workload_batches
 from cloudless.compose_settings import ComposeSettings
+from cloudless.core.labels import COMPOSE_SERVICE
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
@@ -27,7 +28,7 @@ from cloudless.ctl.resources.workload import status as verdicts
 from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.ctl.resources.workload.deployed import DeployedResources
 from cloudless.deployed import compose_updates, kubernetes_kinds
-from cloudless.errors import BY_CODE, CloudlessError, Internal
+from cloudless.errors import BY_CODE, CloudlessError, FailedPrecondition, Internal
 from cloudless.request_size import check_request_size
 from cloudless.resources import KINDS, NAMESPACE, WORKLOAD
 
@@ -72,6 +73,7 @@ def apply(
             "their volumes. Without it, the apply is refused and lists them.",
         ),
     ] = False,
+    erase_data: options.EraseData = False,
     format: Annotated[
         str, typer.Option("-o", "--output", metavar="FORMAT", help="table, name, json or yaml.")
     ] = "table",
@@ -110,10 +112,12 @@ def apply(
         from cloudless.ctl.commands.image import compose_builds
 
         read = compose_builds.without_building(app, read) if no_build or server else compose_builds.build(app, read)
-    batches = list(workload_batches(read.manifests, dry_run=server))
+    batches = list(workload_batches(read.manifests, dry_run=server, erase_data=erase_data))
     for batch in batches:  # before the first write
         check_request_size(batch)
     compose_updates.check(deployed, read, consequence=_NOTHING)
+    if not erase_data and not server:
+        _refuse_erasure(app, [each for each in read.manifests if COMPOSE_SERVICE in each.metadata.labels])
     changed_files.note_changes(app, read)
     superseded = compose_updates.superseded(deployed, read)
     changes = nodes.changes(app, read.nodes, consequence=_NOTHING)
@@ -158,6 +162,19 @@ def apply(
         for line in published:
             app.print(line)
     return failure
+
+
+def _refuse_erasure(app: App, workloads: Sequence[Document]) -> None:
+    """The coordinator refuses each such workload by itself, but by then the rest of its project would be applied."""
+    refused = [
+        outcome
+        for batch in workload_batches(workloads, dry_run=True)
+        for outcome in app.client.call("Workload", "ApplyWorkloads", batch, write=True).outcomes
+        if outcome.error_reason == "DataAtStake"
+    ]
+    if refused:
+        message = "; ".join(f"workload/{each.name}: {each.error_message}" for each in refused[:LINES_MAX])
+        raise FailedPrecondition(message + _NOTHING, reason=refused[0].error_reason, remedy=refused[0].error_remedy)
 
 
 def _published(app: App, applied: Sequence[_Beside]) -> list[str]:

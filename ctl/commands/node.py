@@ -133,6 +133,7 @@ def drain(
     names: _Names,
     wait: Annotated[bool, typer.Option("--wait/--no-wait", help="Wait until the node runs no replicas.")] = True,
     timeout: options.Timeout = "10m",
+    erase_data: options.EraseData = False,
     format: options.DataOutput = "table",
 ) -> None:
     """Move replicas off nodes, respecting minAvailable and disruption budgets.
@@ -141,7 +142,8 @@ def drain(
 
     Persistent volumes move with their replicas, which pause while the last changes are sent. If a volume cannot move,
     its replicas stop, and start again when the node is uncordoned.
-    Ephemeral and image volumes are erased with the replicas that move.
+    Ephemeral volumes are erased with the replicas that move. A drain that would erase what an application wrote to a
+    VOLUME of its image needs --erase-data.
 
     Chunks of the object store are copied to other holders first, if there are any that can take them.
 
@@ -153,7 +155,7 @@ def drain(
     drains = []
     for name in names:
         erased = erased_with_replicas(app, _bare(name))  # afterwards they may be gone already
-        view = update(app, name, cordoned=True, draining=True)
+        view = update(app, name, cordoned=True, draining=True, erase_data=erase_data)
         drains.append(Drain(app, view.node, erased, quiet=format != "table"))
         drains[-1].announce()
     for each in drains if wait else ():
@@ -179,6 +181,7 @@ def label(
     *,
     name: Annotated[str, typer.Argument(metavar="NODE", autocompletion=options.names_of("node"))],
     labels: Annotated[tuple[str, ...], typer.Argument(metavar="KEY=VALUE... KEY-...")],
+    erase_data: options.EraseData = False,
 ) -> None:
     """Set labels (KEY=VALUE) and remove them (KEY-).
 
@@ -186,7 +189,7 @@ def label(
     cloudlessctl node label pi-1 disk=ssd owner-
     """
     changed, removed = label_changes(labels)
-    view = update(app, name, set_labels=changed, remove_labels=removed)
+    view = update(app, name, set_labels=changed, remove_labels=removed, erase_data=erase_data)
     app.print(f"node/{view.node.id} labelled")
 
 
@@ -196,6 +199,7 @@ def taint(
     *,
     name: Annotated[str, typer.Argument(metavar="NODE", autocompletion=options.names_of("node"))],
     taints: Annotated[tuple[str, ...], typer.Argument(metavar="KEY[=VALUE]:EFFECT... KEY-...")],
+    erase_data: options.EraseData = False,
 ) -> None:
     """Set taints (KEY=VALUE:EFFECT) and remove them (KEY-).
 
@@ -217,7 +221,7 @@ def taint(
             )
         key, _, value = pair.partition("=")
         changed.append(types_pb2.Taint(key=key, value=value, effect=_EFFECTS[effect]))
-    view = update(app, name, set_taints=changed, remove_taints=removed)
+    view = update(app, name, set_taints=changed, remove_taints=removed, erase_data=erase_data)
     app.print(f"node/{view.node.id} tainted")
 
 
@@ -286,7 +290,9 @@ def _remove(app: App, name: str, *, force: bool, abandon: bool, abandon_objects:
     with suppress(NotFound):  # the removal says so, with what may have been meant
         found = exact_node(app, name).node
         volumes, chunks = volumes_on(app, found), held_chunks(app, found, current=True)
-    request = control_pb2.RemoveNodeRequest(id=name, force=force, abandon_volumes=abandon)
+    request = control_pb2.RemoveNodeRequest(
+        id=name, force=force, abandon_volumes=abandon, abandon_objects=abandon_objects
+    )
     try:
         if not abandon_objects:
             refuse_last_copy(name, chunks)

@@ -196,7 +196,8 @@ def _print(app: App, answer: Any, format: str) -> None:
 def _data_table(app: App, data: Sequence[Any]) -> None:
     rows = [
         [each.name or "not reported", each.kind, each.effect, each.node_id,
-         f"{rough_bytes(each.used_bytes)} of {rough_bytes(each.size_bytes)}" if each.size_bytes else "-",
+         f"{rough_bytes(each.used_bytes)} of {rough_bytes(each.size_bytes)}" if each.size_bytes
+         else f"{each.chunks:,} chunks" if each.chunks else "-",
          each.replica_id or ",".join(each.workloads) or "-"]
         for each in data[:LINES_MAX]
     ]  # fmt: skip
@@ -208,6 +209,8 @@ def _data_table(app: App, data: Sequence[Any]) -> None:
         app.note(
             "warning: ephemeral and image volumes are erased with their replica; only persistent volumes keep data"
         )
+    if any(each.effect == "erased" and each.protected for each in data):
+        app.note("warning: some of them may hold an application's data, so `apply` and `drain` need --erase-data")
 
 
 def _tables(app: App, changes: Sequence[Any], workloads: Sequence[Any]) -> None:

@@ -37,14 +37,14 @@ def _keys(app: App, names: tuple[str, ...]) -> list[tuple[str, str]]:
 
 
 @command("restart")
-def restart(app: App, *, names: _Names) -> None:
+def restart(app: App, *, names: _Names, erase_data: options.EraseData = False) -> None:
     """Replace all replicas with a new rollout.
 
     \b
     cloudlessctl rollout restart web
     """
     for namespace, name in _keys(app, names):
-        request = control_pb2.RestartWorkloadRequest(namespace=namespace, name=name)
+        request = control_pb2.RestartWorkloadRequest(namespace=namespace, name=name, erase_data=erase_data)
         app.client.call("Workload", "RestartWorkload", request, write=True)
         app.print(f"workload/{name} restarted")
 
@@ -157,11 +157,17 @@ def _print_history(app: App, revisions: list[Any], workload: Any, no_headers: bo
     table.show(app, ["GENERATION", "AGE", "RUNS", "CAUSE", ""], rows, show_header=not no_headers)
 
 
-def _control(app: App, names: tuple[str, ...], action: str, to_generation: int = 0) -> list[Any]:
+def _control(
+    app: App, names: tuple[str, ...], action: str, to_generation: int = 0, *, erase_data: bool = False
+) -> list[Any]:
     changed = []
     for namespace, name in _keys(app, names):
         request = control_pb2.ControlRolloutRequest(
-            namespace=namespace, name=name, action=f"ROLLOUT_ACTION_{action.upper()}", to_generation=to_generation
+            namespace=namespace,
+            name=name,
+            action=f"ROLLOUT_ACTION_{action.upper()}",
+            to_generation=to_generation,
+            erase_data=erase_data,
         )
         workload = app.client.call("Workload", "ControlRollout", request, write=True).workload
         how = f" as generation {workload.generation}" if action == "Undo" else ""
@@ -195,6 +201,7 @@ def undo(
     ] = 0,
     wait: Annotated[bool, typer.Option("--wait", help="Wait until every replica is ready.")] = False,
     timeout: options.Timeout = "5m",
+    erase_data: options.EraseData = False,
 ) -> None:
     """Roll back to an earlier generation, as a new rollout.
 
@@ -203,7 +210,7 @@ def undo(
     cloudlessctl rollout undo web --to-revision 3
     """
     timeout_ms = duration_ms(timeout, "--timeout")
-    changed = _control(app, names, "Undo", to_revision)
+    changed = _control(app, names, "Undo", to_revision, erase_data=erase_data)
     if wait:
         keys = [(workload.metadata.namespace, workload.metadata.name) for workload in changed]
         waiting.available(app, keys, timeout_ms=timeout_ms, done=lambda found: None)

@@ -29,6 +29,7 @@ def scale(
     ],
     wait: Annotated[bool, typer.Option("--wait", help="Wait until that many replicas are ready.")] = False,
     timeout: options.Timeout = "5m",
+    erase_data: options.EraseData = False,
 ) -> None:
     """Set a workload's number of replicas.
 
@@ -41,7 +42,9 @@ def scale(
     for kind, name in targets(words, default_type="workload"):
         if resources.find(kind) is not WORKLOAD:
             raise usage(f"{kind}/{name} cannot be scaled", "only workloads can be scaled")
-        request = control_pb2.ScaleWorkloadRequest(namespace=app.namespace, name=name, replicas=replicas)
+        request = control_pb2.ScaleWorkloadRequest(
+            namespace=app.namespace, name=name, replicas=replicas, erase_data=erase_data
+        )
         app.client.call("Workload", "ScaleWorkload", request, write=True)
         app.print(f"workload/{name} scaled to {replicas}")
         keys.append((app.namespace, name))

@@ -133,6 +133,33 @@ def test_the_volume_of_a_compose_services_image_is_kept(fabric: LocalFabric) -> 
         fabric.ctl("delete", "workload", "store", "--volumes", "--wait")
 
 
+def test_what_was_written_to_an_image_volume_is_erased_only_with_the_flag(fabric: LocalFabric) -> None:
+    first, second = workload("db"), workload("db", "exec sleep 99999")
+    apply(fabric, first)
+    apply(fabric, second)  # nothing is written yet
+    until(fabric, "one replica", lambda: len(fabric.get("replicas")) == 1)
+    fabric.ctl("exec", "workload/db", "--", "sh", "-c", "echo rows > /data/db")
+    until(fabric, "the plan", lambda: "--erase-data" in fabric.ctl("plan", "-f", "-", stdin=first).stderr)
+    for words in ("apply -f -", "rollout restart db", "rollout undo db", "scale db --replicas 0", "drain n1"):
+        refused = fabric.ctl(*words.split(), stdin=first, check=False)
+        assert (refused.returncode, "/data of replica db-" in refused.stderr) == (1, True), refused.stderr
+    assert fabric.ctl("exec", "workload/db", "--", "cat", "/data/db").stdout == "rows\n"
+    assert "configured" in fabric.ctl("apply", "-f", "-", "--erase-data", stdin=first).stdout
+
+
+def test_a_compose_service_without_room_for_a_volume_refuses_the_whole_update(fabric: LocalFabric) -> None:
+    def project(version: int) -> str:
+        document = json.loads(compose(version))
+        document["services"]["store"]["scale"] = 2  # the node lends room for one volume
+        return json.dumps(document)
+
+    apply(fabric, project(1))
+    fabric.ctl("exec", "workload/store", "--", "sh", "-c", "echo samples > /data/db")
+    refused = fabric.ctl("apply", "-f", "-", stdin=project(2), check=False)
+    assert ("/data of replica" in refused.stderr, "nothing was applied" in refused.stderr) == (True, True)
+    assert "configured" in fabric.ctl("apply", "-f", "-", "--erase-data", stdin=project(2)).stdout
+
+
 def test_plan_drain_simulate_and_remove_name_a_persistent_volume(fabric: LocalFabric) -> None:
     if why := filesystems.why_unavailable():
         missing(f"volumes: {why}")

@@ -137,7 +137,7 @@ async def test_after_a_migration_no_file_of_any_coordinator_yields_a_secret(tmp_
         assert (await call(first, "GetMasterKeyInfo")).source == "derived"
 
         shutil.copy(tmp_path / "master.key", tmp_path / "other.key")
-        assert (await call(first, "MigrateMasterKey")).begun
+        assert (await call(first, "MigrateMasterKey", delete_backups=True)).begun
         await cluster.applied(first.store.snapshot.index, timeout_s=PATIENCE_S)
         await settled(*cluster.members.values())
         assert not (await call(first, "MigrateMasterKey")).begun
@@ -187,6 +187,19 @@ async def test_a_rotation_survives_the_kill_of_the_leader(tmp_path: Path, monkey
         assert [readable(each) for each in survivors] == [VALUES] * 2
         info = await call(survivors[0], "GetMasterKeyInfo")
         assert (info.master_key, info.versions, info.stale_versions, info.source) == (2, 3, 0, "file")
+
+
+async def test_a_migration_keeps_and_names_earlier_backups_unless_it_is_told_to_delete_them(tmp_path: Path) -> None:
+    engine = {"store__engine": "single"}
+    async with running_coordinator(tmp_path, **engine) as first:
+        folder = first.config.data_dir / "backups"
+        await eventually(lambda: list(folder.glob("*.backup")), what="a backup", timeout_s=PATIENCE_S)
+    earlier = set(folder.glob("*.backup"))
+    async with running_coordinator(tmp_path, master_key__source=key_file(tmp_path / "master.key"), **engine) as second:
+        assert (await call(second, "MigrateMasterKey")).begun
+        await settled(second)
+        assert str(folder) in " ".join((await call(second, "GetMasterKeyInfo")).remaining_copies)
+    assert earlier < set(folder.glob("*.backup"))
 
 
 async def test_a_restore_needs_the_key_and_the_key_can_be_changed(tmp_path: Path) -> None:

@@ -8,6 +8,7 @@ import json
 import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import Final
 
 import structlog
@@ -15,20 +16,27 @@ import structlog
 from cloudless.agent.runtime.containerd import cgroups, labels, spec
 from cloudless.agent.runtime.containerd.api import containers_pb2, process_pb2
 from cloudless.agent.runtime.containerd.tasks import Tasks
-from cloudless.agent.runtime_api import ContainerView
+from cloudless.agent.runtime_api import ContainerView, ReplicaVolume
 from cloudless.errors import FailedPrecondition, NotFound
 
 log = structlog.get_logger(__name__)
 
 _LOCK_PATIENCE_S: Final = 2.0  # of a look at everything, for an operation on one replica
-_IMAGE_VOLUME: Final = re.compile(rb"/layers/[^/]+/volumes/[0-9a-f]{32}")  # as `Storage.image_volume` names it
+# The directories of `Storage.image_volume` and `Storage.volume`, after the replica's.
+_VOLUME: Final = r"/(?:layers/([^/]+)/)?volumes/([a-z0-9-]+)"
+_ANY_VOLUME: Final = re.compile(_VOLUME.encode() + b'"')
 
 
-def _image_volumes(record: containers_pb2.Container) -> tuple[str, ...]:
-    if not _IMAGE_VOLUME.search(record.spec.value):  # most have none, and every look at the node comes here
+def _volumes(record: containers_pb2.Container, replica_id: str) -> tuple[ReplicaVolume, ...]:
+    if not _ANY_VOLUME.search(record.spec.value):  # most have none, and every look at the node comes here
         return ()
-    mounts = json.loads(record.spec.value).get("mounts", ())
-    return tuple(each["destination"] for each in mounts if _IMAGE_VOLUME.search(each.get("source", "").encode()))
+    found = []
+    for mount in json.loads(record.spec.value).get("mounts", ()):
+        if match := re.fullmatch(f"(.*/{re.escape(replica_id)}){_VOLUME}", mount.get("source", "")):
+            replica, container, name = match.groups()
+            marker = Path(replica, "seeded", f"{container}.{name}" if container else name)
+            found.append(ReplicaVolume(mount["destination"], Path(match[0]), marker, of_image=bool(container)))
+    return tuple(found)
 
 
 class Containers:
@@ -121,8 +129,8 @@ class Containers:
         and did not end is looked at again, because containerd leaves slow shims out of its list. An operation on the
         replica that hangs does not keep the others from being seen."""
         view = await self._look(record, task)
-        paths = _image_volumes(record)
-        return replace(view, image_volumes=paths) if view is not None and paths else view
+        volumes = _volumes(record, view.replica_id) if view is not None else ()
+        return replace(view, volumes=volumes) if view is not None and volumes else view
 
     async def _look(self, record: containers_pb2.Container, task: process_pb2.Process | None) -> ContainerView | None:
         lost = task is None and labels.read_exit(record.labels) is None and record.id not in self._starting

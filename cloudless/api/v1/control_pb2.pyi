@@ -285,7 +285,7 @@ class WatchNodesResponse(_message.Message):
     def __init__(self, node: _Optional[_Union[NodeView, _Mapping]] = ..., deleted_id: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
 
 class UpdateNodeRequest(_message.Message):
-    __slots__ = ("id", "cordoned", "draining", "set_labels", "remove_labels", "set_taints", "remove_taints")
+    __slots__ = ("id", "cordoned", "draining", "set_labels", "remove_labels", "set_taints", "remove_taints", "erase_data")
     class SetLabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -300,6 +300,7 @@ class UpdateNodeRequest(_message.Message):
     REMOVE_LABELS_FIELD_NUMBER: _ClassVar[int]
     SET_TAINTS_FIELD_NUMBER: _ClassVar[int]
     REMOVE_TAINTS_FIELD_NUMBER: _ClassVar[int]
+    ERASE_DATA_FIELD_NUMBER: _ClassVar[int]
     id: str
     cordoned: bool
     draining: bool
@@ -307,7 +308,8 @@ class UpdateNodeRequest(_message.Message):
     remove_labels: _containers.RepeatedScalarFieldContainer[str]
     set_taints: _containers.RepeatedCompositeFieldContainer[_types_pb2.Taint]
     remove_taints: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, id: _Optional[str] = ..., cordoned: bool = ..., draining: bool = ..., set_labels: _Optional[_Mapping[str, str]] = ..., remove_labels: _Optional[_Iterable[str]] = ..., set_taints: _Optional[_Iterable[_Union[_types_pb2.Taint, _Mapping]]] = ..., remove_taints: _Optional[_Iterable[str]] = ...) -> None: ...
+    erase_data: bool
+    def __init__(self, id: _Optional[str] = ..., cordoned: bool = ..., draining: bool = ..., set_labels: _Optional[_Mapping[str, str]] = ..., remove_labels: _Optional[_Iterable[str]] = ..., set_taints: _Optional[_Iterable[_Union[_types_pb2.Taint, _Mapping]]] = ..., remove_taints: _Optional[_Iterable[str]] = ..., erase_data: bool = ...) -> None: ...
 
 class UpdateNodeResponse(_message.Message):
     __slots__ = ("node",)
@@ -316,14 +318,16 @@ class UpdateNodeResponse(_message.Message):
     def __init__(self, node: _Optional[_Union[NodeView, _Mapping]] = ...) -> None: ...
 
 class RemoveNodeRequest(_message.Message):
-    __slots__ = ("id", "force", "abandon_volumes")
+    __slots__ = ("id", "force", "abandon_volumes", "abandon_objects")
     ID_FIELD_NUMBER: _ClassVar[int]
     FORCE_FIELD_NUMBER: _ClassVar[int]
     ABANDON_VOLUMES_FIELD_NUMBER: _ClassVar[int]
+    ABANDON_OBJECTS_FIELD_NUMBER: _ClassVar[int]
     id: str
     force: bool
     abandon_volumes: bool
-    def __init__(self, id: _Optional[str] = ..., force: bool = ..., abandon_volumes: bool = ...) -> None: ...
+    abandon_objects: bool
+    def __init__(self, id: _Optional[str] = ..., force: bool = ..., abandon_volumes: bool = ..., abandon_objects: bool = ...) -> None: ...
 
 class RemoveNodeResponse(_message.Message):
     __slots__ = ()
@@ -344,14 +348,16 @@ class CreateWorkloadResponse(_message.Message):
     def __init__(self, workload: _Optional[_Union[_types_pb2.Workload, _Mapping]] = ...) -> None: ...
 
 class UpdateWorkloadRequest(_message.Message):
-    __slots__ = ("metadata", "spec", "expected_revision")
+    __slots__ = ("metadata", "spec", "expected_revision", "erase_data")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_REVISION_FIELD_NUMBER: _ClassVar[int]
+    ERASE_DATA_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: _spec_pb2.WorkloadSpec
     expected_revision: int
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ...) -> None: ...
+    erase_data: bool
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ..., expected_revision: _Optional[int] = ..., erase_data: bool = ...) -> None: ...
 
 class UpdateWorkloadResponse(_message.Message):
     __slots__ = ("workload",)
@@ -368,12 +374,14 @@ class WorkloadManifest(_message.Message):
     def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[_spec_pb2.WorkloadSpec, _Mapping]] = ...) -> None: ...
 
 class ApplyWorkloadsRequest(_message.Message):
-    __slots__ = ("workloads", "dry_run")
+    __slots__ = ("workloads", "dry_run", "erase_data")
     WORKLOADS_FIELD_NUMBER: _ClassVar[int]
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
+    ERASE_DATA_FIELD_NUMBER: _ClassVar[int]
     workloads: _containers.RepeatedCompositeFieldContainer[WorkloadManifest]
     dry_run: bool
-    def __init__(self, workloads: _Optional[_Iterable[_Union[WorkloadManifest, _Mapping]]] = ..., dry_run: bool = ...) -> None: ...
+    erase_data: bool
+    def __init__(self, workloads: _Optional[_Iterable[_Union[WorkloadManifest, _Mapping]]] = ..., dry_run: bool = ..., erase_data: bool = ...) -> None: ...
 
 class ApplyOutcome(_message.Message):
     __slots__ = ("namespace", "name", "changed", "error_code", "error_message", "revision", "error_reason", "error_remedy")
@@ -468,14 +476,16 @@ class WatchWorkloadsResponse(_message.Message):
     def __init__(self, workload: _Optional[_Union[_types_pb2.Workload, _Mapping]] = ..., deleted_namespace: _Optional[str] = ..., deleted_name: _Optional[str] = ..., revision: _Optional[int] = ..., synced: bool = ...) -> None: ...
 
 class ScaleWorkloadRequest(_message.Message):
-    __slots__ = ("namespace", "name", "replicas")
+    __slots__ = ("namespace", "name", "replicas", "erase_data")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     REPLICAS_FIELD_NUMBER: _ClassVar[int]
+    ERASE_DATA_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     replicas: int
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., replicas: _Optional[int] = ...) -> None: ...
+    erase_data: bool
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., replicas: _Optional[int] = ..., erase_data: bool = ...) -> None: ...
 
 class ScaleWorkloadResponse(_message.Message):
     __slots__ = ("workload",)
@@ -484,12 +494,14 @@ class ScaleWorkloadResponse(_message.Message):
     def __init__(self, workload: _Optional[_Union[_types_pb2.Workload, _Mapping]] = ...) -> None: ...
 
 class RestartWorkloadRequest(_message.Message):
-    __slots__ = ("namespace", "name")
+    __slots__ = ("namespace", "name", "erase_data")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
+    ERASE_DATA_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+    erase_data: bool
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., erase_data: bool = ...) -> None: ...
 
 class RestartWorkloadResponse(_message.Message):
     __slots__ = ("workload",)
@@ -1143,16 +1155,18 @@ class BackupResponse(_message.Message):
     def __init__(self, data: _Optional[bytes] = ..., total_bytes: _Optional[int] = ...) -> None: ...
 
 class ControlRolloutRequest(_message.Message):
-    __slots__ = ("namespace", "name", "action", "to_generation")
+    __slots__ = ("namespace", "name", "action", "to_generation", "erase_data")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     ACTION_FIELD_NUMBER: _ClassVar[int]
     TO_GENERATION_FIELD_NUMBER: _ClassVar[int]
+    ERASE_DATA_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     action: _types_pb2.RolloutAction
     to_generation: int
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., action: _Optional[_Union[_types_pb2.RolloutAction, str]] = ..., to_generation: _Optional[int] = ...) -> None: ...
+    erase_data: bool
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., action: _Optional[_Union[_types_pb2.RolloutAction, str]] = ..., to_generation: _Optional[int] = ..., erase_data: bool = ...) -> None: ...
 
 class ControlRolloutResponse(_message.Message):
     __slots__ = ("workload",)
@@ -1246,7 +1260,7 @@ class PlannedVolume(_message.Message):
     def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., size_bytes: _Optional[int] = ..., node: _Optional[str] = ...) -> None: ...
 
 class DataAtStake(_message.Message):
-    __slots__ = ("namespace", "kind", "name", "effect", "node_id", "workloads", "replica_id", "size_bytes", "used_bytes")
+    __slots__ = ("namespace", "kind", "name", "effect", "node_id", "workloads", "replica_id", "size_bytes", "used_bytes", "protected", "chunks")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -1256,6 +1270,8 @@ class DataAtStake(_message.Message):
     REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
     SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
     USED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    PROTECTED_FIELD_NUMBER: _ClassVar[int]
+    CHUNKS_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     kind: str
     name: str
@@ -1265,7 +1281,9 @@ class DataAtStake(_message.Message):
     replica_id: str
     size_bytes: int
     used_bytes: int
-    def __init__(self, namespace: _Optional[str] = ..., kind: _Optional[str] = ..., name: _Optional[str] = ..., effect: _Optional[str] = ..., node_id: _Optional[str] = ..., workloads: _Optional[_Iterable[str]] = ..., replica_id: _Optional[str] = ..., size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ...) -> None: ...
+    protected: bool
+    chunks: int
+    def __init__(self, namespace: _Optional[str] = ..., kind: _Optional[str] = ..., name: _Optional[str] = ..., effect: _Optional[str] = ..., node_id: _Optional[str] = ..., workloads: _Optional[_Iterable[str]] = ..., replica_id: _Optional[str] = ..., size_bytes: _Optional[int] = ..., used_bytes: _Optional[int] = ..., protected: bool = ..., chunks: _Optional[int] = ...) -> None: ...
 
 class SimulateRequest(_message.Message):
     __slots__ = ("drop_nodes", "drop_zones", "at_ms")

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!cloudless/api/v1/master_key.proto\x12\x10\x63loudless.api.v1\x1a\x1b\x63loudless/api/v1/spec.proto\"T\n\x0b\x45xternalKey\x12\x0e\n\x06source\x18\x01 \x01(\t\x12\x0c\n\x04salt\x18\x02 \x01(\x0c\x12\r\n\x05\x63heck\x18\x03 \x01(\x0c\x12\x18\n\x10\x66irst_master_key\x18\x04 \x01(\x03\"9\n\x11\x43oordinatorReport\x12\x16\n\x0e\x63oordinator_id\x18\x01 \x01(\t\x12\x0c\n\x04text\x18\x02 \x01(\t\"\xeb\x02\n\nMasterKeys\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x10\n\x08revision\x18\x02 \x01(\x03\x12/\n\x08\x65xternal\x18\x03 \x03(\x0b\x32\x1d.cloudless.api.v1.ExternalKey\x12\x10\n\x08rotating\x18\x04 \x01(\x08\x12\x11\n\tmigrating\x18\x05 \x01(\x08\x12\x15\n\rrotated_at_ms\x18\x06 \x01(\x03\x12\x30\n\tcandidate\x18\x07 \x01(\x0b\x32\x1d.cloudless.api.v1.ExternalKey\x12\x34\n\x07\x61nswers\x18\x08 \x03(\x0b\x32#.cloudless.api.v1.CoordinatorReport\x12\x13\n\x0bpurge_index\x18\t \x01(\x03\x12\x33\n\x06purged\x18\n \x03(\x0b\x32#.cloudless.api.v1.CoordinatorReport\">\n\x10OfferExternalKey\x12*\n\x03key\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ExternalKey\"j\n\x0fReportMasterKey\x12\x33\n\x06report\x18\x01 \x01(\x0b\x32#.cloudless.api.v1.CoordinatorReport\x12\r\n\x05\x63heck\x18\x02 \x01(\x0c\x12\x13\n\x0bpurge_index\x18\x03 \x01(\x03\"\x1e\n\rBeginRotation\x12\r\n\x05\x63heck\x18\x01 \x01(\x0c\"a\n\x0fResealedVersion\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\r\n\x05nonce\x18\x03 \x01(\x0c\x12\x10\n\x08\x64\x61ta_key\x18\x04 \x01(\x0c\x12\x0c\n\x04\x64\x61ta\x18\x05 \x01(\x0c\"T\n\tSealedKey\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x12\n\nciphertext\x18\x03 \x01(\x0c\x12\x12\n\nmaster_key\x18\x04 \x01(\x03\">\n\x0bResealedKey\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05nonce\x18\x02 \x01(\x0c\x12\x12\n\nciphertext\x18\x03 \x01(\x0c\"\x85\x01\n\rResealSecrets\x12\x12\n\nmaster_key\x18\x01 \x01(\x03\x12\x33\n\x08versions\x18\x02 \x03(\x0b\x32!.cloudless.api.v1.ResealedVersion\x12+\n\x04keys\x18\x03 \x03(\x0b\x32\x1d.cloudless.api.v1.ResealedKey\"$\n\x0e\x46inishRotation\x12\x12\n\nmaster_key\x18\x01 \x01(\x03\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!cloudless/api/v1/master_key.proto\x12\x10\x63loudless.api.v1\x1a\x1b\x63loudless/api/v1/spec.proto\"T\n\x0b\x45xternalKey\x12\x0e\n\x06source\x18\x01 \x01(\t\x12\x0c\n\x04salt\x18\x02 \x01(\x0c\x12\r\n\x05\x63heck\x18\x03 \x01(\x0c\x12\x18\n\x10\x66irst_master_key\x18\x04 \x01(\x03\"9\n\x11\x43oordinatorReport\x12\x16\n\x0e\x63oordinator_id\x18\x01 \x01(\t\x12\x0c\n\x04text\x18\x02 \x01(\t\"\x83\x03\n\nMasterKeys\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x10\n\x08revision\x18\x02 \x01(\x03\x12/\n\x08\x65xternal\x18\x03 \x03(\x0b\x32\x1d.cloudless.api.v1.ExternalKey\x12\x10\n\x08rotating\x18\x04 \x01(\x08\x12\x11\n\tmigrating\x18\x05 \x01(\x08\x12\x15\n\rrotated_at_ms\x18\x06 \x01(\x03\x12\x30\n\tcandidate\x18\x07 \x01(\x0b\x32\x1d.cloudless.api.v1.ExternalKey\x12\x34\n\x07\x61nswers\x18\x08 \x03(\x0b\x32#.cloudless.api.v1.CoordinatorReport\x12\x13\n\x0bpurge_index\x18\t \x01(\x03\x12\x33\n\x06purged\x18\n \x03(\x0b\x32#.cloudless.api.v1.CoordinatorReport\x12\x16\n\x0e\x64\x65lete_backups\x18\x0b \x01(\x08\">\n\x10OfferExternalKey\x12*\n\x03key\x18\x01 \x01(\x0b\x32\x1d.cloudless.api.v1.ExternalKey\"j\n\x0fReportMasterKey\x12\x33\n\x06report\x18\x01 \x01(\x0b\x32#.cloudless.api.v1.CoordinatorReport\x12\r\n\x05\x63heck\x18\x02 \x01(\x0c\x12\x13\n\x0bpurge_index\x18\x03 \x01(\x03\"6\n\rBeginRotation\x12\r\n\x05\x63heck\x18\x01 \x01(\x0c\x12\x16\n\x0e\x64\x65lete_backups\x18\x02 \x01(\x08\"a\n\x0fResealedVersion\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\r\n\x05nonce\x18\x03 \x01(\x0c\x12\x10\n\x08\x64\x61ta_key\x18\x04 \x01(\x0c\x12\x0c\n\x04\x64\x61ta\x18\x05 \x01(\x0c\"T\n\tSealedKey\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x12\n\nciphertext\x18\x03 \x01(\x0c\x12\x12\n\nmaster_key\x18\x04 \x01(\x03\">\n\x0bResealedKey\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05nonce\x18\x02 \x01(\x0c\x12\x12\n\nciphertext\x18\x03 \x01(\x0c\"\x85\x01\n\rResealSecrets\x12\x12\n\nmaster_key\x18\x01 \x01(\x03\x12\x33\n\x08versions\x18\x02 \x03(\x0b\x32!.cloudless.api.v1.ResealedVersion\x12+\n\x04keys\x18\x03 \x03(\x0b\x32\x1d.cloudless.api.v1.ResealedKey\"$\n\x0e\x46inishRotation\x12\x12\n\nmaster_key\x18\x01 \x01(\x03\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,21 +37,21 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_COORDINATORREPORT']._serialized_start=170
   _globals['_COORDINATORREPORT']._serialized_end=227
   _globals['_MASTERKEYS']._serialized_start=230
-  _globals['_MASTERKEYS']._serialized_end=593
-  _globals['_OFFEREXTERNALKEY']._serialized_start=595
-  _globals['_OFFEREXTERNALKEY']._serialized_end=657
-  _globals['_REPORTMASTERKEY']._serialized_start=659
-  _globals['_REPORTMASTERKEY']._serialized_end=765
-  _globals['_BEGINROTATION']._serialized_start=767
-  _globals['_BEGINROTATION']._serialized_end=797
-  _globals['_RESEALEDVERSION']._serialized_start=799
-  _globals['_RESEALEDVERSION']._serialized_end=896
-  _globals['_SEALEDKEY']._serialized_start=898
-  _globals['_SEALEDKEY']._serialized_end=982
-  _globals['_RESEALEDKEY']._serialized_start=984
-  _globals['_RESEALEDKEY']._serialized_end=1046
-  _globals['_RESEALSECRETS']._serialized_start=1049
-  _globals['_RESEALSECRETS']._serialized_end=1182
-  _globals['_FINISHROTATION']._serialized_start=1184
-  _globals['_FINISHROTATION']._serialized_end=1220
+  _globals['_MASTERKEYS']._serialized_end=617
+  _globals['_OFFEREXTERNALKEY']._serialized_start=619
+  _globals['_OFFEREXTERNALKEY']._serialized_end=681
+  _globals['_REPORTMASTERKEY']._serialized_start=683
+  _globals['_REPORTMASTERKEY']._serialized_end=789
+  _globals['_BEGINROTATION']._serialized_start=791
+  _globals['_BEGINROTATION']._serialized_end=845
+  _globals['_RESEALEDVERSION']._serialized_start=847
+  _globals['_RESEALEDVERSION']._serialized_end=944
+  _globals['_SEALEDKEY']._serialized_start=946
+  _globals['_SEALEDKEY']._serialized_end=1030
+  _globals['_RESEALEDKEY']._serialized_start=1032
+  _globals['_RESEALEDKEY']._serialized_end=1094
+  _globals['_RESEALSECRETS']._serialized_start=1097
+  _globals['_RESEALSECRETS']._serialized_end=1230
+  _globals['_FINISHROTATION']._serialized_start=1232
+  _globals['_FINISHROTATION']._serialized_end=1268
 # @@protoc_insertion_point(module_scope)

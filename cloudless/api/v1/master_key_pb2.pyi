@@ -28,7 +28,7 @@ class CoordinatorReport(_message.Message):
     def __init__(self, coordinator_id: _Optional[str] = ..., text: _Optional[str] = ...) -> None: ...
 
 class MasterKeys(_message.Message):
-    __slots__ = ("metadata", "revision", "external", "rotating", "migrating", "rotated_at_ms", "candidate", "answers", "purge_index", "purged")
+    __slots__ = ("metadata", "revision", "external", "rotating", "migrating", "rotated_at_ms", "candidate", "answers", "purge_index", "purged", "delete_backups")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     REVISION_FIELD_NUMBER: _ClassVar[int]
     EXTERNAL_FIELD_NUMBER: _ClassVar[int]
@@ -39,6 +39,7 @@ class MasterKeys(_message.Message):
     ANSWERS_FIELD_NUMBER: _ClassVar[int]
     PURGE_INDEX_FIELD_NUMBER: _ClassVar[int]
     PURGED_FIELD_NUMBER: _ClassVar[int]
+    DELETE_BACKUPS_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     revision: int
     external: _containers.RepeatedCompositeFieldContainer[ExternalKey]
@@ -49,7 +50,8 @@ class MasterKeys(_message.Message):
     answers: _containers.RepeatedCompositeFieldContainer[CoordinatorReport]
     purge_index: int
     purged: _containers.RepeatedCompositeFieldContainer[CoordinatorReport]
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., revision: _Optional[int] = ..., external: _Optional[_Iterable[_Union[ExternalKey, _Mapping]]] = ..., rotating: bool = ..., migrating: bool = ..., rotated_at_ms: _Optional[int] = ..., candidate: _Optional[_Union[ExternalKey, _Mapping]] = ..., answers: _Optional[_Iterable[_Union[CoordinatorReport, _Mapping]]] = ..., purge_index: _Optional[int] = ..., purged: _Optional[_Iterable[_Union[CoordinatorReport, _Mapping]]] = ...) -> None: ...
+    delete_backups: bool
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., revision: _Optional[int] = ..., external: _Optional[_Iterable[_Union[ExternalKey, _Mapping]]] = ..., rotating: bool = ..., migrating: bool = ..., rotated_at_ms: _Optional[int] = ..., candidate: _Optional[_Union[ExternalKey, _Mapping]] = ..., answers: _Optional[_Iterable[_Union[CoordinatorReport, _Mapping]]] = ..., purge_index: _Optional[int] = ..., purged: _Optional[_Iterable[_Union[CoordinatorReport, _Mapping]]] = ..., delete_backups: bool = ...) -> None: ...
 
 class OfferExternalKey(_message.Message):
     __slots__ = ("key",)
@@ -68,10 +70,12 @@ class ReportMasterKey(_message.Message):
     def __init__(self, report: _Optional[_Union[CoordinatorReport, _Mapping]] = ..., check: _Optional[bytes] = ..., purge_index: _Optional[int] = ...) -> None: ...
 
 class BeginRotation(_message.Message):
-    __slots__ = ("check",)
+    __slots__ = ("check", "delete_backups")
     CHECK_FIELD_NUMBER: _ClassVar[int]
+    DELETE_BACKUPS_FIELD_NUMBER: _ClassVar[int]
     check: bytes
-    def __init__(self, check: _Optional[bytes] = ...) -> None: ...
+    delete_backups: bool
+    def __init__(self, check: _Optional[bytes] = ..., delete_backups: bool = ...) -> None: ...
 
 class ResealedVersion(_message.Message):
     __slots__ = ("namespace", "name", "nonce", "data_key", "data")

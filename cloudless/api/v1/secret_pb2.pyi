@@ -398,8 +398,10 @@ class GetMasterKeyInfoResponse(_message.Message):
     def __init__(self, master_key: _Optional[int] = ..., source: _Optional[str] = ..., key_id: _Optional[str] = ..., rotated_at_ms: _Optional[int] = ..., rotation_interval_ms: _Optional[int] = ..., secrets: _Optional[int] = ..., versions: _Optional[int] = ..., stale_versions: _Optional[int] = ..., rotating: bool = ..., migrating: bool = ..., unpurged_coordinators: _Optional[_Iterable[str]] = ..., remaining_copies: _Optional[_Iterable[str]] = ..., problem: _Optional[str] = ..., notice: _Optional[str] = ...) -> None: ...
 
 class MigrateMasterKeyRequest(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("delete_backups",)
+    DELETE_BACKUPS_FIELD_NUMBER: _ClassVar[int]
+    delete_backups: bool
+    def __init__(self, delete_backups: bool = ...) -> None: ...
 
 class MigrateMasterKeyResponse(_message.Message):
     __slots__ = ("begun",)

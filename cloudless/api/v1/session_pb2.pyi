@@ -683,7 +683,7 @@ class UsageOpen(_message.Message):
     def __init__(self, replica_ids: _Optional[_Iterable[str]] = ..., interval_ms: _Optional[int] = ..., image_volumes: bool = ...) -> None: ...
 
 class ContainerUsage(_message.Message):
-    __slots__ = ("replica_id", "container", "cpu_millis", "memory_bytes", "pids", "error", "image_volumes")
+    __slots__ = ("replica_id", "container", "cpu_millis", "memory_bytes", "pids", "error", "image_volumes", "unwritten_volumes")
     REPLICA_ID_FIELD_NUMBER: _ClassVar[int]
     CONTAINER_FIELD_NUMBER: _ClassVar[int]
     CPU_MILLIS_FIELD_NUMBER: _ClassVar[int]
@@ -691,6 +691,7 @@ class ContainerUsage(_message.Message):
     PIDS_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     IMAGE_VOLUMES_FIELD_NUMBER: _ClassVar[int]
+    UNWRITTEN_VOLUMES_FIELD_NUMBER: _ClassVar[int]
     replica_id: str
     container: str
     cpu_millis: int
@@ -698,7 +699,8 @@ class ContainerUsage(_message.Message):
     pids: int
     error: str
     image_volumes: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, replica_id: _Optional[str] = ..., container: _Optional[str] = ..., cpu_millis: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., pids: _Optional[int] = ..., error: _Optional[str] = ..., image_volumes: _Optional[_Iterable[str]] = ...) -> None: ...
+    unwritten_volumes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, replica_id: _Optional[str] = ..., container: _Optional[str] = ..., cpu_millis: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., pids: _Optional[int] = ..., error: _Optional[str] = ..., image_volumes: _Optional[_Iterable[str]] = ..., unwritten_volumes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ExecOpen(_message.Message):
     __slots__ = ("replica_id", "container", "command", "tty", "stdin", "size")

@@ -1,8 +1,10 @@
 // Modal dialogs on the native element, which traps focus and closes on Escape. Mount one to open it.
 import { X } from "lucide-react";
 import { type ReactNode, useId, useLayoutEffect, useRef, useState } from "react";
+import { ApiError } from "@/api/client";
 import { refresh } from "@/api/queries";
 import { Button } from "./button";
+import { Checkbox } from "./form";
 import { ErrorNotice } from "./states";
 import { toast } from "./toast";
 
@@ -60,18 +62,21 @@ interface ConfirmProps extends Omit<DialogProps, "footer" | "onSubmit"> {
   done?: string;
   /** For a dialog whose caller replaces it with the result. */
   stayOpen?: boolean;
-  onConfirm(): Promise<unknown>;
+  /** `eraseData` is true once the user has accepted the loss that the API named in a refusal. */
+  onConfirm(eraseData?: true): Promise<unknown>;
 }
 
 /** A question or a form that ends in one write. It shows the write's error, and closes after a success. */
 export function Confirm({ action, danger, disabled, done, stayOpen, onConfirm, children, ...dialog }: ConfirmProps) {
   const [busy, setBusy] = useState(false);
   const [error, setError] = useState<unknown>();
+  const [erase, setErase] = useState(false);
+  const atStake = error instanceof ApiError && error.reason === "DataAtStake";
   const submit = async () => {
     setBusy(true);
     setError(undefined);
     try {
-      await onConfirm();
+      await onConfirm((atStake && erase) || undefined);
       refresh();
       if (done) toast(done);
       if (!stayOpen) dialog.onClose();
@@ -92,6 +97,7 @@ export function Confirm({ action, danger, disabled, done, stayOpen, onConfirm, c
     <Dialog {...dialog} footer={footer} onSubmit={submit}>
       {children}
       <ErrorNotice error={error} />
+      {atStake && <Checkbox label="Erase this data" checked={erase} onChange={setErase} />}
     </Dialog>
   );
 }

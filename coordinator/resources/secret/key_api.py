@@ -101,11 +101,11 @@ class MasterKey:
                 return
 
     async def MigrateMasterKey(self, request: Any, context: Any) -> Any:
-        begun = await migrate(self._backend, actor=current().caller.actor)
+        begun = await migrate(self._backend, actor=current().caller.actor, delete_backups=request.delete_backups)
         return secret_pb2.MigrateMasterKeyResponse(begun=begun)
 
 
-async def migrate(backend: Backend, *, actor: str) -> bool:
+async def migrate(backend: Backend, *, actor: str, delete_backups: bool) -> bool:
     """Makes the key in `master_key.source` the root key, once every coordinator has confirmed it. Returns False if it
     already is. Raises FailedPrecondition (MasterKeyNotShared and others), Corrupt, Unavailable."""
     store = backend.store
@@ -126,7 +126,7 @@ async def migrate(backend: Backend, *, actor: str) -> bool:
 
     await _until(backend, decided, backend.config.master_key.timeout_ms + ANSWER_MARGIN_MS)
     try:
-        await store.propose(BeginRotation(key.check), actor=actor)
+        await store.propose(BeginRotation(key.check, delete_backups), actor=actor)
     except FailedPrecondition:
         await store.propose(OfferExternalKey(), actor=actor)
         raise
@@ -136,7 +136,7 @@ async def migrate(backend: Backend, *, actor: str) -> bool:
 async def adopt_at_first_start(backend: Backend) -> None:
     """A failure leaves the fabric with the derived key, which status and doctor report."""
     try:
-        await migrate(backend, actor="system/master-key")
+        await migrate(backend, actor="system/master-key", delete_backups=False)
     except CloudlessError as error:
         log.error("master_key.not_adopted", cause=error.message, remedy="cloudlessctl secret migrate-master-key")
 

@@ -78,7 +78,8 @@ class KeyController:
         keys = keys_of(self._backend.state)
         if not keys.purge_index or any(each.coordinator_id == self._id for each in keys.purged):
             return
-        left = [*await self._backend.store.purge(keys.purge_index), *await self._backups.purge(keys.purge_index)]
+        left = [*await self._backend.store.purge(keys.purge_index)]
+        left += await self._backups.purge(keys.purge_index, delete=keys.delete_backups)
         report = CoordinatorReport(self._id, "; ".join(left)[:2000])
         await self._propose(ReportMasterKey(report, purge_index=keys.purge_index))
         log.info("master_key.purged", index=keys.purge_index, left=left)

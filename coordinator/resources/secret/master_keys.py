@@ -12,7 +12,7 @@ Each version names its master key, so all of them are readable after any entry.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final, TypeVar
+from typing import Annotated, Final, TypeVar
 
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
@@ -28,6 +28,7 @@ from cloudless.core.model import Severity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.secret import SealedData, SecretRecord, SecretVersion, kept_versions
+from cloudless.core.since import Since
 from cloudless.errors import Conflict, FailedPrecondition
 
 NONCE_BYTES: Final = 12
@@ -54,6 +55,7 @@ class ReportMasterKey(Command):
 @quick_frozen
 class BeginRotation(Command):
     check: bytes = b""  # of the offered key, which becomes the root key; empty: the root key stays
+    delete_backups: Annotated[bool, Since(17)] = False
 
 
 @quick_frozen
@@ -143,6 +145,7 @@ def begin_rotation(t: Transition, command: BeginRotation) -> ApplyResult:
         _check_confirmed(t.state, keys)
         external = (*keys.external, replace(candidate, first_master_key=number))
         keys = replace(keys, external=external, migrating=True, candidate=None, answers=())
+        keys = replace(keys, delete_backups=command.delete_backups)
     t.put(TABLE, replace(keys, rotating=True))
     t.set_epoch(secrets.TABLE, number)
     return t.accepted("updated")

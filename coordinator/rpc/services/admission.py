@@ -20,6 +20,7 @@ from cloudless.coordinator.core.rbac import EVERYWHERE, highest
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.backend import Backend, write_id
 from cloudless.coordinator.rpc.call import Principal, current
+from cloudless.coordinator.rpc.services.stakes import refuse_erasure
 from cloudless.core.model import Severity
 from cloudless.core.policy import PolicyFinding
 from cloudless.errors import CloudlessError, Conflict
@@ -47,8 +48,9 @@ class Admissions:
         self._backend = backend
         self._told: dict[tuple[str, str], int] = {}
 
-    async def write(self, command: Any, namespace: str, *, suffix: str = "") -> Any:
-        """As `Backend.write`. Raises PermissionDenied (PolicyDenied) where policies deny it."""
+    async def write(self, command: Any, namespace: str, *, suffix: str = "", erase_data: bool = False) -> Any:
+        """As `Backend.write`. Raises PermissionDenied (PolicyDenied) where policies deny it, and without `erase_data`
+        FailedPrecondition (DataAtStake)."""
         call, store = current(), self._backend.store
         actor, first_id = call.caller.actor, write_id(call, suffix)
         for attempt in range(_ATTEMPTS):
@@ -60,6 +62,8 @@ class Admissions:
                 except Denied as denial:
                     await self._tell(denial, namespace)
                     raise
+                if not erase_data:
+                    await refuse_erasure(self._backend, decided)
             try:
                 return await store.propose(decided, actor=actor, request_id=request_id, sent_s=call.sent_s)
             except Conflict as error:

@@ -12,6 +12,7 @@ from cloudless.api.v1.convert import fill, from_proto
 from cloudless.coordinator.core.commands import RemoveNode, UpdateNode
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.views import node_reserved
+from cloudless.coordinator.core.volumes import at_stake
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import CLUSTER_ADMIN, CLUSTER_VIEWER
 from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
@@ -19,6 +20,7 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import NODES
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.services.network import BetweenNodes, find_node
+from cloudless.coordinator.rpc.services.stakes import refuse_erasure, stakes_of
 from cloudless.coordinator.rpc.validation import node_violations
 from cloudless.core.model import Node, Taint
 
@@ -75,6 +77,8 @@ class Nodes(BetweenNodes):
             remove_taints=tuple(request.remove_taints),
         )
         refuse_violations(node_violations(update))
+        if not request.erase_data and not self._backend.remembers():
+            await refuse_erasure(self._backend, update)
         await self._backend.write(update)
         state = self._backend.state
         # It was changed, also where somebody removed it since.
@@ -82,7 +86,13 @@ class Nodes(BetweenNodes):
 
     async def RemoveNode(self, request: Any, context: Any) -> Any:
         self._check_known(request.id)
-        await self._backend.write(RemoveNode(request.id, request.force, request.abandon_volumes))
+        removal = RemoveNode(request.id, request.force, request.abandon_volumes)
+        stakes = [] if self._backend.remembers() else await stakes_of(self._backend, removal)
+        if not request.abandon_objects and (refusal := at_stake.objects_refusal(stakes)):
+            raise refusal
+        if not request.abandon_volumes and (refusal := at_stake.refusal(stakes, flag="--abandon-volumes")):
+            raise refusal
+        await self._backend.write(removal)
         return control_pb2.RemoveNodeResponse()
 
     def _check_known(self, node_id: str) -> None:

@@ -5,7 +5,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any, Final
 
@@ -34,7 +34,7 @@ from cloudless.coordinator.rpc.backend import Backend, refuse_violations, requir
 from cloudless.coordinator.rpc.collection import REPLICAS
 from cloudless.coordinator.rpc.method import READ, Method, Servicer
 from cloudless.coordinator.rpc.services.admission import Admissions
-from cloudless.coordinator.rpc.services.usage import image_volumes_of
+from cloudless.coordinator.rpc.services.stakes import forecast_stakes
 from cloudless.coordinator.rpc.services.workloads import BATCH_MAX, puts_of
 from cloudless.core import defaults
 from cloudless.core.model import Node, NodeState, NodeUsage, Replica, WorkloadRecord
@@ -89,7 +89,7 @@ class Planning:
         volumes = _volume_puts(request.volumes)
         async with self._turns:
             forecast = await asyncio.to_thread(_plan, ground, volumes, puts)
-        stakes = await self._stakes(ground, forecast, away=())
+        stakes = await forecast_stakes(self._backend, ground.state, forecast, away=())
         return control_pb2.PlanWorkloadsResponse(
             changes=_changes(forecast), workloads=_outlooks(forecast, stakes), data=_data(stakes)
         )
@@ -101,25 +101,13 @@ class Planning:
         away = _away(ground, request.drop_nodes, request.drop_zones, request.at_ms)
         async with self._turns:
             forecast = await asyncio.to_thread(_without, ground, away, request.at_ms)
-        stakes = await self._stakes(ground, forecast, away=away)
+        stakes = await forecast_stakes(self._backend, ground.state, forecast, away=away)
         return control_pb2.SimulateResponse(
             changes=_changes(forecast),
             workloads=_outlooks(forecast, stakes),
             nodes_away=sorted(away),
             data=_data(stakes),
         )
-
-    async def _stakes(self, ground: _Ground, forecast: Forecast, *, away: Collection[str]) -> list[at_stake.Stake]:
-        before, after = ground.state, forecast.after or ground.state
-        ended = await asyncio.to_thread(at_stake.ended, before, after)
-        image_volumes = await image_volumes_of(self._backend.hub, before, ended)  # only the nodes know the images
-        concerned = {(step.namespace, step.workload) for step in forecast.steps}
-
-        def listed() -> list[at_stake.Stake]:
-            kept = at_stake.persistent(before, after, concerned=concerned, away=away)
-            return [*at_stake.erased(before, ended, image_volumes), *kept]
-
-        return await asyncio.to_thread(listed)
 
     def _ground(self) -> _Ground:
         snapshot = self._backend.store.snapshot

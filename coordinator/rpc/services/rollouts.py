@@ -45,7 +45,7 @@ class Rollouts:
                 "to_generation must not be negative, and is valid only for an undo", reason="BadGeneration"
             )
         command = ControlRollout(namespace, name, action, request.to_generation)
-        result = await self._admissions.write(command, namespace)
+        result = await self._admissions.write(command, namespace, erase_data=request.erase_data)
         return to_proto(changed(self._backend.state, (namespace, name), result), control_pb2.ControlRolloutResponse)
 
     async def ListRevisions(self, request: Any, context: Any) -> Any:

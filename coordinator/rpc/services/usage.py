@@ -9,19 +9,15 @@ from dataclasses import dataclass
 from typing import Final
 
 from cloudless.api.v1 import session_pb2
-from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.services.logs_exec import raise_failure, received
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.core.model import Replica
 from cloudless.errors import CloudlessError, ResourceExhausted
 
-_IMAGE_VOLUMES_SCHEMA: Final = 14  # of agents that report image volumes
 USAGE_INTERVAL_MS: Final = 500
 USAGE_TIMEOUT_S: Final = 5.0  # of a measurement over USAGE_INTERVAL_MS; a longer one gets that much more
 NODES_AT_ONCE: Final = 256
 CONTAINERS_MAX: Final = 20_000
-_IMAGE_VOLUMES_MAX: Final = 64  # of one container, as on the agent
-_PATH_MAX: Final = 256
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,27 +32,10 @@ async def usage_by_node(
     hub: SessionHub, replicas: Iterable[Replica], *, interval_ms: int = USAGE_INTERVAL_MS
 ) -> list[NodeAnswer]:
     """One answer for each node of the replicas, by node id. CPU time is measured over `interval_ms`."""
-    return await _ask_all(hub, replicas, session_pb2.UsageOpen(interval_ms=interval_ms))
+    return await ask_nodes(hub, replicas, session_pb2.UsageOpen(interval_ms=interval_ms))
 
 
-async def image_volumes_of(hub: SessionHub, state: State, replicas: Iterable[Replica]) -> dict[str, list[str]]:
-    """The paths of the image volumes of the replicas that have some; [""] where the node cannot or does not say."""
-    containers = [replica for replica in replicas if replica.status.runtime == "containerd"]
-    found = {replica.id: [""] for replica in containers}
-    able = (
-        replica for replica in containers if state.nodes[replica.node_id].device.spec_schema >= _IMAGE_VOLUMES_SCHEMA
-    )
-    for answer in await _ask_all(hub, able, session_pb2.UsageOpen(image_volumes=True)):
-        if answer.failure:
-            continue
-        found.update({replica_id: [] for replica_id in answer.replica_ids})
-        for each in answer.containers:
-            if each.replica_id in answer.replica_ids:
-                found[each.replica_id] += [path[:_PATH_MAX] for path in each.image_volumes[:_IMAGE_VOLUMES_MAX]]
-    return found
-
-
-async def _ask_all(hub: SessionHub, replicas: Iterable[Replica], question: session_pb2.UsageOpen) -> list[NodeAnswer]:
+async def ask_nodes(hub: SessionHub, replicas: Iterable[Replica], question: session_pb2.UsageOpen) -> list[NodeAnswer]:
     by_node: defaultdict[str, set[str]] = defaultdict(set)
     for replica in replicas:
         by_node[replica.node_id].add(replica.id)

@@ -27,6 +27,7 @@ from cloudless.coordinator.rpc.backend import Backend, refuse_violations, requir
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import WORKLOADS
 from cloudless.coordinator.rpc.services.admission import Admissions
+from cloudless.coordinator.rpc.services.stakes import refuse_erasure
 from cloudless.core import defaults, image_volumes, stored_defaults, validation
 from cloudless.core.labels import COMPOSE_SERVICE, NAME_LENGTH_MAX, is_dns_label
 from cloudless.core.model import Workload, WorkloadRecord
@@ -58,6 +59,7 @@ class Update:
     metadata: Metadata = Metadata()
     spec: WorkloadSpec = WorkloadSpec()
     expected_revision: int | None = None
+    erase_data: bool = False
 
 
 @quick_frozen
@@ -101,7 +103,7 @@ class Workloads:
         expected = self._existing(state, key) if asked.expected_revision is None else asked.expected_revision
         put = PutWorkload(metadata, spec, expected)
         try:
-            result = await self._admissions.write(put, metadata.namespace)
+            result = await self._admissions.write(put, metadata.namespace, erase_data=asked.erase_data)
         except NotFound:
             raise _not_found(*key) from None
         except Conflict as error:
@@ -124,12 +126,14 @@ class Workloads:
     async def ApplyWorkloads(self, request: Any, context: Any) -> Any:
         puts = puts_of(request, self._backend.state)
         if request.dry_run:
-            outcomes = _dry_run(self._backend, self._admissions, puts)
+            outcomes = await _dry_run(self._backend, self._admissions, puts, erase_data=request.erase_data)
         else:
             outcomes = [None] * len(puts)
             # A dependent that was written first would find the old generation of its dependency ready, and start.
             for wave in waves([(put.metadata, put.spec) for put in puts]):
-                writes = (self._apply(puts[number], suffix=f"/{number}") for number in wave)
+                writes = (
+                    self._apply(puts[number], suffix=f"/{number}", erase_data=request.erase_data) for number in wave
+                )
                 for number, outcome in zip(wave, await asyncio.gather(*writes, return_exceptions=True), strict=True):
                     if isinstance(outcome, BaseException):
                         raise outcome
@@ -148,7 +152,7 @@ class Workloads:
         if record is not None and not self._backend.remembers():
             refuse_violations(validation.validate_scale(record.spec, request.replicas))
         scale = ScaleWorkload(namespace=namespace, name=name, replicas=request.replicas)
-        result = await self._admissions.write(scale, namespace)
+        result = await self._admissions.write(scale, namespace, erase_data=request.erase_data)
         return to_proto(changed(self._backend.state, (namespace, name), result), control_pb2.ScaleWorkloadResponse)
 
     async def RestartWorkload(self, request: Any, context: Any) -> Any:
@@ -157,7 +161,7 @@ class Workloads:
         if record is not None and record.spec.step is not None:
             refuse_violations([_of_a_run(record.spec.step.run)])
         restart = RestartWorkload(namespace=namespace, name=name)
-        result = await self._admissions.write(restart, namespace)
+        result = await self._admissions.write(restart, namespace, erase_data=request.erase_data)
         return to_proto(changed(self._backend.state, (namespace, name), result), control_pb2.RestartWorkloadResponse)
 
     async def GetWorkload(self, request: Any, context: Any) -> Any:
@@ -196,11 +200,11 @@ class Workloads:
                 answer.synced = True
             yield answer
 
-    async def _apply(self, put: PutWorkload, *, suffix: str) -> Any:
+    async def _apply(self, put: PutWorkload, *, suffix: str, erase_data: bool) -> Any:
         """The outcome. Raises Unavailable: then the whole call is repeated, and gets the answers of those that are
         done."""
         try:
-            result = await self._admissions.write(put, put.metadata.namespace, suffix=suffix)
+            result = await self._admissions.write(put, put.metadata.namespace, suffix=suffix, erase_data=erase_data)
         except Unavailable:
             raise
         except CloudlessError as error:
@@ -325,26 +329,26 @@ def puts_of(request: Any, state: State) -> list[PutWorkload]:
     return puts
 
 
-def _dry_run(backend: Backend, admissions: Admissions, puts: list[PutWorkload]) -> list[Any]:
+async def _dry_run(backend: Backend, admissions: Admissions, puts: list[PutWorkload], *, erase_data: bool) -> list[Any]:
     """What the log would answer: the same apply, on the present state, kept by nobody."""
     snapshot = backend.store.snapshot
     now_ms, actor = backend.clock.now_ms(), current().caller.actor
-    outcomes = []
-    for put in puts:
+
+    async def outcome(put: PutWorkload) -> Any:
         try:
             put = admissions.decided(snapshot.state, put, put.metadata.namespace)
+            if not erase_data:
+                await refuse_erasure(backend, put)
         except CloudlessError as error:
-            outcomes.append(_refused(put, error))
-            continue
+            return _refused(put, error)
         entry = log_entry.Entry(schemas.SCHEMA, "", now_ms, actor, put)
         applied = machine.apply(snapshot.state, log_entry.encode(entry), index=snapshot.index + 1, term=snapshot.term)
         result = applied.result
         if result.accepted:
-            outcomes.append(_accepted(put, result))
-        else:
-            refusal = from_code(result.code, result.message, reason=result.reason, remedy=result.remedy)
-            outcomes.append(_refused(put, refusal))
-    return outcomes
+            return _accepted(put, result)
+        return _refused(put, from_code(result.code, result.message, reason=result.reason, remedy=result.remedy))
+
+    return list(await asyncio.gather(*map(outcome, puts)))
 
 
 def _accepted(put: PutWorkload, result: Any) -> Any:

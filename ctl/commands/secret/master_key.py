@@ -67,22 +67,26 @@ def migrate(
     app: App,
     *,
     wait: Annotated[str, typer.Option("--wait", metavar="DURATION", help="How long to wait for the end.")] = "10m",
+    delete_backups: Annotated[
+        bool, typer.Option("--delete-backups", help="Delete the earlier scheduled backups in the data directories.")
+    ] = False,
     format: options.DataOutput = "table",
 ) -> None:
     """Move secrets to an external master key.
 
     All kept versions are re-encrypted under the key that the coordinators have in master_key.source.
 
-    Nothing changes unless every coordinator confirms the same key. Each then deletes its older log, snapshots and the
-    scheduled backups in its data directory, and writes a new backup. Access tokens of secrets become invalid. Keep a
-    copy of the key: without it, no backup restores a secret. Run the command again to resume waiting.
+    Nothing changes unless every coordinator confirms the same key. Each then deletes its older log and snapshots, and
+    writes a new backup. Earlier backups are kept, and the former key still opens their secrets, unless you add
+    --delete-backups. Access tokens of secrets become invalid. Keep a copy of the key: without it, no backup restores a
+    secret. Run the command again to resume waiting.
 
     \b
     cloudlessctl secret migrate-master-key
     """
     formats.check_data(format)
     deadline_ms = app.clock.monotonic_ms() + duration_ms(wait, "--wait")
-    request = secret_pb2.MigrateMasterKeyRequest()
+    request = secret_pb2.MigrateMasterKeyRequest(delete_backups=delete_backups)
     begun = app.client.call("Secret", "MigrateMasterKey", request, write=True, timeout_ms=_SLOW_CALL_MS).begun
     app.note("# every coordinator has the key; re-encrypting" if begun else "# the fabric already uses this key")
     while progress := _progress(info := _info(app)):

@@ -64,7 +64,7 @@ def stake(health: Any) -> str:
 
 
 def refuse_last_copy(name: str, health: Any) -> None:
-    """Raises FailedPrecondition if objects would be lost with the node."""
+    """Raises FailedPrecondition if objects would be lost with the node. Coordinators before log schema 17 do not."""
     if health is not None and health.sole:
         raise FailedPrecondition(
             f"it holds {stake(health)}",

@@ -97,7 +97,7 @@ function MaintenanceDialog({ id, drain, onClose }: { id: string; drain: boolean;
       danger={drain}
       disabled={!forecast.isFetchedAfterMount}
       done={drain ? `Draining ${id}` : `Cordoned ${id}`}
-      onConfirm={() => call("UpdateNode", { id, cordoned: true, draining: drain || undefined })}
+      onConfirm={(eraseData) => call("UpdateNode", { id, cordoned: true, draining: drain || undefined, eraseData })}
       onClose={onClose}
     >
       <p>

@@ -3,7 +3,7 @@ import { useMutation } from "@tanstack/react-query";
 import { ClipboardList, FileUp, Lock } from "lucide-react";
 import { type FormEvent, useRef, useState } from "react";
 import { refresh, request, useNamespace, useNamespaces, usePermissions } from "@/api";
-import { Button, Card, Empty, ErrorNotice, formatBytes, Loading, Page, TextArea, TextField, toastError } from "@/ui";
+import { Button, Card, Checkbox, Empty, ErrorNotice, formatBytes, Loading, Page, TextArea, TextField, toastError } from "@/ui";
 import { DropZone, FileButton } from "@/ui/file-drop";
 import { Applied, isRefused, type Outcome, Plan, Problems } from "./deploy-outcome";
 import { type EditorHandle, ManifestEditor } from "./manifest-editor";
@@ -15,6 +15,7 @@ interface Draft {
   namespace: string;
   project: string;
   variables: string;
+  erase?: boolean;
 }
 
 function variablesOf(text: string): Record<string, string> {
@@ -45,7 +46,7 @@ function Deploy() {
   });
   // A plan is valid only for the input that it was made from.
   const edit = (changes: Partial<Draft>) => {
-    setDraft((current) => ({ ...current, ...changes }));
+    setDraft((current) => ({ ...current, erase: undefined, ...changes }));
     step.reset();
   };
   const load = async ([file, ...more]: File[]) => {
@@ -107,6 +108,9 @@ function Deploy() {
             onChange={(variables) => edit({ variables })}
           />
         </details>
+        {(draft.erase || outcome?.resources.some(({ error }) => error?.reason === "DataAtStake")) && (
+          <Checkbox label="Erase the data that the plan names" checked={!!draft.erase} onChange={(erase) => edit({ erase })} />
+        )}
         <div className="row">
           <Button
             type="submit"

@@ -73,8 +73,8 @@ export function UndoDialog({ workload, to, onClose }: { workload: Workload; to?:
       action="Undo"
       done={`Rolling back ${target.name}`}
       onClose={onClose}
-      onConfirm={() =>
-        call("ControlRollout", { ...target, action: "ROLLOUT_ACTION_UNDO", toGeneration: to?.generation })
+      onConfirm={(eraseData) =>
+        call("ControlRollout", { ...target, action: "ROLLOUT_ACTION_UNDO", toGeneration: to?.generation, eraseData })
       }
     >
       <p>

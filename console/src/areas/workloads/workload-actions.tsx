@@ -20,7 +20,7 @@ function ScaleDialog({ workload, onClose }: DialogProps) {
       action="Scale"
       done={`Scaling ${target.name} to ${plural(replicas, "replica")}`}
       onClose={onClose}
-      onConfirm={() => call("ScaleWorkload", { ...target, replicas: Number(replicas) })}
+      onConfirm={(eraseData) => call("ScaleWorkload", { ...target, replicas: Number(replicas), eraseData })}
     >
       <TextField
         label="Replicas"
@@ -43,7 +43,7 @@ function RestartDialog({ workload, onClose }: DialogProps) {
       action="Restart"
       done={`Restarting ${target.name}`}
       onClose={onClose}
-      onConfirm={() => call("RestartWorkload", target)}
+      onConfirm={(eraseData) => call("RestartWorkload", { ...target, eraseData })}
     >
       <p>A new revision replaces all replicas, following the rollout strategy. Only persistent volumes keep data.</p>
     </Confirm>

@@ -153,12 +153,12 @@ def test_a_project_with_data_keeps_its_name(ctl: Ctl, project: Path) -> None:
     assert ctl(*elsewhere, "--project-name", "shop", stdin=text).code == 0
 
 
-def test_the_user_is_told_that_an_earlier_releases_anonymous_volume_is_not_kept(ctl: Ctl) -> None:
+def test_the_user_is_told_that_a_service_keeps_the_defaults_of_an_earlier_release(ctl: Ctl) -> None:
     released = b"""{apiVersion: cloudless.dev/v1, kind: Workload,
       metadata: {name: db, labels: {com.docker.compose.service: db}},
       spec: {volumes: [{name: volume-0, ephemeral: {fromImage: true}}],
              containers: [{name: main, image: 'db:1', volumeMounts: [{name: volume-0, mountPath: /data}]}]}}"""
     text = b"services: {db: {image: 'db:1', volumes: [/data]}}"
     assert ctl("apply", "-f", "-", stdin=released).code == 0
-    assert "its next change erases /data once" in ctl("apply", "-f", "-", "--dry-run=server", stdin=text).err
-    assert "this update erases /data" in ctl("apply", "-f", "-", stdin=text.replace(b":1", b":2")).err
+    assert "defaults of an earlier release" in ctl("apply", "-f", "-", "--dry-run=server", stdin=text).err
+    assert "earlier release" not in ctl("apply", "-f", "-", stdin=text.replace(b":1", b":2")).err

@@ -1,0 +1,114 @@
+"""Gathers what nodes report about stored data for `at_stake`, and refuses the changes that would erase it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Iterable, Sequence
+from typing import Any, Final
+
+from cloudless.api.v1 import session_pb2
+from cloudless.coordinator.core import commands
+from cloudless.coordinator.core.scheduler.weights import weights_of
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.volumes import at_stake
+from cloudless.coordinator.core.volumes.at_stake import Reports, Stake
+from cloudless.coordinator.core.workloads.resources import template_of
+from cloudless.coordinator.fsm.dry_run import Forecast, WhatIf
+from cloudless.coordinator.fsm.registry import TABLES
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.services.usage import ask_nodes
+from cloudless.core.model import Replica, RolloutAction
+from cloudless.errors import CloudlessError
+
+_REPORTING_SCHEMA: Final = 14  # of agents that report image volumes
+_IMAGE_VOLUMES_MAX: Final = 64  # of one container, as on the agent
+_PATH_MAX: Final = 1024
+# The object store's package is a layer above this one, so its table is found in the registry.
+_STORAGE_HEALTH: Final[Any] = next(table.record for table in TABLES if table.record.__name__ == "StorageHealth")
+
+
+async def forecast_stakes(backend: Backend, before: State, forecast: Forecast, *, away: Collection[str]) -> list[Stake]:
+    ended = await asyncio.to_thread(at_stake.ended, before, forecast.after or before)
+    return await asyncio.to_thread(_listed, before, forecast, await _reports(backend, before, ended), away)
+
+
+async def stakes_of(backend: Backend, command: Any) -> list[Stake]:
+    """What the command puts at stake. Empty if none of it is protected, which is found out without a forecast, or if
+    the log will refuse the command anyway. Raises ResourceExhausted (ForecastTooLarge)."""
+    snapshot = backend.store.snapshot
+    state, away = snapshot.state, (command.node_id,) if isinstance(command, commands.RemoveNode) else ()
+    exposed = [replica for replica in _exposed(state, command) if at_stake.has_started(replica)]
+    if not exposed and not away:
+        return []
+    reports = await _reports(backend, state, exposed)
+    protected = any(each.protected for each in at_stake.erased_with(state, exposed, reports))
+    if not protected and not any(map(reports.sole_chunks.get, away)):
+        return []
+    weights, now_ms = weights_of(backend.config.scheduler), backend.store.now_ms()
+    what_if = WhatIf(state, index=snapshot.index, now_ms=now_ms, weights=weights, usage=backend.hub.usages())
+
+    def predict() -> list[Stake]:
+        try:
+            what_if.apply(command)
+        except CloudlessError:
+            return []
+        asked = {"", *(replica.id for replica in exposed)}  # others are preempted, which is not this caller's choice
+        return [each for each in _listed(state, what_if.forecast(), reports, away) if each.replica_id in asked]
+
+    return await asyncio.to_thread(predict)
+
+
+async def refuse_erasure(backend: Backend, command: Any) -> None:
+    """Raises FailedPrecondition (DataAtStake) if the command would erase protected data."""
+    if (refusal := at_stake.refusal(await stakes_of(backend, command))) is not None:
+        raise refusal
+
+
+def _exposed(state: State, command: Any) -> Iterable[Replica]:
+    """The replicas that the command may end."""
+    match command:
+        case commands.PutWorkload(metadata=metadata, spec=spec):
+            key = metadata.namespace, metadata.name
+            stored = state.workloads[key].spec if key in state.replicas_by_workload else spec
+            if stored is spec or (stored.replicas <= spec.replicas and template_of(stored) == template_of(spec)):
+                return ()
+            return state.replicas_of(*key)
+        case commands.ScaleWorkload(namespace=namespace, name=name, replicas=replicas):
+            record = state.workloads.get((namespace, name))
+            return state.replicas_of(namespace, name) if record and replicas < record.spec.replicas else ()
+        case commands.RestartWorkload() | commands.ControlRollout(action=RolloutAction.UNDO):
+            return state.replicas_of(command.namespace, command.name)
+        case commands.UpdateNode():
+            evicts = command.draining or command.set_taints or command.set_labels or command.remove_labels
+            return state.replicas_on(command.node_id) if evicts else ()
+        case commands.RemoveNode():
+            return state.replicas_on(command.node_id)
+    return ()
+
+
+def _listed(before: State, forecast: Forecast, reports: Reports, away: Collection[str]) -> list[Stake]:
+    concerned = {(step.namespace, step.workload) for step in forecast.steps}
+    return at_stake.at_stake(before, forecast.after or before, reports, concerned=concerned, away=away)
+
+
+async def _reports(backend: Backend, state: State, replicas: Sequence[Replica]) -> Reports:
+    able = (
+        replica
+        for replica in replicas
+        if replica.status.runtime == "containerd"
+        and state.nodes[replica.node_id].device.spec_schema >= _REPORTING_SCHEMA
+    )
+    paths: dict[str, list[str]] = {}
+    written, unwritten = set[tuple[str, str]](), set[tuple[str, str]]()
+    for answer in await ask_nodes(backend.hub, able, session_pb2.UsageOpen(image_volumes=True)):
+        if answer.failure:
+            continue
+        paths.update({replica_id: [] for replica_id in answer.replica_ids})
+        for each in (each for each in answer.containers if each.replica_id in answer.replica_ids):
+            own = [path[:_PATH_MAX] for path in each.image_volumes[:_IMAGE_VOLUMES_MAX]]
+            paths[each.replica_id] += own
+            unwritten.update((each.replica_id, path) for path in each.unwritten_volumes)
+            written.update((each.replica_id, path) for path in own if path not in each.unwritten_volumes)
+    holders = (holder for health in state.table(_STORAGE_HEALTH).values() for holder in health.holders)
+    # Two containers of a replica may have different volumes at one path.
+    return Reports(paths, unwritten - written, {holder.node_id: holder.sole for holder in holders})
