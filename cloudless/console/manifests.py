@@ -7,7 +7,6 @@ import errno
 import json
 import os
 from collections.abc import Iterable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,12 +14,13 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from cloudless import work_pool
 from cloudless.api.v1 import control_pb2, convert
 from cloudless.client._manifests import check_schemas
 from cloudless.client._steps import Call
 from cloudless.client._writes import write_calls
 from cloudless.compose_settings import ComposeSettings
-from cloudless.console.account import ask
+from cloudless.console.account import admit, ask
 from cloudless.console.api_calls import json_of
 from cloudless.console.exchange import Exchange, Form, answer, read_form
 from cloudless.console.host import Api
@@ -41,8 +41,6 @@ _NOTHING: Final = "; nothing was applied"
 _USE_THE_CLI: Final = "apply it with `cloudlessctl apply -f`"
 _SHOWN_MAX: Final = 100
 _LIST_TIMEOUT_S: Final = 600  # calls have deadlines; this frees the thread if the event loop has stopped
-# One text at a time, however many come at once.
-_PARSER: Final = ThreadPoolExecutor(1, thread_name_prefix="console-manifests")
 
 
 class Pasted(Form, frozen=True):
@@ -137,9 +135,10 @@ async def apply(exchange: Exchange) -> web.Response:
 
 async def _serve(exchange: Exchange, *, dry_run: bool) -> web.Response:
     api, loop = exchange.api, asyncio.get_running_loop()
+    share = await admit(api, "ApplyWorkloads")  # every kind needs at least the role for workloads
     pasted = await read_form(exchange.request, Pasted, BODY_BYTES_MAX)
     namespace = pasted.namespace or exchange.host.namespace
-    parsed, problems, warnings = await loop.run_in_executor(_PARSER, read, pasted, namespace)
+    parsed, problems, warnings = await work_pool.run(share, read, pasted, namespace, size_bytes=BODY_BYTES_MAX)
     result: dict[str, Any] = {"resources": []}
     if not problems:
         documents = [each for each in parsed.documents if each.kind is not NAMESPACE]
@@ -149,7 +148,7 @@ async def _serve(exchange: Exchange, *, dry_run: bool) -> web.Response:
         deployed = _Deployed(api, loop, warnings)
         await asyncio.to_thread(deployed.check, parsed)
         writes = write_calls(documents, dry_run=dry_run, erase_data=pasted.erase)
-        calls = await loop.run_in_executor(_PARSER, list, writes)
+        calls = await work_pool.run(share, list, writes)
         result["resources"] = await _write(api, calls, dry_run=dry_run)
         if not any("error" in each for each in result["resources"]):
             for kind, space, name in await asyncio.to_thread(former_routes, deployed, parsed):

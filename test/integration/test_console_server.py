@@ -4,13 +4,14 @@ import asyncio
 import contextlib
 import json
 import ssl
+import threading
 
 import aiohttp
 import pytest
 
-from cloudless import contexts
+from cloudless import contexts, work_pool
 from cloudless.clock import SystemClock
-from cloudless.console import local, streams
+from cloudless.console import local, manifests, streams
 from cloudless.core.model import Role
 from cloudless.identity.tls import MutualTls
 from cloudless.testing.console_client import console_client
@@ -128,6 +129,45 @@ async def test_a_viewer_reads_but_cannot_write_and_the_audit_log_names_the_user(
         while not (denied := (await console.json("GET", "/v1/audit?namespace=shop&action=CreateWorkload"))["records"]):
             await asyncio.sleep(0.1)
     assert (denied[0]["actor"], denied[0]["outcome"], denied[0]["source"]) == ("user/vic", "denied", "127.0.0.1")
+
+
+@pytest.mark.parametrize("path", ["/console/manifests:plan", "/v1/workloads"])
+async def test_a_viewer_is_refused_before_a_large_body_is_read(coordinator, host, path):
+    refused = asyncio.Event()
+
+    async def body():
+        yield b'{"text": "'
+        await refused.wait()
+
+    async with logged_in(coordinator, host, await coordinator.api_token((Role.VIEWER, "shop"))) as viewer:
+        async with viewer.request("POST", path, data=body()) as answer:
+            assert (answer.status, (await answer.json())["error"]["reason"]) == (403, "RoleRequired")
+        refused.set()
+
+
+async def test_a_parse_of_one_namespace_does_not_hold_up_another(coordinator, monkeypatch):
+    began, finish, read = threading.Event(), threading.Event(), manifests.read
+
+    def slow_in_busy(pasted, namespace):
+        if namespace == "busy":
+            began.set()
+            finish.wait()
+        return read(pasted, namespace)
+
+    async def plan(namespace):
+        token = await coordinator.api_token((Role.OPERATOR, namespace))
+        async with logged_in(coordinator, "coordinator", token) as user:
+            return await user.json("POST", "/console/manifests:plan", {"text": COMPOSE, "namespace": namespace})
+
+    monkeypatch.setattr(manifests, "read", slow_in_busy)
+    busy = asyncio.gather(*(plan("busy") for _ in range(work_pool.THREADS + 1)))
+    try:
+        await asyncio.to_thread(began.wait, 90)
+        assert (await plan("shop"))["resources"][0]["changed"] == "created"
+        assert not busy.done()
+    finally:
+        finish.set()
+        await busy
 
 
 async def test_a_write_that_the_page_retries_is_applied_once(console):

@@ -4,11 +4,11 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any, Final
 
+from cloudless import work_pool
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.core.commands import Command, PutWorkload
@@ -31,8 +31,10 @@ from cloudless.coordinator.rpc.access import (
     view,
 )
 from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
+from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import REPLICAS
 from cloudless.coordinator.rpc.method import READ, Method, Servicer
+from cloudless.coordinator.rpc.request_reading import read
 from cloudless.coordinator.rpc.services.admission import Admissions
 from cloudless.coordinator.rpc.services.stakes import forecast_stakes
 from cloudless.coordinator.rpc.services.workloads import BATCH_MAX, puts_of
@@ -44,7 +46,6 @@ from cloudless.resources.volume.model import VolumeSpec, validate_volume
 
 AWAY_BELOW: Final = 0.5  # a device that is online less often than this at that hour is taken to be away
 _HOUR_MS: Final = 3_600_000
-_AT_ONCE: Final = 2  # forecasts that are computed at the same time
 # A kind's package is a layer above this one, so its command is found in the registry.
 _PUT_VOLUME: Final[Any] = next(command for command in COMMANDS if command.__name__ == "PutVolume")
 
@@ -64,12 +65,11 @@ class _Ground:
 
 
 class Planning:
-    """Answers are computed in threads: a large fabric must not stop its coordinator for a question."""
+    """Answers are computed in the work pool: a large fabric must not stop its coordinator for a question."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._weights = weights_of(backend.config.scheduler)
-        self._turns = asyncio.Semaphore(_AT_ONCE)
         self._admissions = Admissions(backend)
 
     async def ExplainPlacement(self, request: Any, context: Any) -> Any:
@@ -79,16 +79,14 @@ class Planning:
         if record is None:
             raise NotFound(f"workload {name!r} was not found in namespace {namespace}", reason="WorkloadNotFound")
         replica = self._replica(ground.state, record, request.replica_id) if request.replica_id else None
-        async with self._turns:
-            return await asyncio.to_thread(_explain, ground, record, replica)
+        return await work_pool.run(current().caller.share, _explain, ground, record, replica)
 
     async def PlanWorkloads(self, request: Any, context: Any) -> Any:
         ground = self._ground()
-        asked = puts_of(request, ground.state)
+        asked = await read(request, puts_of, ground.state)
         puts = [self._admissions.decided(ground.state, put, put.metadata.namespace) for put in asked]
         volumes = _volume_puts(request.volumes)
-        async with self._turns:
-            forecast = await asyncio.to_thread(_plan, ground, volumes, puts)
+        forecast = await work_pool.run(current().caller.share, _plan, ground, volumes, puts)
         stakes = await forecast_stakes(self._backend, ground.state, forecast, away=())
         return control_pb2.PlanWorkloadsResponse(
             changes=_changes(forecast), workloads=_outlooks(forecast, stakes), data=_data(stakes)
@@ -99,8 +97,7 @@ class Planning:
         if request.at_ms < 0:
             raise InvalidArgument(f"at_ms is {request.at_ms}", reason="BadTime", remedy="give a time after 1970")
         away = _away(ground, request.drop_nodes, request.drop_zones, request.at_ms)
-        async with self._turns:
-            forecast = await asyncio.to_thread(_without, ground, away, request.at_ms)
+        forecast = await work_pool.run(current().caller.share, _without, ground, away, request.at_ms)
         stakes = await forecast_stakes(self._backend, ground.state, forecast, away=away)
         return control_pb2.SimulateResponse(
             changes=_changes(forecast),

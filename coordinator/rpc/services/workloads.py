@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Coroutine, Iterable
 from functools import lru_cache
 from typing import Any, Final
 
@@ -26,6 +26,7 @@ from cloudless.coordinator.rpc.audit import record_refusal
 from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import WORKLOADS
+from cloudless.coordinator.rpc.request_reading import read
 from cloudless.coordinator.rpc.services.admission import Admissions
 from cloudless.coordinator.rpc.services.stakes import refuse_erasure
 from cloudless.core import defaults, image_volumes, stored_defaults, validation
@@ -39,6 +40,7 @@ from cloudless.errors import AlreadyExists, CloudlessError, Conflict, InvalidArg
 from cloudless.request_size import WORKLOAD_BYTES_MAX
 
 BATCH_MAX: Final = 500
+_STARTS_PER_TURN: Final = 32
 _CHANGED_SINCE: Final = "RevisionMismatch"  # as the log says it
 _KEPT_SPECS: Final = 512
 _KEPT_BYTES_MAX: Final = 4096
@@ -76,8 +78,7 @@ class Workloads:
     _admissions: Admissions
 
     async def CreateWorkload(self, request: Any, context: Any) -> Any:
-        metadata, spec, violations = _filled(from_proto(request, Manifest), self._backend.state)
-        refuse_violations(violations)
+        metadata, spec = await read(request, _created, self._backend.state)
         try:
             put = PutWorkload(metadata, spec, expected_revision=0)
             result = await self._admissions.write(put, metadata.namespace)
@@ -94,11 +95,10 @@ class Workloads:
 
     async def UpdateWorkload(self, request: Any, context: Any) -> Any:
         """`request` is an `Update`, and the answer is `Changed`; or both are messages."""
-        asked = request if isinstance(request, Update) else from_proto(request, Update)
         state = self._backend.state
-        metadata, spec, violations = _filled(asked, state, updating=True)
-        if violations:
-            refuse_violations(violations)
+        asked, metadata, spec = (
+            _updated(request, state) if isinstance(request, Update) else await read(request, _updated, state)
+        )
         key = metadata.namespace, metadata.name
         expected = self._existing(state, key) if asked.expected_revision is None else asked.expected_revision
         put = PutWorkload(metadata, spec, expected)
@@ -124,7 +124,7 @@ class Workloads:
         return None
 
     async def ApplyWorkloads(self, request: Any, context: Any) -> Any:
-        puts = puts_of(request, self._backend.state)
+        puts = await read(request, puts_of, self._backend.state)
         if request.dry_run:
             outcomes = await _dry_run(self._backend, self._admissions, puts, erase_data=request.erase_data)
         else:
@@ -134,7 +134,9 @@ class Workloads:
                 writes = (
                     self._apply(puts[number], suffix=f"/{number}", erase_data=request.erase_data) for number in wave
                 )
-                for number, outcome in zip(wave, await asyncio.gather(*writes, return_exceptions=True), strict=True):
+                for number, outcome in zip(
+                    wave, await asyncio.gather(*await _started(writes), return_exceptions=True), strict=True
+                ):
                     if isinstance(outcome, BaseException):
                         raise outcome
                     outcomes[number] = outcome
@@ -247,6 +249,30 @@ def _named(request: Any) -> tuple[str, str]:
     return namespace, name
 
 
+async def _started(calls: Iterable[Coroutine[Any, Any, Any]]) -> list[asyncio.Task[Any]]:
+    """A few in each turn of the event loop, because each works for a while before it first waits."""
+    tasks = []
+    for call in calls:
+        tasks.append(asyncio.create_task(call))
+        if len(tasks) % _STARTS_PER_TURN == 0:
+            await asyncio.sleep(0)
+    return tasks
+
+
+def _created(request: Any, state: State) -> tuple[Metadata, WorkloadSpec]:
+    metadata, spec, violations = _filled(from_proto(request, Manifest), state)
+    refuse_violations(violations)
+    return metadata, spec
+
+
+def _updated(request: Any, state: State) -> tuple[Update, Metadata, WorkloadSpec]:
+    asked = request if isinstance(request, Update) else from_proto(request, Update)
+    metadata, spec, violations = _filled(asked, state, updating=True)
+    if violations:
+        refuse_violations(violations)
+    return asked, metadata, spec
+
+
 def _filled(
     asked: Manifest | Update, state: State, *, updating: bool = False
 ) -> tuple[Metadata, WorkloadSpec, tuple[Violation, ...]]:
@@ -348,7 +374,7 @@ async def _dry_run(backend: Backend, admissions: Admissions, puts: list[PutWorkl
             return _accepted(put, result)
         return _refused(put, from_code(result.code, result.message, reason=result.reason, remedy=result.remedy))
 
-    return list(await asyncio.gather(*map(outcome, puts)))
+    return list(await asyncio.gather(*await _started(map(outcome, puts))))
 
 
 def _accepted(put: PutWorkload, result: Any) -> Any:
