@@ -6,14 +6,13 @@ from cloudless.coordinator.core.commands import AmendGeneration
 from cloudless.coordinator.core.quotas.limits import storage_excess
 from cloudless.coordinator.core.scheduler import attributes, filters
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.volumes.demand import volume_demand
-from cloudless.coordinator.core.volumes.inventory import claims, free_bytes
+from cloudless.coordinator.core.volumes.demand import sizes_to_create, volume_demand
+from cloudless.coordinator.core.volumes.inventory import free_bytes
 from cloudless.core import image_volumes, validation
 from cloudless.core.model import Replica, WorkloadRecord
 from cloudless.core.quantity import format_bytes
 from cloudless.core.spec import WorkloadSpec
 from cloudless.core.stateful_rules import ordinal_name_violations
-from cloudless.resources.volume.model import INITIAL_BYTES, PersistentVolume
 
 
 def amendment(state: State, record: WorkloadRecord) -> AmendGeneration | None:
@@ -66,13 +65,7 @@ def _lack_of_space(state: State, record: WorkloadRecord, spec: WorkloadSpec) -> 
     }
     start = spec.ordinals.start if spec.ordinals else 0
     ordinals = range(start, start + record.spec.replicas)
-    volumes = state.table(PersistentVolume)
-    new = [
-        source.persistent.per_replica.size_bytes or INITIAL_BYTES
-        for ordinal in ordinals
-        for source, volume in claims(name, spec, ordinal)
-        if source.persistent and source.persistent.per_replica and (namespace, volume) not in volumes
-    ]
+    new = [size for each in ordinals for size in sizes_to_create(state, record.metadata, spec, each)]
     if new and (why := storage_excess(state, namespace, more_bytes=sum(new), more_volumes=len(new))):
         return why
     for ordinal in ordinals:

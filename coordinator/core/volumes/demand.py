@@ -10,7 +10,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.volumes import found_copies
 from cloudless.coordinator.core.volumes.inventory import claims, linked_volumes
 from cloudless.core.quick import quick_frozen
-from cloudless.core.spec import WorkloadSpec
+from cloudless.core.spec import Metadata, WorkloadSpec
 from cloudless.resources.volume.model import INITIAL_BYTES, PersistentVolume, VolumePhase
 from cloudless.resources.volume.transfer import PAUSED
 
@@ -64,6 +64,16 @@ def volume_demand(
     node_id, pinned_by = next(iter(pins.items()), ("", ""))
     clones = any((namespace, name) in volumes and volumes[namespace, name].spec.source for name in new)
     return VolumeDemand("", node_id, pinned_by, sum(new.values()), clones)
+
+
+def sizes_to_create(state: State, workload: Metadata, spec: WorkloadSpec, ordinal: int) -> list[int]:
+    """Of the `perReplica` volumes that this replica does not have yet."""
+    volumes = state.table(PersistentVolume)
+    return [
+        source.persistent.per_replica.size_bytes or INITIAL_BYTES
+        for source, name in claims(workload.name, spec, ordinal)
+        if source.persistent and source.persistent.per_replica and (workload.namespace, name) not in volumes
+    ]
 
 
 def unusable(state: State, volume: PersistentVolume) -> str:

@@ -3,7 +3,19 @@ import { useMutation } from "@tanstack/react-query";
 import { ClipboardList, FileUp, Lock } from "lucide-react";
 import { type FormEvent, useRef, useState } from "react";
 import { refresh, request, useNamespace, useNamespaces, usePermissions } from "@/api";
-import { Button, Card, Checkbox, Empty, ErrorNotice, formatBytes, Loading, Page, TextArea, TextField, toastError } from "@/ui";
+import {
+  Button,
+  Card,
+  Checkbox,
+  Empty,
+  ErrorNotice,
+  formatBytes,
+  Loading,
+  Page,
+  TextArea,
+  TextField,
+  toastError,
+} from "@/ui";
 import { DropZone, FileButton } from "@/ui/file-drop";
 import { Applied, isRefused, type Outcome, Plan, Problems } from "./deploy-outcome";
 import { type EditorHandle, ManifestEditor } from "./manifest-editor";
@@ -109,7 +121,11 @@ function Deploy() {
           />
         </details>
         {(draft.erase || outcome?.resources.some(({ error }) => error?.reason === "DataAtStake")) && (
-          <Checkbox label="Erase the data that the plan names" checked={!!draft.erase} onChange={(erase) => edit({ erase })} />
+          <Checkbox
+            label="Erase the data that the plan names"
+            checked={!!draft.erase}
+            onChange={(erase) => edit({ erase })}
+          />
         )}
         <div className="row">
           <Button
