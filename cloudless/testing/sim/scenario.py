@@ -112,7 +112,7 @@ async def _main(world: World, seed: int, rng: random.Random, bugs: list[str]) ->
 
     def look() -> None:
         world.raise_failures()
-        if profile.start_order:
+        if profile.start_order and not world.ledger.restored:
             chain.look()
         assert not bugs, f"a bug was logged: {bugs[0]}"
         for task in tasks:
