@@ -288,6 +288,14 @@ def test_markup_in_any_field_of_a_response_stays_text(visit: Visit) -> None:
     page.unroute_all(behavior="ignoreErrors")
 
 
+def test_the_overview_lists_problems_with_their_next_step(visit: Visit) -> None:
+    page = visit("/")
+    problems = page.locator(".problem")
+    expect(problems.filter(has_text="Backup")).to_contain_text("cloudlessctl cluster backup FILE")
+    problems.get_by_role("link", name="default/transcode").click()
+    expect(page).to_have_url(re.compile("/workloads/default/transcode"))
+
+
 PAGES = {
     "/": "default/transcode",
     "/nodes": "home/cellar",

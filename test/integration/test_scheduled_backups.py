@@ -9,10 +9,18 @@ from typing import Any
 import pytest
 
 from cloudless import backup
-from cloudless.api.v1 import control_pb2, control_pb2_grpc
+from cloudless.api.v1 import control_pb2, control_pb2_grpc, problem_pb2, problem_pb2_grpc
 from cloudless.coordinator import assembly
 from cloudless.coordinator.fsm.snapshot import state_hash
-from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator, running_coordinators
+from cloudless.core.model import Role
+from cloudless.machine import machine_id
+from cloudless.testing.coordinator import (
+    RunningCoordinator,
+    eventually,
+    failure_of,
+    running_coordinator,
+    running_coordinators,
+)
 
 
 def files(member: RunningCoordinator) -> list[Path]:
@@ -39,6 +47,9 @@ async def test_each_of_three_makes_its_own_and_tells_of_it(tmp_path: Path) -> No
             assert (status.backup_interval_ms, status.backup_failure) == (12 * 3_600_000, "")
             assert 0 <= status.wall_clock_ms - status.last_backup_at_ms < 60_000
             assert status.authority_expires_at_ms > status.wall_clock_ms
+        backend = cluster.members["c2"].coordinator.rpc._backend
+        assert sorted(status.coordinator_id for status in await backend.peer_statuses()) == ["c1", "c3"]
+        assert "backup///NoRemoteCopy" in await problems_of(cluster.members["c2"]), "all three are on one machine"
 
 
 async def test_a_survivor_makes_one_without_a_leader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -59,3 +70,37 @@ async def test_where_they_are_off_there_is_none(tmp_path: Path) -> None:
         await asyncio.sleep(0)
         assert (await status_of(c)).backup_interval_ms == 0
         assert not files(c)
+
+
+async def problems_of(member: RunningCoordinator, credentials: Any = None, **request: Any) -> list[str]:
+    async with member.channel(credentials) as channel:
+        stub = problem_pb2_grpc.ProblemServiceStub(channel)
+        return [each.id for each in (await stub.ListProblems(problem_pb2.ListProblemsRequest(**request))).problems]
+
+
+async def test_a_download_counts_on_another_machine_until_the_fabric_changes(tmp_path: Path) -> None:
+    async with running_coordinator(tmp_path, backup__interval_ms=0) as c, c.channel() as channel:
+
+        async def download(machine: str) -> list[str]:
+            request = control_pb2.BackupRequest(format_max=2, machine_id=machine)
+            assert [piece async for piece in control_pb2_grpc.ClusterServiceStub(channel).Backup(request)]
+            return [each for each in await problems_of(c) if each.startswith("backup/")]
+
+        assert await download(machine_id()) == await download("") == ["backup///NoRemoteCopy"]
+        assert await download("laptop") == []
+        await c.put_workload("web", replicas=0)
+        assert "backup///Outdated" in await problems_of(c)
+
+
+async def test_problems_are_shown_only_to_viewers_of_their_namespace(tmp_path: Path) -> None:
+    async with running_coordinator(tmp_path, backup__interval_ms=0) as c:
+        for namespace in ("shop", "bank"):
+            await c.put_workload("web", namespace=namespace)
+        await eventually(lambda: len(c.state.pending) == 2, what="replicas that have no node")
+        fabric = ["backup///NoRemoteCopy", "nodes///NoNodes"]
+        shop, bank = "workload/shop/web/Pending", "workload/bank/web/Pending"
+        assert await problems_of(c, all_namespaces=True) == [*fabric, bank, shop]
+        assert await problems_of(c, namespace="shop") == [*fabric, shop]
+        clerk = await c.user("clerk", (Role.VIEWER, "shop"))
+        assert await problems_of(c, clerk, all_namespaces=True) == [shop]
+        assert (await failure_of(problems_of(c, clerk, namespace="bank"))).reason == "RoleRequired"

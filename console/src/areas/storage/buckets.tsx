@@ -57,15 +57,25 @@ function trouble({ health, holders, replicationFactor }: Health): string {
     : "";
 }
 
+/** Whether one coordinator holds all metadata, without which no object can be read. */
+function useSoleCoordinator(): boolean {
+  const { data } = useApi("GetStatus", { omitStateHash: true }, { everyMs: 60_000 });
+  return data?.coordinators.length === 1 && data.storeEngine !== "etcd";
+}
+
 function Durability({ bucket }: { bucket: Bucket }) {
   const { data } = useApi("GetBucketHealth", nameOf(bucket), { everyMs: 15_000 });
+  const sole = useSoleCoordinator();
   if (!data?.health) return null;
   const { chunks, survives } = data.health;
   return (
     <>
       <StatusBadge status={condition(data)} />{" "}
       {Number(chunks) > 0 && survives >= 0 && (
-        <span className="muted hide-phone">survives {plural(survives, "node loss", "node losses")}</span>
+        <span className="muted hide-phone">
+          survives {plural(survives, "node loss", "node losses")}
+          {sole && ", but not the coordinator's"}
+        </span>
       )}
     </>
   );
@@ -117,6 +127,7 @@ export function BucketsPage() {
 function Figures({ bucket: { spec, status }, answer }: { bucket: Bucket; answer: Health | undefined }) {
   const { chunks, survives = 0, survivesWithAbsent = 0 } = answer?.health ?? {};
   const stored = Number(chunks) > 0;
+  const sole = useSoleCoordinator();
   return (
     <div className="stats">
       <Stat label="Objects" value={formatCount(status?.objects)}>
@@ -145,6 +156,7 @@ function Figures({ bucket: { spec, status }, answer }: { bucket: Bucket; answer:
           : survivesWithAbsent > survives
             ? `${survivesWithAbsent} once absent nodes return`
             : plural(chunks, "chunk")}
+        {stored && sole && "; not the loss of the only coordinator"}
       </Stat>
     </div>
   );

@@ -152,6 +152,25 @@ def test_the_first_restarts_are_no_crash_loop(on_node, code: int) -> None:
     on_node(story)
 
 
+@pytest.mark.parametrize(("lasts_s", "stable_after_s"), [(1, 10), (40, 80)])
+def test_a_crash_loop_lasts_until_a_run_outlives_the_earlier_ones(on_node, lasts_s: int, stable_after_s: int) -> None:
+    async def story(node: Node) -> None:
+        node.device.behave = lambda s, c, attempt: (
+            Behaviour(exit_after_ms=lasts_s * 1000, exit_code=3) if attempt < 4 else Behaviour()
+        )
+        async with node.agent() as supervisor:
+            await supervisor.assign(1, [assignment()])
+            await node.until(lambda: node.reason() == "CrashLoopBackOff", limit_s=500)
+            await node.until(lambda: node.reason() == "" or node.restarts() == 4, limit_s=500)
+            assert (supervisor.phase("web-1"), node.reason()) == (ReplicaPhase.READY, "CrashLoopBackOff")
+            await asyncio.sleep(stable_after_s - 1)
+            assert supervisor.reports.get("web-1").status.containers[0].reason == "CrashLoopBackOff"
+            await asyncio.sleep(2)
+            assert (supervisor.phase("web-1"), node.reason()) == (ReplicaPhase.READY, "")
+
+    on_node(story)
+
+
 def test_crash_loop_is_reported_with_what_happened(on_node) -> None:
     async def story(node: Node) -> None:
         node.device.behave = lambda s, c, a: Behaviour(exit_after_ms=10, exit_code=137, oom_killed=True)

@@ -105,9 +105,11 @@ def test_a_backup_is_uploaded_encrypted_after_a_failure_and_is_fetched(
             assert "not uploaded: cannot list" in backups.status.failure
             assert "InvalidAccessKeyId" in backups.status.failure
             assert oldest in objects.stored
+            assert [copy.place for copy in backups.status.copies] == ["disk"]
             (new := tmp_path / "new.env").write_text(good)
             new.replace(settings.credentials_file)
             await until(lambda: not backups.status.failure)
+            assert [copy.place for copy in backups.status.copies] == ["disk", "bucket"]
 
     asyncio.run(run())
     (local,) = (tmp_path / "data/backups").iterdir()

@@ -5,7 +5,15 @@ import dataclasses
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.core.model import ReplicaPhase, ReplicaStatus, RolloutAction, RolloutPhase
+from cloudless.coordinator.core.views import workload_status
+from cloudless.core.model import (
+    ContainerStatus,
+    ReplicaPhase,
+    ReplicaStatus,
+    RolloutAction,
+    RolloutPhase,
+    WorkloadPhase,
+)
 from cloudless.core.spec import Canary, CanaryStep, Rollout, RolloutStrategy
 from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, device, service
 
@@ -118,3 +126,39 @@ def test_people_who_paused_it_decide():
     fabric.apply(c.ControlRollout(NAMESPACE, "web", RolloutAction.RESUME))
     fabric.settle()
     assert fabric.serving == ["web:2"] * 4
+
+
+def _looping(name="main", state="waiting"):
+    return (ContainerStatus(name, state, "CrashLoopBackOff", message="exited 3 times in a row"),)
+
+
+@pytest.mark.parametrize(
+    ("status", "reason"),
+    [
+        (ReplicaStatus(ReplicaPhase.STARTING, "CrashLoopBackOff", containers=_looping()), "CrashLoopBackOff"),
+        (ReplicaStatus(ReplicaPhase.READY, containers=_looping(state="running")), "CrashLoopBackOff"),
+        (ReplicaStatus(ReplicaPhase.STARTING, "Init:0/1", containers=_looping("migrate")), "CrashLoopBackOff"),
+        (ReplicaStatus(ReplicaPhase.STARTING, "ImagePullBackOff"), "ImagePullBackOff"),
+        (ReplicaStatus(ReplicaPhase.STARTING, "ImageMissing"), "ImageMissing"),
+        (ReplicaStatus(ReplicaPhase.STARTING, "Pulling"), ""),
+        (ReplicaStatus(ReplicaPhase.STARTING, "Restarting"), ""),
+        (ReplicaStatus(ReplicaPhase.STARTING, "Init:0/1"), ""),
+    ],
+)
+def test_a_replica_that_keeps_failing_makes_its_workload_degraded(status, reason):
+    fabric = _Crashing(ONE_BY_ONE)
+    assert workload_status(fabric.state, fabric.record).phase is WorkloadPhase.AVAILABLE
+    for replica in fabric.replicas("web"):
+        fabric.apply(c.ReportReplicas(replica.node_id, (c.ReportedReplica(replica.id, status),)))
+    shown = workload_status(fabric.state, fabric.record)
+    assert (shown.phase, shown.reason) == (WorkloadPhase.DEGRADED if reason else WorkloadPhase.PROGRESSING, reason)
+    assert ("exited 3 times in a row" in shown.message) is bool(status.containers)
+
+
+def test_a_crashing_new_version_beside_a_healthy_old_one_is_degraded():
+    fabric = _Crashing(ONE_BY_ONE)
+    fabric.join("e", info=device(cpu_millis=1_000))
+    fabric.crashes = ("web:2",)
+    fabric.bring("web:2")
+    shown = workload_status(fabric.state, fabric.record)
+    assert (shown.ready, shown.phase, shown.reason) == (4, WorkloadPhase.DEGRADED, "CrashLoopBackOff")

@@ -1,0 +1,165 @@
+"""What counts as a problem, of workloads, volumes, snapshots, ingresses, workflows and backups."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from cloudless.api.v1 import control_pb2, ingress_pb2, run_pb2, types_pb2, volume_pb2, volumesnapshot_pb2
+from cloudless.problems.find import find_problems
+from cloudless.problems.model import Facts
+from cloudless.problems.rules.backups import good_backup, metadata_survives
+
+HOUR_MS = 3_600_000
+NOW_MS = 1000 * HOUR_MS
+NAMED: Any = {"namespace": "shop", "name": "db"}
+
+
+def found(**facts: Any) -> dict[str, str]:
+    """The severity by id."""
+    problems = find_problems(Facts(NOW_MS, **facts))
+    assert all(problem.cause and problem.next_step for problem in problems)
+    return {problem.id: problem.severity for problem in problems}
+
+
+@pytest.mark.parametrize(
+    ("phase", "status", "rollout", "age_ms", "expected"),
+    [
+        ("AVAILABLE", {"ready": 2}, "COMPLETE", 0, None),
+        ("PROGRESSING", {"message": "pulling"}, "PROGRESSING", 0, None),
+        ("PROGRESSING", {"message": "probe refused"}, "PROGRESSING", HOUR_MS, ("Degraded", "error")),
+        ("DEGRADED", {"ready": 2, "reason": "CrashLoopBackOff"}, "COMPLETE", 0, ("CrashLoop", "error")),
+        ("DEGRADED", {"reason": "ImagePullBackOff"}, "PROGRESSING", 0, ("CannotStart", "error")),
+        ("DEGRADED", {"ready": 1}, "COMPLETE", 0, ("Degraded", "warning")),
+        ("PENDING", {"pending": 2}, "PROGRESSING", 0, ("Pending", "warning")),
+        ("FAILED", {}, "PROGRESSING", 0, ("Failed", "error")),
+        ("PROGRESSING", {"ready": 2}, "FAILED", 0, ("RolloutFailed", "error")),
+        ("AVAILABLE", {"ready": 2}, "ROLLED_BACK", 0, ("RolledBack", "warning")),
+        # A crash loop, as a coordinator of release 0.1 reports it.
+        ("PROGRESSING", {"message": "exited 9 times in a row"}, "COMPLETE", 0, ("Degraded", "error")),
+    ],
+)
+def test_workloads(phase: str, status: Any, rollout: str, age_ms: int, expected: tuple[str, str] | None) -> None:
+    workload = types_pb2.Workload(
+        metadata=NAMED,
+        generation=1,
+        updated_at_ms=NOW_MS - age_ms,
+        status={"phase": f"WORKLOAD_PHASE_{phase}", "desired": 2, **status},
+        rollout={"generation": 1, "phase": f"ROLLOUT_PHASE_{rollout}"},
+    )
+    assert found(workloads=[workload]) == ({f"workload/shop/db/{expected[0]}": expected[1]} if expected else {})
+    workload.deleting = True
+    assert found(workloads=[workload]) == {}
+
+
+def volume(phase: str = "READY", **status: Any) -> Any:
+    return volume_pb2.PersistentVolume(metadata=NAMED, status={"phase": f"VOLUME_PHASE_{phase}", **status})
+
+
+@pytest.mark.parametrize(
+    ("given", "expected"),
+    [
+        (volume(node_id="up", node_size_bytes=100, used_bytes=89), {}),
+        (volume("PENDING"), {}),
+        (volume("UNCLAIMED", kept_from="main", node_id="down"), {}),
+        (volume("LOST"), {"Lost": "critical"}),
+        (volume("UNCLAIMED"), {"Unclaimed": "warning"}),
+        (volume(node_id="down"), {"NodeAbsent": "warning"}),
+        (volume(node_size_bytes=100, used_bytes=90), {"NearlyFull": "warning"}),
+        (volume("RESTORING", fill={"failure": "no such object"}), {"RestoreFailed": "error"}),
+        (volume(transfer={"phase": "TRANSFER_PHASE_FAILED", "phase_since_ms": NOW_MS}), {"TransferFailed": "warning"}),
+        (volume(transfer={"phase": "TRANSFER_PHASE_FAILED", "phase_since_ms": 1}), {}),
+    ],
+)
+def test_volumes(given: Any, expected: dict[str, str]) -> None:
+    states: Any = {"up": "NODE_STATE_READY", "down": "NODE_STATE_LOST"}
+    nodes = [control_pb2.NodeView(node={"id": name, "state": state}) for name, state in states.items()]
+    of_volume = {f"volume/shop/db/{reason}": severity for reason, severity in expected.items()}
+    assert found(nodes=nodes, volumes=[given]) == {"node//down/NotReady": "error", **of_volume}
+
+
+@pytest.mark.parametrize(
+    ("phases", "reasons"),
+    [
+        ("READY FAILED", ["SnapshotFailed"]),
+        ("READY FAILED FAILED CAPTURING", ["SnapshotFailed"]),
+        ("FAILED READY", []),
+        ("READY PENDING", ["SnapshotPending"]),
+        ("CAPTURING PENDING", []),
+    ],
+)
+def test_a_snapshot_fails_until_a_later_one_is_ready(phases: str, reasons: list[str]) -> None:
+    snapshots = [
+        volumesnapshot_pb2.VolumeSnapshot(
+            metadata={"namespace": "shop", "name": f"db-{number}"},
+            spec={"volume": "db"},
+            created_at_ms=number * HOUR_MS,
+            status={"phase": f"SNAPSHOT_PHASE_{phase}"},
+        )
+        for number, phase in enumerate(phases.split())
+    ]
+    assert list(found(volumes=[volume()], snapshots=snapshots)) == [f"volume/shop/db/{each}" for each in reasons]
+
+
+def test_each_problem_of_an_ingress_has_its_own_id_and_the_worst_come_first() -> None:
+    ingress = ingress_pb2.Ingress(metadata=NAMED, status={"nodes": [{"node": "edge"}]})
+    ingress.status.problems.add(reason="CertificateNotRenewed", message="refused", host="b.example", warning=True)
+    ingress.status.problems.add(reason="CertificateFailed", message="refused", host="a.example")
+    for service in ("web", "api"):
+        ingress.status.problems.add(reason="ServiceMissing", message=f"service {service} does not exist")
+    assert list(found(ingresses=[ingress]).items()) == [
+        ("ingress/shop/db/CertificateFailed/a.example", "critical"),
+        ("ingress/shop/db/ServiceMissing", "critical"),
+        ("ingress/shop/db/ServiceMissing/#2", "critical"),
+        ("ingress/shop/db/CertificateNotRenewed/b.example", "warning"),
+    ]
+
+
+def test_the_incidents_of_a_workflow_are_one_problem() -> None:
+    incidents = [run_pb2.Incident(namespace="shop", workflow="order", run_id=run, step="pay") for run in (7, 3)]
+    (problem,) = find_problems(Facts(NOW_MS, incidents=incidents))
+    assert problem.id == "workflow/shop/order/Incidents"
+    assert problem.cause.startswith("has 2 open incidents; run/3 waits at pay")
+
+
+def coordinator(machine: str, *copies: tuple[str, int, int], interval_ms: int = 12 * HOUR_MS) -> Any:
+    """Each copy is a place, an age in hours, and the change that it holds; the fabric's latest is 5."""
+    status = control_pb2.GetStatusResponse(
+        leader_id="c1", machine_id=machine, wall_clock_ms=NOW_MS, fabric_changed_at_ms=5, backup_interval_ms=interval_ms
+    )
+    for place, age_h, change in copies:
+        status.backup_copies.add(place=place, current_at_ms=NOW_MS - age_h * HOUR_MS, fabric_changed_at_ms=change)
+    return status
+
+
+LOCAL = ("disk", 1, 5)
+
+
+@pytest.mark.parametrize(
+    ("coordinators", "reason"),
+    [
+        ([coordinator("a")], "NoRemoteCopy"),
+        ([coordinator("a", interval_ms=0)], "NoRemoteCopy"),
+        ([coordinator("a", LOCAL)], "NoRemoteCopy"),
+        ([coordinator("a", LOCAL)] * 3, "NoRemoteCopy"),
+        ([coordinator(machine, LOCAL) for machine in "abc"], None),
+        ([coordinator("a", LOCAL), coordinator("b", interval_ms=0)], "NoRemoteCopy"),
+        ([coordinator("a", LOCAL), coordinator("b", ("disk", 1, 4))], "Outdated"),
+        ([coordinator("a", LOCAL, ("bucket", 1, 5))], None),
+        ([coordinator("a", LOCAL, ("bucket", 1, 4))], "Outdated"),
+        ([coordinator("a", LOCAL, ("bucket", 37, 5))], "NoRemoteCopy"),
+        ([coordinator("a", ("network directory", 1, 5))], None),
+        ([coordinator("a", ("download", 30, 5), interval_ms=0)], None),
+        ([coordinator("a", LOCAL, ("download", 1, 0))], "Outdated"),
+        ([control_pb2.GetStatusResponse(leader_id="c1", last_backup_at_ms=NOW_MS)], "Unverified"),
+    ],
+)
+def test_a_good_backup_is_recent_complete_and_on_another_machine(coordinators: list[Any], reason: str | None) -> None:
+    assert found(coordinators=coordinators) == ({f"backup///{reason}": "warning"} if reason else {})
+    assert (good_backup(coordinators) is None) == bool(reason)
+
+
+@pytest.mark.parametrize(("machines", "losses"), [("a", 0), ("aaa", 0), ("aab", 1), ("abc", 2)])
+def test_metadata_survives_one_loss_fewer_than_it_has_machines(machines: str, losses: int) -> None:
+    assert metadata_survives([coordinator(machine) for machine in machines]) == losses
