@@ -97,9 +97,10 @@ class Operator:
         assert "new id" in said["remedy"]
 
     def doctor(self) -> list[str]:
-        """What is wrong: nothing."""
+        """What is wrong, apart from the backups, which are all on this one machine."""
         findings = json.loads(self.fabric.ctl("cluster", "doctor", "-o", "json", check=False).stdout)
-        return [f"{each['check']}: {each['text']}" for each in findings if each["level"] != "ok"]
+        wrong = (each for each in findings if each["level"] != "ok" and each["check"] != "backups")
+        return [f"{each['check']}: {each['text']}" for each in wrong]
 
 
 def last_words(fabric: LocalFabric, coordinator_id: str) -> dict:
