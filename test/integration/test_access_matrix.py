@@ -34,7 +34,7 @@ EXPECTED = {
         WatchServices GetConfigMap ListConfigMaps WatchConfigMaps GetVolume ListVolumes WatchVolumes GetNetworkPolicy
         ListNetworkPolicies WatchNetworkPolicies GetDisruptionBudget ListDisruptionBudgets WatchDisruptionBudgets
         GetAutoscaler ListAutoscalers WatchAutoscalers GetServiceAccount ListServiceAccounts WatchServiceAccounts
-        GetVolumeSnapshot ListVolumeSnapshots WatchVolumeSnapshots
+        GetVolumeSnapshot ListVolumeSnapshots WatchVolumeSnapshots ListProblems
         GetQuota ListQuotas WatchQuotas GetIngress ListIngresses WatchIngresses
         GetBucket ListBuckets WatchBuckets ListBucketKeys ListS3Endpoints GetBucketHealth
         GetWorkflowRun ListWorkflowRuns WatchWorkflowRun ListWorkflowRunHistory GetWorkflowRunContext ListIncidents

@@ -11,7 +11,6 @@ from cloudless.client._workload_status import is_available as is_available
 from cloudless.client._workload_status import is_complete as is_complete
 from cloudless.client._workload_status import newest_run as newest_run
 from cloudless.ctl.output.formats import field_word
-from cloudless.problems.find import find_problems
 from cloudless.problems.model import Facts, Problem
 
 RUN_TYPES: Final = ("job", "cron")
@@ -28,6 +27,8 @@ def next_word(workload: Any) -> str:
 
 
 def problem(workload: Any, now_ms: int) -> Problem | None:
+    from cloudless.problems.find import find_problems  # its rules load the messages of every kind
+
     return next(iter(find_problems(Facts(now_ms, workloads=[workload]))), None)
 
 
