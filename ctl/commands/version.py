@@ -1,4 +1,4 @@
-"""`version`: prints the client and coordinator versions, and warns if they are incompatible."""
+"""`version`: prints the client and coordinator versions, and warns if their releases differ."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.output import formats
+from cloudless.problems.rules.versions import release
 
 
 @command("version")
@@ -40,24 +41,16 @@ def version(
         app.print(formats.to_json(value) if format == "json" else formats.to_yaml(value).rstrip("\n"))
     elif server:
         app.print(f"coordinator  {server}")
-    advice = skew(build.version(), server) if server else ""
-    if advice:
-        app.note(f"warning: {advice}")
+    if advice := skew(build.version(), server):
+        app.note(f"warning: {advice[0]}; {advice[1]}")
 
 
-def skew(client: str, server: str) -> str:
-    """What to say about two versions; empty when they go together: the same major, minors one apart at most."""
-    ours, theirs = _numbers(client), _numbers(server)
-    if ours is None or theirs is None or ours == theirs:
-        return ""
-    if ours[0] == theirs[0] and abs(ours[1] - theirs[1]) <= 1:
-        return ""
-    older = "cloudlessctl" if ours < theirs else "the coordinator"
-    return f"cloudlessctl {client} and coordinator {server} are more than one version apart; upgrade {older}"
-
-
-def _numbers(text: str) -> tuple[int, int] | None:
-    parts = text.split(".")
-    if len(parts) < 2 or not (parts[0].isdigit() and parts[1].isdigit()):
+def skew(client: str, server: str) -> tuple[str, str] | None:
+    """The difference between two releases, and its remedy."""
+    ours, theirs = release(client), release(server)
+    if not ours or not theirs or ours == theirs:
         return None
-    return int(parts[0]), int(parts[1])
+    adjacent = ours[0] == theirs[0] and abs(ours[1] - theirs[1]) <= 1
+    effect = "features of the newer one are refused" if adjacent else "they are more than one version apart"
+    older = "cloudlessctl" if ours < theirs else "the coordinators"
+    return f"version skew: cloudlessctl is {client} and the coordinator {server}, so {effect}", f"upgrade {older}"

@@ -1,9 +1,9 @@
-"""Problems of version skew."""
+"""Problems of version skew. Two builds of one release differ too: a checkout may be months behind under one number."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from cloudless.problems.model import Facts, Problem, Severity
@@ -12,17 +12,47 @@ _NAMED_MAX: Final = 5
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
-    """Agents that are older than every coordinator."""
-    known = [version for status in facts.coordinators if (version := _release(status.version))]
-    told = {view.node.id: _release(view.node.device.agent_version) for view in facts.nodes or ()}
-    older = sorted(name for name, version in told.items() if version and known and version < min(known))
-    if older:
-        named = ", ".join(older[:_NAMED_MAX]) + (f" and {len(older) - _NAMED_MAX} more" if older[_NAMED_MAX:] else "")
-        step = "install the newer version on them; replicas keep running"
-        yield Problem(Severity.WARNING, "agents", "", "VersionSkew", f"older than the coordinators: {named}", step)
+    members = _coordinator_versions(facts)
+    versions = sorted(set(members.values()), key=lambda version: (release(version), version))
+    if len(versions) > 1:
+        step = "finish the upgrade: features of the newer version are rejected until then"
+        yield Problem(Severity.WARNING, "versions", "", "VersionSkew", f"version skew: {_by_version(members)}", step)
+    agents = {view.node.id: view.node.device.agent_version for view in facts.nodes or ()}
+    skewed = {name: own for name, own in agents.items() if versions and all(_differs(own, each) for each in versions)}
+    if skewed:
+        cause = f"version skew: {_by_version(skewed)}, and the coordinators {' and '.join(versions)}"
+        if any(release(own) > release(versions[-1]) for own in skewed.values()):
+            step = "upgrade the coordinators first, then the other agents"
+        else:
+            step = "install the coordinators' version on these nodes; replicas keep running"
+        yield Problem(Severity.WARNING, "agents", "", "VersionSkew", cause, step)
 
 
-def _release(version: str) -> tuple[int, ...]:
-    """`0.2.1.dev3` as (0, 2, 1); empty where it is no version."""
+def _coordinator_versions(facts: Facts) -> dict[str, str]:
+    """By coordinator, as the log records them, so that those that are away count too."""
+    newest = max(facts.coordinators, key=lambda status: status.applied_index, default=None)
+    members = (view.coordinator for view in newest.coordinators) if newest is not None else ()
+    return {member.id: member.version for member in members if member.version and not member.removed}
+
+
+def _differs(one: str, other: str) -> bool:
+    """Whether two versions are known to differ, in their release or in the digest of their sources."""
+    if not (release(one) and release(other)):
+        return False
+    digests = {version.partition("+")[2] for version in (one, other)} - {""}
+    return release(one) != release(other) or len(digests) > 1
+
+
+def _by_version(versions: Mapping[str, str]) -> str:
+    parts = []
+    for version in sorted(set(versions.values())):
+        names = sorted(name for name, own in versions.items() if own == version)
+        more = f" and {len(names) - _NAMED_MAX} more" if names[_NAMED_MAX:] else ""
+        parts.append(f"{', '.join(names[:_NAMED_MAX])}{more} {'run' if names[1:] else 'runs'} {version}")
+    return "; ".join(parts[:_NAMED_MAX]) + ("; and others" if parts[_NAMED_MAX:] else "")
+
+
+def release(version: str) -> tuple[int, ...]:
+    """`0.2.1.dev3` as (0, 2, 1); empty if it is not a version."""
     found = re.match(r"(\d+)\.(\d+)(?:\.(\d+))?", version)
     return tuple(int(part or 0) for part in found.groups()) if found else ()

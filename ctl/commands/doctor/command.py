@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
+from cloudless import build
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl import renewal
 from cloudless.ctl.app import App
@@ -15,6 +16,7 @@ from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.client.client import gather
 from cloudless.ctl.commands.doctor.findings import findings_of
+from cloudless.ctl.commands.version import skew
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import span
 from cloudless.ctl.resources.problem.facts import is_expected, read_facts
@@ -58,7 +60,7 @@ def doctor(app: App, *, format: options.DataOutput = "table") -> int:
     findings = [*_certificate(app), *_own_clock(asked), *_compare(asked), *_set_back(app, asked)]
     if statuses := _statuses(asked):
         findings += _fabric(app, statuses)
-    return _show(app, findings, format)
+    return _show(app, [*findings, *_versions(statuses, findings)], format)
 
 
 @command("doctor")
@@ -73,7 +75,7 @@ def of_coordinators(app: App, *, format: options.DataOutput = "table") -> int:
     _check(format)
     asked = ask_all(app)
     own = findings_of(Facts(app.clock.now_ms(), _statuses(asked)))
-    return _show(app, [*_compare(asked), *own, *_set_back(app, asked)], format)
+    return _show(app, [*_compare(asked), *own, *_versions(_statuses(asked), own), *_set_back(app, asked)], format)
 
 
 def _check(format: str) -> None:
@@ -150,7 +152,6 @@ def _compare(asked: list[Asked]) -> list[Finding]:
         *_quorum(answered, views),
         *_leader(answered),
         *_log(answered),
-        *_versions(views),
         *_clocks(answered),
     ]
 
@@ -298,12 +299,14 @@ def _set_back(app: App, asked: list[Asked]) -> list[Finding]:
     return [Finding(PROBLEM, "nodes' work", text, remedy)]
 
 
-def _versions(views: Any) -> list[Finding]:
-    versions = sorted({view.coordinator.version for view in views if view.coordinator.version})
-    if len(versions) > 1:
-        remedy = "finish the upgrade: features of the newer version are rejected until then"
-        return [Finding(WARNING, "versions", ", ".join(versions), remedy)]
-    return [Finding(OK, "versions", versions[0])] if versions else []
+def _versions(statuses: list[Any], found: list[Finding]) -> list[Finding]:
+    """The version of this program, which the fabric does not know. `found` has any skew among the others."""
+    if not statuses:
+        return []
+    if advice := skew(build.version(), statuses[0].version):
+        return [Finding(WARNING, "cloudlessctl", *advice)]
+    agree = not any(finding.check in ("versions", "agents") for finding in found)
+    return [Finding(OK, "versions", statuses[0].version)] if agree else []
 
 
 def _clocks(answered: list[Asked]) -> list[Finding]:

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless import backup, recovery
+from cloudless import backup, build, recovery
 from cloudless.contexts import Contexts
 from cloudless.ctl.main import run
 from cloudless.errors import Unavailable
@@ -277,7 +277,9 @@ def test_status_is_that_of_the_leader(ctl: Ctl, tmp_path: Path) -> None:
 
 
 def test_the_doctor_finds_nothing_wrong_with_three_that_agree(ctl: Ctl, tmp_path: Path) -> None:
-    with several(ctl, tmp_path):
+    with several(ctl, tmp_path) as controls:
+        for control in controls.values():
+            control.cluster.said["version"] = build.version()
         code, out = doctor(ctl)
         assert code == 0
         assert out.startswith("ok:       reachable: c1, c2, c3 answer\nok:       quorum: 3 of 3 voters answer")
@@ -324,7 +326,7 @@ def test_the_doctor_counts_voters_and_versions(ctl: Ctl, tmp_path: Path) -> None
         code, out = doctor(ctl)
         assert code == 0
         assert "an even number of voters adds no fault tolerance" in out
-        assert "0.1.0, 0.2.0" in out
+        assert "version skew: c1 runs 0.1.0; c2 runs 0.2.0" in out
         assert "finish the upgrade" in out
 
 

@@ -11,6 +11,7 @@ from typing import Any
 import grpc
 import pytest
 
+from cloudless import __version__
 from cloudless.api.v1 import types_pb2
 from cloudless.contexts import Contexts
 from cloudless.ctl.commands.doctor import command as doctor
@@ -168,14 +169,33 @@ def test_who_was_admitted_and_is_no_voter(control: FakeControl, tmp_path: Path, 
     assert "cloudlessctl cluster remove c4" in found["remedy"]
 
 
-def test_agents_that_are_older_than_the_coordinators(control: FakeControl, tmp_path: Path) -> None:
-    for name, version in (("pi", "0.1.9"), ("nas", "0.2.0.dev1"), ("new", "0.3.0"), ("odd", "?")):
-        control.add_node(name).node.device.agent_version = version
-    assert "agents" not in findings(control, tmp_path, "doctor")
-    control.cluster.said["version"] = "0.2.0"
-    found = findings(control, tmp_path, "doctor")["agents"]
-    assert (found["level"], found["text"]) == ("warning", "older than the coordinators: pi")
-    assert "install the newer version" in found["remedy"]
+@pytest.mark.parametrize(
+    ("agent", "remedy"),
+    [
+        ("0.0.9", "install the coordinators' version"),
+        (f"{__version__}+0badc0de", "install the coordinators' version"),  # another build of the same release
+        ("99.0.0", "upgrade the coordinators first"),
+    ],
+)
+def test_an_agent_of_another_build_is_version_skew(control: FakeControl, tmp_path: Path, agent, remedy) -> None:
+    control.cluster.said["version"] = version = f"{__version__}+12345678"
+    control.cluster.versions = dict.fromkeys(control.cluster.roles, version)
+    control.add_node("same").node.device.agent_version = version
+    control.add_node("odd").node.device.agent_version = "?"
+    assert findings(control, tmp_path, "doctor")["versions"]["level"] == "ok"
+    control.add_node("pi").node.device.agent_version = agent
+    found = findings(control, tmp_path, "doctor")
+    assert "versions" not in found
+    assert found["agents"]["text"] == f"version skew: pi runs {agent}, and the coordinators {version}"
+    assert remedy in found["agents"]["remedy"]
+
+
+def test_a_cloudlessctl_of_another_release_is_version_skew(control: FakeControl, tmp_path: Path) -> None:
+    control.cluster.said["version"] = "0.1.0+12345678"
+    found = findings(control, tmp_path, "doctor")
+    assert "versions" not in found
+    assert found["cloudlessctl"]["text"].startswith("version skew: cloudlessctl is")
+    assert found["cloudlessctl"]["remedy"] == "upgrade the coordinators"
 
 
 @contextlib.contextmanager
