@@ -77,12 +77,12 @@ class Console:
         try:
             return await self._route(request)
         except CloudlessError as error:
-            return refusal(error)
+            return _fail(request, error)
         except ConnectionError:  # the browser has gone
             raise asyncio.CancelledError from None
         except Exception as error:
             log.error("console.unexpected_error", error=type(error).__name__, exc_info=True)
-            return refusal(Internal("internal error; the log of the console's server has it"))
+            return _fail(request, Internal("internal error; the log of the console's server has it"))
 
     async def close(self) -> None:
         await self._sockets.close()
@@ -112,3 +112,9 @@ class Console:
         if handler is logins.log_out:
             await self._sockets.close(credential)
         return response
+
+
+def _fail(request: web.BaseRequest, error: CloudlessError) -> web.StreamResponse:
+    if request.writer.output_size and request.transport is not None:
+        request.transport.abort()  # a response has begun, and the refusal would be read as the rest of its body
+    return refusal(error)
