@@ -8,6 +8,7 @@ import importlib
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Final, TypeVar
+from weakref import WeakValueDictionary
 
 import structlog
 from prometheus_client import Counter
@@ -88,6 +89,7 @@ class _Term:
         self._polls: dict[str, int] = {}
         self._pacer: OrderPacer | None = None
         self._writes = asyncio.Semaphore(_WRITES_MAX)
+        self._turns: WeakValueDictionary[tuple[str, bool], asyncio.Semaphore] = WeakValueDictionary()
         self._threads = ThreadPoolExecutor(_ACME_THREADS, "acme")  # a slow CA must not occupy the default ones
         self._account: tuple[int, AcmeClient] | None = None  # by the revision of its secret
         self._opening = asyncio.Lock()
@@ -168,14 +170,15 @@ class _Term:
         host = step.record.host
         self._held.pop(host, None)
         try:
-            if step.action in (Action.COPY, Action.SIGN):
-                assert wanted is not None
-                await self._issue_locally(step, before, wanted)
-            else:
-                if step.record != before:
-                    await self._put(step.record)
-                if step.action is not Action.WAIT:
-                    await self._issue_by_acme(step)
+            async with self._turn(step):
+                if step.action in (Action.COPY, Action.SIGN):
+                    assert wanted is not None
+                    await self._issue_locally(step, before, wanted)
+                else:
+                    if step.record != before:
+                        await self._put(step.record)
+                    if step.action is not Action.WAIT:
+                        await self._issue_by_acme(step)
         except Conflict:
             pass  # a secret or the master key changed meanwhile
         except CloudlessError as error:
@@ -187,6 +190,12 @@ class _Term:
         finally:
             del self._tasks[host]
             self._wake_at_ms = 0
+
+    def _turn(self, step: Step) -> asyncio.Semaphore:
+        """A namespace queues one round of work for the shared threads and writes, so no other waits for its backlog."""
+        asks_ca = step.action in (Action.ORDER, Action.ADVANCE)
+        turn = asyncio.Semaphore(_ACME_THREADS if asks_ca else _WRITES_MAX)
+        return self._turns.setdefault((step.record.namespace, asks_ca), turn)
 
     def _hold(self, step: Step, delay_ms: int) -> None:
         self._held[step.record.host] = step, self._store.now_ms() + delay_ms

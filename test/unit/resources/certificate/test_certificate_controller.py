@@ -113,6 +113,22 @@ async def test_the_fabrics_ca_certifies_a_server_only_and_follows_a_rotation(tmp
         verify(chain_of(c, host), c.admin.bundle_pem, host)  # a CA file from before the rotation
 
 
+async def test_a_namespace_does_not_wait_for_the_backlog_of_another(tmp_path, monkeypatch):
+    signed, sign = [], CertificateAuthority.sign_host
+
+    def counted(authority, key, host, ttl_ms):
+        signed.append(host)
+        return sign(authority, key, host, ttl_ms)
+
+    monkeypatch.setattr(CertificateAuthority, "sign_host", counted)
+    async with running_coordinator(tmp_path) as c:
+        late = PutIngress(Metadata("web", "other"), IngressSpec((IngressRule("z.test", "/", "Prefix", "web"),)))
+        hosts = [f"h{n}.test" for n in range(200)]
+        await asyncio.gather(put_ingress(c, "many", *hosts), c.store.propose(late, actor="user/admin"))
+        await until(lambda: "z.test" in signed, "the other namespace's turn")
+        assert signed.index("z.test") < 150
+
+
 @contextlib.asynccontextmanager
 async def serve(handler, port, tls=None):
     runner = web.ServerRunner(web.Server(handler))
