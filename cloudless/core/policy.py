@@ -14,9 +14,11 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Mapping
 from enum import StrEnum
+from typing import Annotated
 
 from cloudless.core.fields import KEY, quantity
 from cloudless.core.quick import quick_frozen
+from cloudless.core.since import Since
 from cloudless.core.spec import Metadata, ResourceAmounts
 
 
@@ -110,6 +112,13 @@ class HostAccessCondition:
     paths: tuple[str, ...] = ()
     devices: tuple[str, ...] = ()
     require_read_only: bool = False
+
+
+@quick_frozen
+class IngressHostCondition:
+    """The hosts of ingresses, by domains; none stated: all hosts."""
+
+    domains: tuple[str, ...] = ()
 
 
 @quick_frozen
@@ -219,6 +228,7 @@ class PolicyRule:
     sources: SourceCondition | None = None
     cel: str = ""
     host_access: HostAccessCondition | None = None
+    ingress_hosts: Annotated[IngressHostCondition | None, Since(17)] = None
 
 
 @quick_frozen

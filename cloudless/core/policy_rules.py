@@ -20,6 +20,7 @@ from cloudless.core.policy import (
     CapabilityCondition,
     EgressCondition,
     HostPortCondition,
+    IngressHostCondition,
     NodeSelectorCondition,
     PolicyMatch,
     PolicyRule,
@@ -99,6 +100,13 @@ def _spec(spec: PolicySpec, namespace: str) -> Iterator[Violation]:
         if rule.cel and namespace:
             remedy = "leave metadata.namespace out, and name the namespace in spec.match.namespaces"
             yield Violation(f"{path}.cel", "a namespaced policy cannot use expressions", remedy)
+        if rule.ingress_hosts is not None and namespace:
+            remedy = "leave metadata.namespace out, and name the namespace in spec.match.namespaces"
+            what = "the namespace's own administrators could remove this limit"
+            yield Violation(f"{path}.ingressHosts", what, remedy)
+        if rule.ingress_hosts is not None and spec.match.types:
+            remedy = "put the rule into a policy without spec.match.types"
+            yield Violation(f"{path}.ingressHosts", "an ingress has no type, so the rule would never apply", remedy)
 
 
 def _match(match: PolicyMatch, path: str) -> Iterator[Violation]:
@@ -144,6 +152,11 @@ def _condition(condition: Any, path: str) -> Iterator[Violation]:
         case HostPortCondition():
             yield from _ranges(condition.ports, f"{path}.ports")
             yield from _words(condition.protocols, tuple(Protocol), f"{path}.protocols", starred=False)
+        case IngressHostCondition():
+            for index, word in enumerate(condition.domains):
+                if word != "*" and not all(map(is_dns_label, word.removeprefix("*.").split("."))):
+                    remedy = "write example.org or *.example.org, in lower case and without a final dot, or * for all"
+                    yield Violation(f"{path}.domains[{index}]", f"{word[:80]!r} is not a domain", remedy)
         case VolumeCondition():
             yield from _words(condition.kinds, VOLUME_KINDS, f"{path}.kinds")
             if condition.max_size_bytes < 0:

@@ -12,6 +12,7 @@ from cloudless.core.policy import (
     CapabilityCondition,
     EgressCondition,
     ImageCondition,
+    IngressHostCondition,
     PolicyEffect,
     PolicyFinding,
     PolicyMatch,
@@ -85,3 +86,5 @@ def commands() -> Iterator[tuple[str, c.Command]]:
     yield alice, c.PutWorkload(web, service(replicas=3), admission=Admission(20))  # 23
     inward = PolicyRule("inward", PolicyEffect.DENY, egress=EgressCondition(("10.0.0.0/8",), ("1-1023",)))
     yield admin, PutPolicy(Metadata("outside"), PolicySpec(rules=(inward,)))  # 24
+    domains = PolicyRule("own", PolicyEffect.ALLOW, ingress_hosts=IngressHostCondition(("shop.example.org",)))
+    yield admin, PutPolicy(Metadata("domains"), PolicySpec(rules=(domains,)))  # 25

@@ -239,6 +239,12 @@ class HostAccessCondition(_message.Message):
     require_read_only: bool
     def __init__(self, paths: _Optional[_Iterable[str]] = ..., devices: _Optional[_Iterable[str]] = ..., require_read_only: bool = ...) -> None: ...
 
+class IngressHostCondition(_message.Message):
+    __slots__ = ("domains",)
+    DOMAINS_FIELD_NUMBER: _ClassVar[int]
+    domains: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, domains: _Optional[_Iterable[str]] = ...) -> None: ...
+
 class VolumeCondition(_message.Message):
     __slots__ = ("kinds", "max_size_bytes")
     KINDS_FIELD_NUMBER: _ClassVar[int]
@@ -339,7 +345,7 @@ class SourceCondition(_message.Message):
     def __init__(self, kinds: _Optional[_Iterable[str]] = ..., programs: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class PolicyRule(_message.Message):
-    __slots__ = ("name", "effect", "message", "images", "registries", "signatures", "capabilities", "privileged", "host_namespaces", "host_ports", "volumes", "resources", "node_selector", "egress", "security_context", "sources", "cel", "host_access")
+    __slots__ = ("name", "effect", "message", "images", "registries", "signatures", "capabilities", "privileged", "host_namespaces", "host_ports", "volumes", "resources", "node_selector", "egress", "security_context", "sources", "cel", "host_access", "ingress_hosts")
     NAME_FIELD_NUMBER: _ClassVar[int]
     EFFECT_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
@@ -358,6 +364,7 @@ class PolicyRule(_message.Message):
     SOURCES_FIELD_NUMBER: _ClassVar[int]
     CEL_FIELD_NUMBER: _ClassVar[int]
     HOST_ACCESS_FIELD_NUMBER: _ClassVar[int]
+    INGRESS_HOSTS_FIELD_NUMBER: _ClassVar[int]
     name: str
     effect: PolicyEffect
     message: str
@@ -376,7 +383,8 @@ class PolicyRule(_message.Message):
     sources: SourceCondition
     cel: str
     host_access: HostAccessCondition
-    def __init__(self, name: _Optional[str] = ..., effect: _Optional[_Union[PolicyEffect, str]] = ..., message: _Optional[str] = ..., images: _Optional[_Union[ImageCondition, _Mapping]] = ..., registries: _Optional[_Union[RegistryCondition, _Mapping]] = ..., signatures: _Optional[_Union[SignatureCondition, _Mapping]] = ..., capabilities: _Optional[_Union[CapabilityCondition, _Mapping]] = ..., privileged: _Optional[_Union[PrivilegedCondition, _Mapping]] = ..., host_namespaces: _Optional[_Union[HostNamespaceCondition, _Mapping]] = ..., host_ports: _Optional[_Union[HostPortCondition, _Mapping]] = ..., volumes: _Optional[_Union[VolumeCondition, _Mapping]] = ..., resources: _Optional[_Union[ResourceCondition, _Mapping]] = ..., node_selector: _Optional[_Union[NodeSelectorCondition, _Mapping]] = ..., egress: _Optional[_Union[EgressCondition, _Mapping]] = ..., security_context: _Optional[_Union[SecurityContextCondition, _Mapping]] = ..., sources: _Optional[_Union[SourceCondition, _Mapping]] = ..., cel: _Optional[str] = ..., host_access: _Optional[_Union[HostAccessCondition, _Mapping]] = ...) -> None: ...
+    ingress_hosts: IngressHostCondition
+    def __init__(self, name: _Optional[str] = ..., effect: _Optional[_Union[PolicyEffect, str]] = ..., message: _Optional[str] = ..., images: _Optional[_Union[ImageCondition, _Mapping]] = ..., registries: _Optional[_Union[RegistryCondition, _Mapping]] = ..., signatures: _Optional[_Union[SignatureCondition, _Mapping]] = ..., capabilities: _Optional[_Union[CapabilityCondition, _Mapping]] = ..., privileged: _Optional[_Union[PrivilegedCondition, _Mapping]] = ..., host_namespaces: _Optional[_Union[HostNamespaceCondition, _Mapping]] = ..., host_ports: _Optional[_Union[HostPortCondition, _Mapping]] = ..., volumes: _Optional[_Union[VolumeCondition, _Mapping]] = ..., resources: _Optional[_Union[ResourceCondition, _Mapping]] = ..., node_selector: _Optional[_Union[NodeSelectorCondition, _Mapping]] = ..., egress: _Optional[_Union[EgressCondition, _Mapping]] = ..., security_context: _Optional[_Union[SecurityContextCondition, _Mapping]] = ..., sources: _Optional[_Union[SourceCondition, _Mapping]] = ..., cel: _Optional[str] = ..., host_access: _Optional[_Union[HostAccessCondition, _Mapping]] = ..., ingress_hosts: _Optional[_Union[IngressHostCondition, _Mapping]] = ...) -> None: ...
 
 class PolicySpec(_message.Message):
     __slots__ = ("description", "priority", "match", "rules")

@@ -43,6 +43,7 @@ POLICY_DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "host_namespaces": "The host's network, PID and IPC namespaces.",
         "host_ports": "Ports of the node.",
         "host_access": "Host paths and devices.",
+        "ingress_hosts": "Host names of ingresses; only in a fabric-wide policy.",
         "volumes": "Volumes by kind.",
         "resources": "Requests, limits and replicas.",
         "node_selector": "Node labels in a workload's node selector.",
@@ -82,6 +83,9 @@ POLICY_DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "paths": "Patterns for host paths, as in /srv/media/*; all paths and devices when both lists are left out.",
         "devices": "Patterns for device files and CDI names, as in /dev/ttyUSB* and nvidia.com/gpu=*.",
         "require_read_only": "Whether host paths must be mounted read-only.",
+    },
+    policy.IngressHostCondition: {
+        "domains": "example.org is that name and all below it, *.example.org only those below; all when left out.",
     },
     policy.VolumeCondition: {
         "kinds": "ephemeral, secret, config, configMap, projected, persistent or hostPath; all when left out.",

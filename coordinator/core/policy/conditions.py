@@ -13,6 +13,7 @@ from typing import Any, Final, TypeAlias
 
 from cloudless.coordinator.core.policy import cel
 from cloudless.coordinator.core.policy.destinations import Destinations
+from cloudless.coordinator.core.policy.domains import Domains
 from cloudless.coordinator.core.policy.facts import HOST_FILES, Item, volume_kind
 from cloudless.coordinator.core.policy.patterns import Patterns, Ranges
 from cloudless.coordinator.core.policy.resources import resources
@@ -24,6 +25,7 @@ from cloudless.core.policy import (
     HostNamespaceCondition,
     HostPortCondition,
     ImageCondition,
+    IngressHostCondition,
     NodeSelectorCondition,
     PolicyRule,
     PrivilegedCondition,
@@ -273,6 +275,17 @@ def _short(text: str) -> str:
     return line if len(line) <= 120 else line[:117] + "..."
 
 
+def _ingress_hosts(condition: IngressHostCondition, *, accepts: bool) -> Check:
+    """A wildcard is accepted only as a whole, and denied for any name that it matches."""
+    domains = Domains(condition.domains)
+    selects = domains.contain if accepts else domains.overlap
+
+    def judge(item: Item) -> Sequence[Fault] | None:
+        return _MET if selects(item.value) else None
+
+    return Check("ingressHosts", "ingress_hosts", judge, False, lambda h: f"host {h}" if h else "a route for all hosts")
+
+
 def _security_context(condition: Any) -> Check:
     return Check("securityContext", "security_context", security_context(condition), True, str)
 
@@ -281,7 +294,11 @@ def _resources(condition: Any) -> Check:
     return Check("resources", "resources", resources(condition), True, str)
 
 
-_BY_EFFECT: Final[Mapping[str, Callable[..., Check]]] = {"capabilities": _capabilities, "egress": _egress}
+_BY_EFFECT: Final[Mapping[str, Callable[..., Check]]] = {
+    "capabilities": _capabilities,
+    "egress": _egress,
+    "ingress_hosts": _ingress_hosts,
+}
 _BY_NAME: Final[Mapping[str, Callable[[Any], Check]]] = {
     "images": _images,
     "registries": _registries,

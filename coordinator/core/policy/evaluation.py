@@ -125,8 +125,10 @@ class _Plan:
             else:
                 self.matching.append(each)
 
-    def add(self, compiled: _Compiled) -> None:
+    def add(self, compiled: _Compiled, *, for_ingress: bool = False) -> None:
         for place, rule in enumerate(compiled.rules):
+            if for_ingress and rule.rule.ingress_hosts is None:
+                continue
             if rule.check is None:
                 self.broken.append((compiled, place, rule))
             elif rule.effect is PolicyEffect.ALLOW:
@@ -162,6 +164,7 @@ class PolicySet:
             self._of_spec[namespace] = remembered(partial(_decided_alone, plans)) if alone else _undecided
         signing = {n: tuple(c for c in compiled if c.signs) for n, compiled in by_namespace.items()}
         self._signing = {namespace: compiled for namespace, compiled in signing.items() if compiled}
+        self._about_hosts = [c for c in by_namespace.get("", ()) if any(r.rule.ingress_hosts for r in c.rules)]
 
     def __len__(self) -> int:
         return len(self._by_key)
@@ -193,6 +196,17 @@ class PolicySet:
         if decision is not None:
             return decision
         return _decided(self._asked(metadata.namespace), Facts(metadata, spec, actor=actor, role=role))
+
+    def evaluate_hosts(self, metadata: Metadata, hosts: Mapping[str, str], *, actor: str | None, role: str) -> Decision:
+        """As `evaluate`, for an ingress. `hosts`: the field that names each."""
+        if not self._about_hosts:
+            return ALLOWED
+        facts, plan = Facts(metadata, WorkloadSpec(), actor=actor, role=role), _Plan(())
+        facts.ingress_hosts = tuple(Item(field, host) for host, field in hosts.items())
+        for compiled in self._about_hosts:
+            if compiled.applies(facts):
+                plan.add(compiled, for_ingress=True)
+        return _decided([plan], facts)
 
     def of_spec(self, namespace: str, spec: WorkloadSpec) -> Decision | None:
         """What is decided of every workload of this spec, whoever asks; None where it depends on more than that."""

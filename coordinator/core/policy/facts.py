@@ -62,6 +62,7 @@ class Facts:
         self.spec = spec
         self.actor = actor
         self.role = role
+        self.ingress_hosts: tuple[Item, ...] = ()  # a workload has none
         self._containers = containers_by_path(spec)
 
     @cached_property

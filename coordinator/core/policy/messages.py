@@ -10,6 +10,7 @@ from cloudless.errors import PermissionDenied
 
 DENIED: Final = "PolicyDenied"  # the reason of the error
 _SHOWN: Final = 10
+_REMEDY: Final = "change the workload; `cloudlessctl policy test -f FILE` checks it against the policies"
 
 
 def told(finding: PolicyFinding) -> str:
@@ -28,9 +29,11 @@ class Denied(PermissionDenied):
         self.findings = tuple(findings)
 
 
-def denied(namespace: str, name: str, denials: Sequence[PolicyFinding]) -> Denied:
-    """The error for a workload that policies deny, which tells all that they found."""
-    what = f"workload {namespace}/{name}"
+def denied(
+    namespace: str, name: str, denials: Sequence[PolicyFinding], *, kind: str = "workload", remedy: str = _REMEDY
+) -> Denied:
+    """The error for a resource that policies deny, which tells all that they found."""
+    what = f"{kind} {namespace}/{name}"
     if len(denials) == 1:
         text = f"{what} is denied by {told(denials[0])}"
     else:
@@ -39,8 +42,8 @@ def denied(namespace: str, name: str, denials: Sequence[PolicyFinding]) -> Denie
         text = f"{what} is denied by policy, with {len(denials)} violations:{lines}{more}"
     return Denied(
         text,
-        what=f"workload/{namespace}/{name}",
+        what=f"{kind}/{namespace}/{name}",
         findings=denials,
         reason=DENIED,
-        remedy="change the workload; `cloudlessctl policy test -f FILE` checks it against the policies",
+        remedy=remedy,
     )

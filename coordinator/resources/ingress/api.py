@@ -8,8 +8,11 @@ from typing import Any, Final
 
 from cloudless.api.v1 import ingress_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
-from cloudless.coordinator.core.policy.placement import policies_of
+from cloudless.coordinator.core.policy.messages import denied
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.resources.ingress import policies
+from cloudless.coordinator.resources.ingress.shares import check_shares
 from cloudless.coordinator.resources.ingress.state import TABLE, DeleteIngress, PutIngress
 from cloudless.coordinator.resources.ingress.status import Statuses, ingresses_touched
 from cloudless.coordinator.resources.ingress.users import Users
@@ -28,13 +31,13 @@ from cloudless.coordinator.rpc.backend import Backend, refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
-from cloudless.coordinator.rpc.services.admission import role_in
+from cloudless.coordinator.rpc.services.admission import Admissions, role_in
 from cloudless.core import defaults
-from cloudless.core.policy import Policy
+from cloudless.core.policy import PolicyFinding
 from cloudless.core.replacing import replace
-from cloudless.core.spec import Metadata, SecretVolume, Volume, WorkloadSpec
+from cloudless.core.spec import Metadata
 from cloudless.core.validation import validate_metadata
-from cloudless.errors import NotFound, PermissionDenied
+from cloudless.errors import NotFound
 from cloudless.resources.ingress.model import Ingress, IngressSpec
 from cloudless.resources.ingress.validation import validate_ingress
 
@@ -46,6 +49,8 @@ class Ingresses:
         self._backend = backend
         self._users = Users(Envelope.of(backend.keyring))
         self._statuses: tuple[int, Statuses] | None = None
+        self._admissions = Admissions(backend)
+        self._writing: list[tuple[Key, IngressSpec]] = []  # not in the state yet, but they count against the shares
 
     def _to_proto(self, state: State, ingress: Ingress) -> Any:
         now_ms = self._backend.clock.now_ms()
@@ -53,22 +58,43 @@ class Ingresses:
             self._statuses = now_ms // 1000, Statuses(state, self._users, now_ms=now_ms)
         return to_proto(replace(ingress, status=self._statuses[1].of(ingress)), ingress_pb2.Ingress)
 
+    async def _admit(self, metadata: Metadata, spec: IngressSpec, *, dry_run: bool) -> tuple[PolicyFinding, ...]:
+        """Returns what audit rules found. Raises PermissionDenied (PolicyDenied)."""
+        state, caller = self._backend.state, current().caller
+        role = role_in(caller, metadata.namespace)
+        policies.refuse_denied_secrets(state, metadata, spec, actor=caller.actor, role=role)
+        decision = policies.decide_hosts(state, metadata, spec, actor=caller.actor, role=role)
+        if decision.allowed:
+            return decision.audits
+        remedy = f"use hosts that `cloudlessctl describe policy {decision.denials[0].policy}` allows"
+        denial = denied(metadata.namespace, metadata.name, decision.denials, kind="ingress", remedy=remedy)
+        if not dry_run:
+            await self._admissions.tell(denial, metadata.namespace)
+        raise denial
+
     async def PutIngress(self, request: Any, context: Any) -> Any:
         metadata, spec = (
             defaults.metadata_of(from_proto(request.metadata, Metadata)),
             from_proto(request.spec, IngressSpec),
         )
         refuse_violations(validate_ingress(metadata, spec))
-        _refuse_denied_secrets(self._backend.state, metadata, spec)
+        key = metadata.namespace, metadata.name
+        audits = await self._admit(metadata, spec, dry_run=request.dry_run)
+        stored = {at: each.spec for at, each in self._backend.state.table(Ingress).items()}
+        check_shares(stored | dict(self._writing), key, spec)
         put = PutIngress(metadata, spec, request.expected_revision if request.HasField("expected_revision") else None)
         if request.dry_run:
             result, state = self._backend.dry_run(put)
         else:
-            result, state = await self._backend.write(put), self._backend.state
+            self._writing.append((key, spec))
+            try:
+                result, state = await self._backend.write(put), self._backend.state
+            finally:
+                self._writing.remove((key, spec))
+            if audits and result.changed != "unchanged":
+                await self._admissions.tell_audits(f"ingress/{key[0]}/{key[1]}", key[0], audits)
         # Another call may have deleted it already.
-        ingress = state.table(Ingress).get((metadata.namespace, metadata.name)) or Ingress(
-            metadata, spec, result.revision
-        )
+        ingress = state.table(Ingress).get(key) or Ingress(metadata, spec, result.revision)
         return ingress_pb2.PutIngressResponse(ingress=self._to_proto(state, ingress), changed=result.changed)
 
     async def GetIngress(self, request: Any, context: Any) -> Any:
@@ -115,24 +141,6 @@ def _key(request: Any) -> tuple[str, str]:
     metadata = Metadata(request.name, namespace_or_default(request.namespace))
     refuse_violations(validate_metadata(metadata))
     return metadata.namespace, metadata.name
-
-
-def _refuse_denied_secrets(state: State, metadata: Metadata, spec: IngressSpec) -> None:
-    """Where a policy denies a workload of this name and author a secret, the ingress cannot use it either."""
-    names = {entry.secret for entry in spec.tls} | {spec.basic_auth.secret if spec.basic_auth else ""}
-    if not (names := names - {""}) or not state.table(Policy):
-        return
-    volumes = tuple(Volume(f"secret-{n}", secret=SecretVolume(name)) for n, name in enumerate(sorted(names)))
-    caller = current().caller
-    role = role_in(caller, metadata.namespace)
-    decision = policies_of(state).evaluate(metadata, WorkloadSpec(volumes=volumes), actor=caller.actor, role=role)
-    for finding in decision.denials:
-        if finding.field.startswith("spec.volumes"):
-            raise PermissionDenied(
-                f"policy {finding.policy} denies the use of secrets in namespace {metadata.namespace}",
-                reason="PolicyDenied",
-                remedy="remove basicAuth and the TLS secrets from the ingress, or ask an administrator",
-            )
 
 
 SERVICERS: Final = (

@@ -35,7 +35,7 @@ GATHER_S: Final = 0.02  # so that the ingresses of one `apply` make few tables
 RECORD_PAUSE_S: Final = 0.2  # between two entries of one node
 RETRY_S: Final = 1.0
 TOKENS_MAX: Final = 1024
-_SOURCES: Final = frozenset({"ingress", "certificate", "secret"})
+_SOURCES: Final = frozenset({"ingress", "certificate", "secret", "policy"})
 
 
 class Feed:

@@ -7,9 +7,11 @@ from typing import Final
 
 from cloudless.coordinator.core.network.endpoints import Selection, endpoints_of, services_touched
 from cloudless.coordinator.core.outcome import Change
+from cloudless.coordinator.core.policy.messages import told
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.resources.certificate import serving
+from cloudless.coordinator.resources.ingress.policies import decide_hosts
 from cloudless.coordinator.resources.ingress.state import NODES, IngressNode
 from cloudless.coordinator.resources.ingress.users import Users
 from cloudless.coordinator.resources.ingress.wanted import is_ingress_node, is_present
@@ -30,6 +32,7 @@ from cloudless.resources.ingress.model import (
 )
 
 PROBLEMS_MAX: Final = 32
+_DENIALS_MAX: Final = 5
 _REMEDIES: Final = {
     "ProxyMissing": "install haproxy on node {node}",
     "PortTaken": "free the port on node {node}, or change ingress.listen in its agent's settings",
@@ -58,6 +61,11 @@ class Statuses:
         if not self._nodes:
             remedy = f"cloudlessctl label node NAME {INGRESS_LABEL}=true"
             problems.append(IngressProblem("NoIngressNode", "no node is labelled for ingress", remedy))
+        for finding in decide_hosts(self.state, ingress.metadata, ingress.spec).denials[:_DENIALS_MAX]:
+            message = f"it is still served, but denied by {told(finding)}"
+            problems.append(
+                IngressProblem("HostDenied", message, "remove the host, or change the policy", warning=True)
+            )
         routes = list(routes_of(ingress.spec))
         problems += filter(None, (self._backend_problem(key[0], route) for route in routes))
         if (auth := ingress.spec.basic_auth) is not None:
@@ -164,6 +172,8 @@ def ingresses_touched(before: State, after: State, changes: Iterable[Change]) ->
     changes, ingresses = tuple(changes), after.table(Ingress)
     if not ingresses:
         return ()
+    if any(change.kind == "policy" for change in changes):
+        return sorted(ingresses)
     applied_before: int | None = None
     for node_id in {change.key for change in changes if change.kind in ("node", NODES.kind)}:
         (was, old), (now, new) = _node_view(before, node_id), _node_view(after, node_id)

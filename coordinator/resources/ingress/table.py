@@ -12,6 +12,7 @@ from cloudless.api.v1 import ingress_table_pb2 as pb
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.resources.certificate import serving
+from cloudless.coordinator.resources.ingress.policies import may_serve_any_host
 from cloudless.coordinator.resources.ingress.users import UNREADABLE, Users
 from cloudless.coordinator.resources.secret.encryption import Envelope
 from cloudless.core.host_names import parse_network
@@ -40,10 +41,12 @@ def routes_message(specs: Mapping[Key, IngressSpec]) -> list[pb.IngressRoute]:
     return _ordered([pair for key, spec in specs.items() for pair in _routes(key, spec, (), "")])
 
 
-def _ordered(routes: list[tuple[Route, pb.IngressRoute]]) -> list[pb.IngressRoute]:
+def _ordered(routes: list[tuple[Route, pb.IngressRoute]], confined: Collection[Key] = ()) -> list[pb.IngressRoute]:
+    """`confined`: the ingresses that policies limit to their own hosts."""
     # A client chooses its Host header, so this must not be a way around the protection of another route.
     guarded = {each.namespace for _, each in routes if each.user_list or each.allow_from or each.closed}
     fallbacks = [pair for pair in routes if pair[0].fallback and pair[1].namespace not in guarded]
+    fallbacks = [pair for pair in fallbacks if (pair[1].namespace, pair[1].ingress) not in confined]
     if fallbacks and all(route.host for route, _ in routes):
         # As in Kubernetes, a default backend also gets unknown hosts. It does not claim them, so any ingress still can.
         route, first = min(fallbacks, key=lambda pair: pair[1].id)
@@ -116,7 +119,9 @@ def build(state: State, envelope: Envelope, users: Users, *, now_ms: int) -> Bui
                 lists[key[0], auth.secret] = found
                 deadlines += filter(None, [state.table(SecretRecord)[key[0], auth.secret].secret.expires_at_ms])
         routes += _routes(key, ingress.spec, certified, closed)
-    table.routes.extend(_ordered(routes))
+    with_default = ((key, each) for key, each in state.table(Ingress).items() if each.spec.default_backend is not None)
+    confined = {key for key, each in with_default if not may_serve_any_host(state, each.metadata)}
+    table.routes.extend(_ordered(routes, confined))
     for (namespace, name), hashes in sorted(lists.items()):
         listed = [pb.IngressUser(name=user, password_hash=hashed) for user, hashed in hashes.items()]
         table.user_lists.add(id=f"{namespace}/{name}", users=listed)

@@ -15,6 +15,7 @@ import structlog
 
 from cloudless.coordinator.core.commands import RecordEvent
 from cloudless.coordinator.core.policy.admission import Denied, admitted
+from cloudless.coordinator.core.policy.messages import told
 from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.core.rbac import EVERYWHERE, highest
 from cloudless.coordinator.core.state import State
@@ -23,6 +24,7 @@ from cloudless.coordinator.rpc.call import Principal, current
 from cloudless.coordinator.rpc.services.stakes import refuse_erasure
 from cloudless.core.model import Severity
 from cloudless.core.policy import PolicyFinding
+from cloudless.core.replacing import replace
 from cloudless.errors import CloudlessError, Conflict
 from cloudless.observe.counters import LoopCounter
 
@@ -60,7 +62,7 @@ class Admissions:
                 try:
                     decided = self.decided(state, command, namespace)
                 except Denied as denial:
-                    await self._tell(denial, namespace)
+                    await self.tell(denial, namespace)
                     raise
                 if not erase_data:
                     await refuse_erasure(self._backend, decided)
@@ -85,7 +87,7 @@ class Admissions:
             EVALUATIONS.inc("audited" if admission.audits else "allowed")
         return done
 
-    async def _tell(self, denial: Denied, namespace: str) -> None:
+    async def tell(self, denial: Denied, namespace: str) -> None:
         """Best effort: the refusal itself must not wait for a leader."""
         caller, first = current().caller, denial.findings[0]
         log.warning("policy.denied", caller=caller.actor, workload=denial.what, policy=first.policy, rule=first.rule)
@@ -97,10 +99,17 @@ class Admissions:
         if len(self._told) >= _TOLD_MAX:
             self._told.clear()
         self._told[key] = now_ms
-        event = violation(denial.what, namespace, denial.findings, denial.message)
+        await self._record(violation(denial.what, namespace, denial.findings, denial.message))
+
+    async def tell_audits(self, what: str, namespace: str, findings: Sequence[PolicyFinding]) -> None:
+        """For a write whose command does not carry its findings: one event, with the first. Best effort."""
+        event = violation(what, namespace, findings, told(findings[0]))
+        await self._record(replace(event, type="security.policy_audit"))
+
+    async def _record(self, event: RecordEvent) -> None:
         try:
             async with asyncio.timeout(_TELL_S):
-                await self._backend.store.propose(event, actor=caller.actor)
+                await self._backend.store.propose(event, actor=current().caller.actor)
         except (CloudlessError, TimeoutError) as error:
             log.warning("policy.denial_not_recorded", cause=str(error) or "it took too long")
 

@@ -10,6 +10,7 @@ from cloudless.api.v1 import ingress_pb2, ingress_pb2_grpc, session_pb2, session
 from cloudless.api.v1 import ingress_table_pb2 as pb
 from cloudless.coordinator.core.commands import RemoveNode, UpdateNode
 from cloudless.coordinator.resources.certificate import serving
+from cloudless.coordinator.resources.ingress import shares
 from cloudless.coordinator.resources.ingress import table as tables
 from cloudless.ctl.resources.ingress import dns
 from cloudless.errors import Unavailable
@@ -251,3 +252,62 @@ async def test_a_route_goes_when_its_label_does(ctl):
         await ctl("apply -f -", project(*paths))
         items = json.loads(await ctl("get ingress -o json"))["items"]
         assert [each["spec"]["rules"][0].get("path") for each in items] == [*paths, None]
+
+
+def domains_policy(effect="allow", metadata="name: domains", domain="shop.example.org"):
+    rules = f"[{{name: own, effect: {effect}, ingressHosts: {{domains: ['{domain}']}}}}]"
+    return HEAD + f"Policy\nmetadata: {{{metadata}}}\nspec: {{match: {{namespaces: [default]}}, rules: {rules}}}"
+
+
+async def test_a_policy_limits_a_namespace_to_its_domains_in_every_format(ctl):
+    assert "own administrators" in await ctl("apply -f -", domains_policy(metadata="name: d, namespace: a"), code=None)
+    assert "is not a domain" in await ctl("apply -f -", domains_policy(domain="Shop.example.org"), code=None)
+    await ctl("apply -f -", domains_policy())
+
+    def formats(host):
+        backend = {"service": {"name": "web", "port": {"number": 80}}}
+        rule = {"host": host, "http": {"paths": [{"path": "/k", "pathType": "Prefix", "backend": backend}]}}
+        head = {"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": {"name": "k"}}
+        labels = {"traefik.http.routers.r.rule": f"Host(`{host}`) && PathPrefix(`/t`)"}
+        yield ingress().replace("web.example.org", host)
+        yield json.dumps(head | {"spec": {"rules": [rule]}})
+        yield json.dumps({"name": "p", "services": {"web": {"image": "web:1", "expose": [80], "labels": labels}}})
+
+    for text in formats("bank.example.org"):
+        said = await ctl("apply -f -", text, code=4)
+        assert "denied by policy domains, rule own: spec.rules[0].host: host bank.example.org" in said
+    catch_all = HEAD + "Ingress\nmetadata: {name: rest}\nspec: {defaultBackend: {service: web}}"
+    assert "a route for all hosts" in await ctl("apply -f - --dry-run=server", catch_all, code=4)
+    assert json.loads(await ctl("get ingress -o json"))["items"] == []
+    assert "security.policy_violation" in await ctl("events")
+    for text in formats("www.shop.example.org"):
+        await ctl("apply -f -", text)
+    await ctl("apply -f - -n free", ingress(name="bank"))
+
+
+async def test_an_ingress_that_a_new_policy_denies_keeps_only_its_own_hosts(ctl, vps):
+    await ctl("apply -f -", domains_policy("audit", domain="example.org"))
+    await ctl("apply -f -", ingress(more="defaultBackend: {service: web}"))
+    assert "security.policy_audit" in await ctl("events")
+    await vps.table(lambda table: {route.host for route in table.routes} == {"web.example.org", ""})
+    await ctl("apply -f -", domains_policy())
+    await vps.table(lambda table: {route.host for route in table.routes} == {"web.example.org"})
+    assert "still served, but denied by policy domains" in await ctl("describe ingress web")
+    await ctl("apply -f -", ingress(name="web").replace("web.example.org", "shop.example.org"))
+    assert "denied" not in await ctl("describe ingress web")
+
+
+async def test_concurrent_writes_do_not_exceed_the_share_of_a_namespace(coordinator, monkeypatch):
+    monkeypatch.setattr(shares, "INGRESSES_MAX", 8)
+    async with coordinator.channel() as channel:
+
+        async def put(namespace, number):
+            rules = [{"host": f"{namespace}{number}.example.org", "service": "web"}]
+            request = ingress_pb2.PutIngressRequest(
+                metadata={"name": f"i{number}", "namespace": namespace}, spec={"rules": rules}
+            )
+            return await ingress_pb2_grpc.IngressServiceStub(channel).PutIngress(request)
+
+        answers = await asyncio.gather(*(put("greedy", number) for number in range(8)), return_exceptions=True)
+        assert ["kept for other namespaces" in str(each) for each in answers].count(True) == 2
+        assert (await put("other", 0)).changed == "created"

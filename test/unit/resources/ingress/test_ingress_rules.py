@@ -7,12 +7,14 @@ import subprocess
 import pytest
 
 from cloudless.api.v1 import ingress_table_pb2 as pb
+from cloudless.coordinator.core.policy.domains import Domains
 from cloudless.coordinator.resources.ingress.ownership import check_claim
 from cloudless.coordinator.resources.ingress.reports import report_of
+from cloudless.coordinator.resources.ingress.shares import check_shares
 from cloudless.coordinator.resources.ingress.table import parts_of, routes_message
 from cloudless.core.spec import Metadata
 from cloudless.ctl.resources.ingress import dns
-from cloudless.errors import AlreadyExists
+from cloudless.errors import AlreadyExists, ResourceExhausted
 from cloudless.resources.ingress import passwords
 from cloudless.resources.ingress.hosts import tls_of
 from cloudless.resources.ingress.matching import match
@@ -189,3 +191,39 @@ def test_names_that_lead_elsewhere(monkeypatch):
         "six": f"six resolves to 2001:db8::1, but ingress nodes answer at {ours}",
         "none": "none does not resolve on this machine",
     }
+
+
+@pytest.mark.parametrize(
+    ("domain", "host", "contained", "overlaps"),
+    [
+        ("a.org", "a.org", True, True),
+        ("a.org", "x.y.a.org", True, True),
+        ("a.org", "*.a.org", True, True),
+        ("a.org", "xa.org", False, False),
+        ("a.org", "a.org.b.org", False, False),
+        ("a.org", "", False, True),
+        ("x.a.org", "*.a.org", False, True),
+        ("x.y.a.org", "*.a.org", False, False),
+        ("*.a.org", "a.org", False, False),
+        ("*.a.org", "*.a.org", True, True),
+        ("*.x.a.org", "*.a.org", False, False),
+        ("*", "", True, True),
+    ],
+)
+def test_which_hosts_are_in_a_domain(domain, host, contained, overlaps):
+    assert (Domains([domain]).contain(host), Domains([domain]).overlap(host)) == (contained, overlaps)
+
+
+@pytest.mark.parametrize(("issuer", "ingresses", "pool"), [("none", 15, "rules"), ("fabric", 3, "certificates")])
+def test_a_namespace_leaves_rules_and_certificates_for_the_others(issuer, ingresses, pool):
+    def large(name):
+        return IngressSpec(
+            tuple(IngressRule(f"h{n}.{name}.test") for n in range(1000)), tls=(IngressTls(issuer=issuer),)
+        )
+
+    specs = {("greedy", f"i{n}"): large(f"i{n}") for n in range(ingresses)}
+    with pytest.raises(ResourceExhausted, match=f"{pool} and may add 0, not 1"):
+        check_shares(specs, ("greedy", "more"), spec_of())
+    check_shares(specs, ("other", "web"), spec_of())
+    specs["greedy", "from-before"] = large("from-before")
+    check_shares(specs, ("greedy", "i0"), large("renamed"))

@@ -1,0 +1,29 @@
+"""Compares the hosts of ingresses with the domains of a rule."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+
+class Domains:
+    """`example.org` is that name and all below it, `*.example.org` only those below, and `*` or no word every name.
+
+    A host is a name, a wildcard for one label, or empty for every name that no other ingress has.
+    """
+
+    def __init__(self, words: Iterable[str]) -> None:
+        self._words = frozenset(words) or frozenset("*")
+        self._parents = frozenset(word.partition(".")[2] for word in self._words if not word.startswith("*"))
+
+    def contain(self, host: str) -> bool:
+        """Whether every name that the host matches is in one of the domains."""
+        if "*" in self._words or host in self._words:
+            return True
+        while host := host.partition(".")[2]:
+            if host in self._words or f"*.{host}" in self._words:
+                return True
+        return False
+
+    def overlap(self, host: str) -> bool:
+        """Whether any is."""
+        return not host or self.contain(host) or (host.startswith("*.") and host[2:] in self._parents)
