@@ -322,6 +322,7 @@ class Agent:
             learn_authority_step=trust.learn,
             learn_storage_role=self._storage.want,
             ingress=self._ingress,
+            next_port_report=network.services.entrances.next_report if network.services is not None else None,
         )
         session = self._session = Session(connect, link_services, addresses=addresses, jitter=jitter)
         network.membership.tell_with(session.endpoints_changed)

@@ -13,13 +13,13 @@ replies are translated back.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from ipaddress import IPv4Address, IPv4Network
 from types import MappingProxyType
 from typing import Final
 
 from cloudless.agent.core.backends import ANY, NODE, Backends, Key
-from cloudless.agent.network import nft, ports
+from cloudless.agent.network import nft, ports, reservations
 from cloudless.agent.network.addresses import mesh_link
 from cloudless.agent.network.conntrack import Address, End, Flow
 from cloudless.agent.network.families import IPV4, Family, remove_tables
@@ -77,9 +77,10 @@ def ruleset(
     *,
     sender: IPv4Address | None = None,
     family: Family = IPV4,
+    name_servers: Collection[str] = (),
 ) -> str:
     """The whole table as an nft script that replaces it atomically. Pure. `sender`: the address from which this host
-    sends to replicas of other nodes, where it has one."""
+    sends to replicas of other nodes, where it has one. `name_servers`: as in `reservations.sparing`."""
     ip, table, virtual = family.name, f"{family.name} {table_name(bridge)}", family.address(network)
     chains = [
         f"  chain {_chain(key)} {{\n    {_rule(family, key, each)}\n  }}" for key, each in sorted(backends.items())
@@ -109,6 +110,7 @@ def ruleset(
             "  }",
             "  chain node_ports {",
             f"    {ip} daddr . meta l4proto . th dport vmap @bound",
+            *reservations.sparing(family, name_servers),
             "    meta l4proto . th dport vmap @entrances",
             "  }",
             "  chain incoming {",

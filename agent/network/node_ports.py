@@ -1,4 +1,4 @@
-"""Reserves node ports, which expose services on this node's addresses to clients outside the fabric.
+"""Reserves node ports, which expose services on this node's addresses to clients outside the fabric, and reports them.
 
 As with host ports, a bound socket that never listens holds each port. A program that already uses the port keeps it,
 and a later one finds it in use. While no replica is ready, this socket makes the kernel refuse connections.
@@ -6,45 +6,94 @@ and a later one finds it in use. While no replica is ready, this socket makes th
 
 from __future__ import annotations
 
+import asyncio
+import errno
+import functools
+import hashlib
 import socket
+from ipaddress import ip_address
+from pathlib import Path
 
 import structlog
 
 from cloudless.agent.core.backends import Entrance
-from cloudless.agent.network import ports
+from cloudless.agent.network import conntrack, reservations
+from cloudless.api.v1.service_pb2 import NodePortReport
+from cloudless.core.node_ports import ABSENT, OPEN, port_key
 
 log = structlog.get_logger(__name__)
 _WARNINGS_MAX = 10  # at a time; a range may have hundreds of ports
 
 
 class Entrances:
-    """Not for several threads at once."""
+    """Event loop only. `name_servers`: the addresses at which port 53 must not be forwarded."""
 
     def __init__(self) -> None:
+        self.name_servers: frozenset[str] = frozenset()
         self._held: dict[Entrance, socket.socket] = {}
-        self._refused: frozenset[Entrance] = frozenset()
+        self._refused: dict[Entrance, str] = {}  # why
+        self._absent: frozenset[Entrance] = frozenset()
+        self._report: NodePortReport | None = None
+        self._reported = asyncio.Event()  # replaced when set
 
     def hold(self, wanted: frozenset[Entrance]) -> frozenset[Entrance]:
-        """Takes these ports and lets go of all others; returns those that it has. What somebody else has is tried again
-        each time, and told of once."""
+        """Takes these ports and releases all others; returns those that it has. A port that is in use is tried again
+        each time, and logged once. Raises OSError."""
         for gone in self._held.keys() - wanted:
             self._held.pop(gone).close()
-        refused, warned = set(), 0
+        refused, warned = {}, 0
         for entrance in sorted(wanted - self._held.keys()):
             try:
-                self._held[entrance] = ports.bind(*entrance)
+                self._held[entrance] = reservations.reserve(*entrance)
             except OSError as error:
-                refused.add(entrance)
+                taken = error.errno == errno.EADDRINUSE
+                refused[entrance] = "another program on the node uses it" if taken else str(error.strerror)
                 if entrance not in self._refused and (warned := warned + 1) <= _WARNINGS_MAX:
                     protocol, port = entrance[:2]
                     remedy = "stop the program that uses the port, or choose another nodePort"
                     log.warning(
                         "services.node_port_in_use", port=port, protocol=protocol, cause=error.strerror, remedy=remedy
                     )
-        self._refused = frozenset(refused)
+        self._refused = refused
+        addresses = {address for each in wanted for address in each[2:]}
+        absent = {address for address in addresses if not conntrack.is_own(ip_address(address))}
+        self._absent = frozenset(each for each in wanted if absent.intersection(each[2:]))
+        shares = any(each[1] == reservations.DNS_PORT for each in self._held)
+        self.name_servers = reservations.name_servers() if shares else frozenset()
         return frozenset(self._held)
+
+    def retry(self) -> bool:
+        """Looks at the host again. True: a port became free, or an address or a name server came or went."""
+        before = dict(self._refused), self._absent, self.name_servers
+        self.hold(frozenset((*self._held, *self._refused)))
+        return before != (self._refused, self._absent, self.name_servers)
+
+    def report(self, failure: str = "") -> None:
+        """Call it after the kernel has been told to forward the ports. `failure`: why it does not."""
+        states = dict.fromkeys(self._held, failure or OPEN) | self._refused | dict.fromkeys(self._absent, ABSENT)
+        report = NodePortReport(host=_host(), ports={port_key(*each): state for each, state in states.items()})
+        if report != self._report:
+            self._report = report
+            reported, self._reported = self._reported, asyncio.Event()
+            reported.set()
+
+    async def next_report(self, last: NodePortReport | None) -> NodePortReport:
+        """The latest one, once that is not `last`."""
+        while self._report is None or self._report is last:
+            await self._reported.wait()
+        return self._report
 
     def close(self) -> None:
         for held in self._held.values():
             held.close()
         self._held.clear()
+
+
+@functools.cache
+def _host() -> str:
+    """Equal for agents that share their ports; empty: unknown."""
+    try:
+        boot, network = Path("/proc/sys/kernel/random/boot_id").read_text(), Path("/proc/self/ns/net").readlink()
+    except OSError:
+        return ""
+    return hashlib.sha256(f"{boot}{network}".encode()).hexdigest()[:16]

@@ -15,20 +15,16 @@ from __future__ import annotations
 
 import errno
 import socket
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 
-from cloudless.agent.network import nft
+from cloudless.agent.network import nft, reservations
 from cloudless.agent.network.addresses import LINK_GROUP, mesh_link
 from cloudless.agent.network.families import IPV4, Family, remove_tables
 from cloudless.core.model import PortBinding
 from cloudless.core.spec import Protocol
-from cloudless.datagrams import has_ipv6
 from cloudless.errors import CloudlessError, FailedPrecondition
-
-IP_FREEBIND = 15
-_SOCKETS = {Protocol.TCP: socket.SOCK_STREAM, Protocol.UDP: socket.SOCK_DGRAM}
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -62,10 +58,11 @@ def ruleset(
     fabric: Sequence[IPv4Network] = (),
     family: Family = IPV4,
     chunk_port: int = 0,
+    name_servers: Collection[str] = (),
 ) -> str:
     """The agent's whole table as an nft script that replaces it atomically. Pure. `networks` are those of its replicas,
     `fabric` those of all nodes' replicas: what is sent there keeps its sender's address. `chunk_port` is the one
-    TCP port of this host that the overlay may reach; 0: none."""
+    TCP port of this host that the overlay may reach; 0: none. `name_servers`: as in `reservations.sparing`."""
     ip, table = family.name, f"{family.name} {table_name(bridge)}"
     maps, chains, rules = [], [], []
     for protocol in ("tcp", "udp"):
@@ -124,6 +121,7 @@ def ruleset(
             *maps,
             *chains,
             "  chain host_ports {",
+            *reservations.sparing(family, name_servers),
             *rules,
             "  }",
             "  chain guard {",
@@ -190,7 +188,7 @@ class HostPorts:
                 if key in self._sockets:
                     continue
                 try:
-                    self._sockets[key] = bind(*key)
+                    self._sockets[key] = reservations.reserve(*key)
                     bound.append(key)
                 except OSError as error:
                     if not adopted and not holders:
@@ -225,8 +223,18 @@ class HostPorts:
     def table(self) -> str:
         """The script for `nft.run` that brings this into the kernel."""
         wanted = self._wanted()
+        shares = any(forward.host_port == reservations.DNS_PORT for forward in wanted)
+        servers = reservations.name_servers() if shares else ()
         return "".join(
-            ruleset(self._bridge, self.networks, wanted, fabric=self.fabric, family=family, chunk_port=self.chunk_port)
+            ruleset(
+                self._bridge,
+                self.networks,
+                wanted,
+                fabric=self.fabric,
+                family=family,
+                chunk_port=self.chunk_port,
+                name_servers=servers,
+            )
             for family in self.families
         )
 
@@ -282,24 +290,6 @@ def can_share() -> bool:
 def remove_table(bridge: str) -> None:
     """Deletes the agent's table. Repeatable."""
     remove_tables(table_name(bridge))
-
-
-def bind(protocol: str, port: int, address: str = "") -> socket.socket:
-    """Holds a port of this host (tcp or udp) without listening: on every address, or on one that the host need not have
-    yet. Raises OSError."""
-    bound = address or ("::" if has_ipv6() else "0.0.0.0")  # noqa: S104
-    family = socket.AF_INET6 if ":" in bound else socket.AF_INET
-    held = socket.socket(family, _SOCKETS[Protocol(protocol.upper())] | socket.SOCK_CLOEXEC)
-    try:
-        if family == socket.AF_INET6:
-            held.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, int(bool(address)))
-        if address:
-            held.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
-        held.bind((bound, port))
-    except OSError:
-        held.close()
-        raise
-    return held
 
 
 def _in_use(forward: Forward, where: str, error: OSError | None = None) -> FailedPrecondition:

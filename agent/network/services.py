@@ -49,6 +49,7 @@ PROGRAMMED_SECONDS = Histogram(
 
 _GATHER_S: Final = 0.01
 _RETRY_S: Final = 1.0
+_PORTS_INTERVAL_S: Final = 2.0
 _RETRY_S_MAX: Final = 300.0  # a device without nftables says so in its features, and is not to fill its log
 # Every node hears of an endpoint that leaves at the same time, and needs this long at most to act on it.
 _SPREAD_S: Final = 0.5
@@ -77,9 +78,10 @@ class ServiceNetwork:
             resident_at=self.isolation.resident_at,
         )
         self._written: Sequence[Mapping[Key, Backends]] = ()  # by family
-        # Network of virtual IPs, and own address; None: what the kernel has is not known, and everything is written.
-        self._written_as: tuple[IPv4Network, IPv4Address | None] | None = None
-        self._entrances = Entrances()
+        # Network of virtual IPs, own address, and name servers; None: unknown, so everything is written.
+        self._written_as: tuple[IPv4Network, IPv4Address | None, frozenset[str]] | None = None
+        self.entrances = Entrances()
+        self._programming = False  # a port that was taken meanwhile would be reported before it is forwarded
         self._silent = Silent(lambda: self.catalogue.network, self._endpoints, self.catalogue.changed.set, ipv6)
         self._leads_here: frozenset[str] = frozenset()  # replicas of this node that the catalogue names
         self._left_s: dict[str, float] = {}  # when it ceased to name them, for as long as that matters
@@ -102,7 +104,7 @@ class ServiceNetwork:
             log.warning("resolver.missing", reason=error.reason, cause=error.message, remedy=error.remedy)
 
     async def close(self) -> None:
-        self._entrances.close()
+        self.entrances.close()
         await self.resolver.close()
 
     async def run(
@@ -120,6 +122,7 @@ class ServiceNetwork:
             group.create_task(self._silent.watch())
             group.create_task(self._follow(reports, all_known))
             group.create_task(self._keep_tables())
+            group.create_task(self._watch_ports())
             group.create_task(self._program(lambda: reports if all_known.is_set() else None))
 
     def current(self) -> Mapping[tuple[str, str], CatalogueService]:
@@ -176,6 +179,14 @@ class ServiceNetwork:
                     self._written_as = None
                     self.catalogue.changed.set()
 
+    async def _watch_ports(self) -> None:
+        """The kernel has no event for a port that becomes free."""
+        while True:
+            await asyncio.sleep(_PORTS_INTERVAL_S)
+            with contextlib.suppress(OSError):
+                if not self._programming and self.entrances.retry():
+                    self.catalogue.changed.set()
+
     async def _program(self, reports: Callable[[], ReportBook | None]) -> None:
         changed = self.catalogue.changed
         changed.set()  # the kernel may have anything
@@ -185,6 +196,7 @@ class ServiceNetwork:
             began_s = time.monotonic()
             await asyncio.sleep(_GATHER_S)
             changed.clear()
+            self._programming = True
             try:
                 seen = self._look(reports())
                 await self._note_leaving()
@@ -193,16 +205,20 @@ class ServiceNetwork:
                 try:
                     if self.catalogue.network and await self._write(self._backends(seen.values())):
                         PROGRAMMED_SECONDS.observe(time.monotonic() - began_s)
+                    self.entrances.report()
                     await self._silent.lead_anew()
                 finally:
                     self._answer(seen)  # last: an address that a name is answered with leads somewhere
                 retry_s = _RETRY_S
             except (CloudlessError, OSError, ValueError) as error:  # of a later coordinator, perhaps
                 self._written_as = None
+                self.entrances.report(f"the node cannot program nftables: {error}")
                 log.warning("services.not_programmed", cause=str(error), retry_in_ms=int(retry_s * 1000))
                 await asyncio.sleep(retry_s)
                 retry_s = min(2 * retry_s, _RETRY_S_MAX)
                 changed.set()
+            finally:
+                self._programming = False
 
     def _look(self, reports: ReportBook | None) -> dict[tuple[str, str], CatalogueService]:
         return {key: self._as_seen(each, reports) for key, each in self.catalogue.services.items()}
@@ -230,7 +246,7 @@ class ServiceNetwork:
 
     def _backends(self, services: Collection[CatalogueService]) -> list[Mapping[Key, Backends]]:
         """By family."""
-        held = self._entrances.hold(entrances_on(self._node_id, services))
+        held = self.entrances.hold(entrances_on(self._node_id, services))
         if silent := self._silent.addresses:
             services = [without(service, silent) for service in services]
         distance = distance_from(self._node_id, self.catalogue.nodes)
@@ -256,10 +272,11 @@ class ServiceNetwork:
         before, network = self._written, IPv4Network(self.catalogue.network)
         here = self.catalogue.nodes.get(self._node_id)
         sender = gateway(IPv4Network(here.subnets[0])).ip if here and here.subnets else None
-        whole = (network, sender) != self._written_as
+        servers = self.entrances.name_servers
+        whole = (network, sender, servers) != self._written_as
         if whole:
             script = "".join(
-                load_balancer.ruleset(self._bridge, network, each, sender=sender, family=family)
+                load_balancer.ruleset(self._bridge, network, each, sender=sender, family=family, name_servers=servers)
                 for family, each in zip(self._families, wanted, strict=True)
             )
         else:
@@ -277,7 +294,7 @@ class ServiceNetwork:
                 await asyncio.to_thread(conntrack.forget_datagrams, misled, self._ipv6)
             except OSError as error:
                 log.warning("services.flows_kept", cause=error.strerror)
-        self._written, self._written_as = wanted, (network, sender)
+        self._written, self._written_as = wanted, (network, sender, servers)
         return True
 
     def _apply(self, script: str, network: IPv4Network) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, Protocol, TypeAlias
 
@@ -24,6 +24,7 @@ from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressTable
+from cloudless.api.v1.service_pb2 import NodePortReport
 from cloudless.clock import Clock
 from cloudless.core.model import Assignment, DeviceInfo, NodeUsage, VolumeObservation
 from cloudless.errors import Corrupt, Unauthenticated, Unavailable
@@ -110,6 +111,7 @@ class LinkServices:
     learn_authority_step: Callable[[int], None] = lambda step: None
     learn_storage_role: Callable[[bool, bool], None] = lambda wanted, gateway: None
     ingress: Ingress | None = None
+    next_port_report: Callable[[NodePortReport | None], Awaitable[NodePortReport]] | None = None
     catalogue_position: CataloguePosition = field(default_factory=CataloguePosition)
 
 
@@ -197,6 +199,7 @@ class Link:
                 group.create_task(self._report()),
                 group.create_task(self._report_volumes()),
                 group.create_task(self._report_ingress()),
+                group.create_task(self._report_ports()),
                 group.create_task(self._tell_endpoints()),
                 group.create_task(self._send_notes()),
                 group.create_task(self._tell_device()),
@@ -284,6 +287,12 @@ class Link:
         while ingress is not None:
             report = await ingress.next_report(report)
             await self._send(pb.ConnectRequest(ingress=report))
+
+    async def _report_ports(self) -> None:
+        next_report, report = self._services.next_port_report, None
+        while next_report is not None:
+            report = await next_report(report)
+            await self._send(pb.ConnectRequest(node_ports=report))
 
     async def _tell_device(self) -> None:
         """Whatever changes, and first of all what did since the Hello: nobody told this link while it was not yet the

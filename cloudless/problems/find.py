@@ -12,6 +12,7 @@ from cloudless.problems.rules import (
     incidents,
     ingresses,
     nodes,
+    services,
     snapshots,
     storage,
     versions,
@@ -28,6 +29,7 @@ RULES: Final[tuple[Callable[[Facts], Iterable[Problem]], ...]] = (
     volumes.problems,
     snapshots.problems,
     workloads.problems,
+    services.problems,
     ingresses.problems,
     incidents.problems,
 )

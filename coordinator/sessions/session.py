@@ -258,6 +258,8 @@ class AgentSession:
                 self._on_report(message.report)
             elif kind == "volumes":
                 self._recorder.take_volumes(message.volumes)
+            elif kind == "node_ports":
+                self._recorder.take_ports(message.node_ports)
             elif kind == "device":
                 self._recorder.take_device(message.device)
             elif kind == "endpoints":

@@ -15,13 +15,13 @@ from typing import Any, Protocol
 import structlog
 from prometheus_client import Counter
 
-from cloudless.api.v1 import session_pb2, types_pb2
+from cloudless.api.v1 import service_pb2, session_pb2, types_pb2
 from cloudless.api.v1.convert import from_proto
 from cloudless.clock import Clock
 from cloudless.coordinator.core.commands import RecordEvent, ReportedReplica, ReportNode, ReportReplicas, ReportVolumes
 from cloudless.coordinator.core.health.liveness import news
 from cloudless.coordinator.core.health.records import SKEW_STEP_MS, recordable, skew_to_record, with_health
-from cloudless.coordinator.core.network import subnets
+from cloudless.coordinator.core.network import port_reports, subnets
 from cloudless.coordinator.core.policy.signing import refusals
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.sessions.egress_events import EgressDenials
@@ -109,6 +109,7 @@ class Recorder:
         self._denials = EgressDenials(node_id, clock)
         self._endpoints: session_pb2.NodeEndpoints | None = None  # None: it takes no part in the overlay network
         self._volumes = VolumeRecorder(node_id, clock)
+        self._ports: port_reports.ReportNodePorts | None = None
         self._is_current = False  # until then, volumes that this member does not know yet would look unknown
         self._was_silent = False  # reports were held back because nothing was heard of the node
         self._report_sequence = 0
@@ -159,6 +160,10 @@ class Recorder:
         self._volumes.take(report)
         self._due.set()
 
+    def take_ports(self, report: service_pb2.NodePortReport) -> None:
+        self._ports = port_reports.command_of(self._node_id, report)
+        self._due.set()
+
     def take_heartbeat(self) -> None:
         """The node is there, and its clock was measured anew."""
         node = self._store.snapshot.state.nodes.get(self._node_id)
@@ -171,7 +176,7 @@ class Recorder:
             self._due.set()
         if self._compare_due:
             self._compare()
-        if self._volumes.due(self._store.snapshot.state) is not None:
+        if self._volumes.due(self._store.snapshot.state) is not None or self._ports_are_due():
             self._due.set()
 
     # What the log says
@@ -216,6 +221,7 @@ class Recorder:
                 await self._record_set_back()
                 await self._record_replicas()
                 await self._record_volumes()
+                await self._record_ports()
                 await self._record_denials()
                 failures = 0
             except NotFound:
@@ -320,6 +326,13 @@ class Recorder:
     async def _record_volumes(self) -> None:
         if self._is_current and not self._is_silent():  # a silent node may have told another coordinator more
             await self._volumes.record(self._store.snapshot.state, self._propose_report)
+
+    def _ports_are_due(self) -> bool:
+        return self._ports is not None and port_reports.is_news(self._store.snapshot.state, self._ports)
+
+    async def _record_ports(self) -> None:
+        if self._is_current and not self._is_silent() and self._ports_are_due():
+            await self._store.propose(self._ports, actor=f"node/{self._node_id}")
 
     async def _record_denials(self) -> None:
         while (event := self._denials.next()) is not None:

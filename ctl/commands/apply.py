@@ -161,6 +161,10 @@ def apply(
     if format == "table":
         for line in published:
             app.print(line)
+    if wait and published:
+        from cloudless.ctl.resources.service.published import require_open
+
+        require_open(app, [each.record for each in before if each.kind == "Service"])
     return failure
 
 
@@ -184,8 +188,11 @@ def _published(app: App, applied: Sequence[_Beside]) -> list[str]:
         return []
     from cloudless.ctl.resources.service import published
 
+    reported = published.reported(app, [each.record for each in services.values()])
+    for outcome, service in zip(services.values(), reported, strict=True):
+        outcome.record = service
     ports = published.published_ports(app, [each.record for each in services.values()])
-    for port in ports:
+    for port in (each for each in ports if not each.problem):
         where = {"node": port.node, "address": port.address, "port": port.port, "protocol": port.protocol}
         services[port.namespace, port.service].published.append({**where, "targetPort": port.target_port})
     return list(published.summary(ports))

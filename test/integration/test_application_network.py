@@ -239,6 +239,65 @@ def test_a_node_port_answers_on_its_addresses_only(app: Application) -> None:
     assert "service/web unchanged" in again
 
 
+def bound(app: Application, host: str, kind: int, address: str, port: int) -> socket.socket:
+    """As a program of the host has it."""
+
+    def bind() -> socket.socket:
+        held = socket.socket(socket.AF_INET, kind)
+        held.bind((address, port))
+        return held
+
+    return namespaces.inside(app.network(host), bind)
+
+
+def test_port_53_is_published_beside_the_resolvers_and_a_taken_port_is_not(app: Application) -> None:
+    ports = (
+        "{name: t, port: 53, targetPort: 8080, nodePort: 53}, {name: u, port: 53, protocol: UDP, nodePort: 53}, "
+        "{name: w, port: 80, targetPort: 8080, nodePort: 8003}"
+    )
+    manifest = resource("Service", "dns", f"workload: web, nodeSelector: {{node: n1}}, ports: [{ports}]")
+
+    def status() -> dict:
+        return next(each["status"] for each in app.fabric.get("services") if each["metadata"]["name"] == "dns")
+
+    def reaches(server: socket.socket, source: str, address: str) -> bool:
+        with bound(app, source, socket.SOCK_DGRAM, "", 0) as client:
+            client.sendto(address.encode(), (address, 53))
+        server.settimeout(20)
+        return server.recv(100) == address.encode()
+
+    with bound(app, "n1", socket.SOCK_DGRAM, "127.0.0.53", 53), bound(app, "n1", socket.SOCK_STREAM, "", 8003):
+        app.fabric.ctl("apply", "-f", "-", stdin=manifest)
+        closed = [{"port": "8003/TCP", "node": "n1", "cause": "another program on the node uses it"}]
+        app.expect(lambda: status()["closedPorts"], closed)
+        refused = app.fabric.ctl("apply", "-f", "-", "--wait", stdin=manifest, check=False)
+        assert refused.returncode != 0
+        assert "port 8003/TCP of service dns is open on no node" in refused.stderr
+        assert (refused.stdout.count("is published at"), refused.stdout.count("is not open at")) == (2, 1)
+    app.expect(lambda: status()["published"], "1/1 nodes")
+    outside = app.net.address("n1")
+    assert [app.fetch("c1", outside, 8003), app.fetch("c1", outside, 53), app.fetch("n1", "127.0.0.1", 53)] == [
+        "web"
+    ] * 3
+    with bound(app, "web", socket.SOCK_DGRAM, "", 53) as replica:
+        assert reaches(replica, "c1", outside)
+        assert reaches(replica, "n1", "127.0.0.1")
+    with bound(app, "n1", socket.SOCK_DGRAM, "127.0.0.53", 53) as restarted_stub:
+        assert reaches(restarted_stub, "n1", "127.0.0.53")
+    assert app.resolve("app", "web") == [app.services["web"]["virtualIP"]]
+    app.fabric.ctl("delete", "service", "dns")
+
+
+def test_port_53_can_be_a_host_port(app: Application) -> None:
+    ports = "containerPort: 8080, hostPort: 53}, {name: dns, containerPort: 53, hostPort: 53, protocol: UDP"
+    manifest = workload("dns", "hostname: dns, placement: {nodeSelector: {node: n2}}")
+    with bound(app, "n2", socket.SOCK_DGRAM, "127.0.0.53", 53):
+        app.fabric.ctl("apply", "-f", "-", "--wait", stdin=manifest.replace("containerPort: 8080", ports))
+    app.expect(lambda: app.fetch("c1", app.net.address("n2"), 53), "dns")
+    assert app.run("web", "timeout 20 wget -qO- http://web:9090/") == "web"
+    app.fabric.ctl("delete", "workload", "dns")
+
+
 EVERYONE = ("app", "web", "db@n1", "db@n2")
 ALL = {f"{source}>{target}" for source in EVERYONE for target in EVERYONE if source != target}
 DB, APP = "{matchLabels: {app: db}}", "{matchLabels: {app: app}}"

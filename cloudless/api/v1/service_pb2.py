@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from cloudless.api.v1 import spec_pb2 as cloudless_dot_api_dot_v1_dot_spec__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/service.proto\x12\x10\x63loudless.api.v1\x1a\x1b\x63loudless/api/v1/spec.proto\"\xc0\x01\n\x0bServicePort\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\x05\x12\x13\n\x0btarget_port\x18\x03 \x01(\t\x12,\n\x08protocol\x18\x04 \x01(\x0e\x32\x1a.cloudless.api.v1.Protocol\x12\x11\n\tnode_port\x18\x05 \x01(\x05\x12\x16\n\x0e\x61uto_node_port\x18\x06 \x01(\x08\x12\x14\n\x0cnode_address\x18\x07 \x01(\t\x12\x11\n\tnode_only\x18\x08 \x01(\x08\"\xc8\x01\n\x0eServiceBackend\x12\x10\n\x08workload\x18\x01 \x01(\t\x12@\n\x08selector\x18\x02 \x03(\x0b\x32..cloudless.api.v1.ServiceBackend.SelectorEntry\x12\x13\n\x06weight\x18\x03 \x01(\x05H\x00\x88\x01\x01\x12\x11\n\taddresses\x18\x04 \x03(\t\x1a/\n\rSelectorEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\t\n\x07_weight\"\xd2\x04\n\x0bServiceSpec\x12=\n\x08selector\x18\x01 \x03(\x0b\x32+.cloudless.api.v1.ServiceSpec.SelectorEntry\x12\x10\n\x08workload\x18\x02 \x01(\t\x12,\n\x05ports\x18\x03 \x03(\x0b\x32\x1d.cloudless.api.v1.ServicePort\x12;\n\x10session_affinity\x18\x04 \x01(\x0e\x32!.cloudless.api.v1.SessionAffinity\x12\x10\n\x08headless\x18\x05 \x01(\x08\x12\x12\n\nallow_from\x18\x06 \x03(\t\x12\x32\n\x08\x62\x61\x63kends\x18\x07 \x03(\x0b\x32 .cloudless.api.v1.ServiceBackend\x12\x14\n\x0cprefer_close\x18\x08 \x01(\x08\x12\x46\n\rnode_selector\x18\t \x03(\x0b\x32/.cloudless.api.v1.ServiceSpec.NodeSelectorEntry\x12\x13\n\x0bip_families\x18\n \x03(\t\x12\x0f\n\x07\x61liases\x18\x0b \x03(\t\x12\x11\n\tall_ports\x18\x0c \x01(\x08\x12\x19\n\x11publish_not_ready\x18\r \x01(\x08\x12\x15\n\rexternal_name\x18\x0e \x01(\t\x1a/\n\rSelectorEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x33\n\x11NodeSelectorEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x9a\x01\n\x0fServiceEndpoint\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x0c\n\x04zone\x18\x03 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x04 \x01(\t\x12\r\n\x05ports\x18\x05 \x03(\x05\x12\x0f\n\x07\x62\x61\x63kend\x18\x06 \x01(\x05\x12\x10\n\x08hostname\x18\x07 \x01(\t\x12\x11\n\tnot_ready\x18\x08 \x01(\x08\"\x95\x02\n\x07Service\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.ServiceSpec\x12\x12\n\nvirtual_ip\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x05 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x06 \x01(\x03\x12\x34\n\tendpoints\x18\x07 \x03(\x0b\x32!.cloudless.api.v1.ServiceEndpoint\x12\x12\n\nnode_ports\x18\x08 \x03(\x05\x12\x11\n\tentrances\x18\t \x03(\t\"\xbb\x03\n\x10\x43\x61talogueService\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x12\n\nvirtual_ip\x18\x03 \x01(\t\x12,\n\x05ports\x18\x04 \x03(\x0b\x32\x1d.cloudless.api.v1.ServicePort\x12;\n\x10session_affinity\x18\x05 \x01(\x0e\x32!.cloudless.api.v1.SessionAffinity\x12\x34\n\tendpoints\x18\x06 \x03(\x0b\x32!.cloudless.api.v1.ServiceEndpoint\x12\x12\n\nallow_from\x18\x07 \x03(\t\x12\x0f\n\x07weights\x18\x08 \x03(\x05\x12\x14\n\x0cprefer_close\x18\t \x01(\x08\x12\x11\n\tentrances\x18\n \x03(\t\x12\x13\n\x0bip_families\x18\x0b \x03(\t\x12\x0f\n\x07\x61liases\x18\x0c \x03(\t\x12\x11\n\tall_ports\x18\r \x01(\x08\x12\x19\n\x11publish_not_ready\x18\x0e \x01(\x08\x12\x15\n\rexternal_name\x18\x0f \x01(\t\x12\x18\n\x10\x62ound_node_ports\x18\x10 \x03(\x05\"\xe1\x01\n\x10\x43\x61talogueReplica\x12\n\n\x02id\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\x12>\n\x06labels\x18\x04 \x03(\x0b\x32..cloudless.api.v1.CatalogueReplica.LabelsEntry\x12.\n\x05ports\x18\x05 \x03(\x0b\x32\x1f.cloudless.api.v1.ContainerPort\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xf6\x01\n\rCatalogueNode\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07subnets\x18\x02 \x03(\t\x12?\n\x08replicas\x18\x03 \x03(\x0b\x32-.cloudless.api.v1.CatalogueNode.ReplicasEntry\x12\x0e\n\x06region\x18\x04 \x01(\t\x12\x0c\n\x04zone\x18\x05 \x01(\t\x12\x33\n\x07members\x18\x06 \x03(\x0b\x32\".cloudless.api.v1.CatalogueReplica\x1a/\n\rReplicasEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x9f\x01\n\x11NetworkPolicyPeer\x12\x31\n\x08replicas\x18\x01 \x01(\x0b\x32\x1f.cloudless.api.v1.LabelSelector\x12\x33\n\nnamespaces\x18\x02 \x01(\x0b\x32\x1f.cloudless.api.v1.LabelSelector\x12\x0c\n\x04\x63idr\x18\x03 \x01(\t\x12\x14\n\x0c\x65xcept_cidrs\x18\x04 \x03(\t\"a\n\x11NetworkPolicyPort\x12,\n\x08protocol\x18\x01 \x01(\x0e\x32\x1a.cloudless.api.v1.Protocol\x12\x0c\n\x04port\x18\x02 \x01(\t\x12\x10\n\x08\x65nd_port\x18\x03 \x01(\x05\"{\n\x11NetworkPolicyRule\x12\x32\n\x05peers\x18\x01 \x03(\x0b\x32#.cloudless.api.v1.NetworkPolicyPeer\x12\x32\n\x05ports\x18\x02 \x03(\x0b\x32#.cloudless.api.v1.NetworkPolicyPort\"H\n\x12NetworkPolicyRules\x12\x32\n\x05\x61llow\x18\x01 \x03(\x0b\x32#.cloudless.api.v1.NetworkPolicyRule\"\xb3\x01\n\x11NetworkPolicySpec\x12\x31\n\x08selector\x18\x01 \x01(\x0b\x32\x1f.cloudless.api.v1.LabelSelector\x12\x35\n\x07ingress\x18\x02 \x01(\x0b\x32$.cloudless.api.v1.NetworkPolicyRules\x12\x34\n\x06\x65gress\x18\x03 \x01(\x0b\x32$.cloudless.api.v1.NetworkPolicyRules\"e\n\x0f\x43\x61taloguePolicy\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x31\n\x04spec\x18\x03 \x01(\x0b\x32#.cloudless.api.v1.NetworkPolicySpec*n\n\x0fSessionAffinity\x12 \n\x1cSESSION_AFFINITY_UNSPECIFIED\x10\x00\x12\x19\n\x15SESSION_AFFINITY_NONE\x10\x01\x12\x1e\n\x1aSESSION_AFFINITY_CLIENT_IP\x10\x02\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x63loudless/api/v1/service.proto\x12\x10\x63loudless.api.v1\x1a\x1b\x63loudless/api/v1/spec.proto\"\xc0\x01\n\x0bServicePort\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04port\x18\x02 \x01(\x05\x12\x13\n\x0btarget_port\x18\x03 \x01(\t\x12,\n\x08protocol\x18\x04 \x01(\x0e\x32\x1a.cloudless.api.v1.Protocol\x12\x11\n\tnode_port\x18\x05 \x01(\x05\x12\x16\n\x0e\x61uto_node_port\x18\x06 \x01(\x08\x12\x14\n\x0cnode_address\x18\x07 \x01(\t\x12\x11\n\tnode_only\x18\x08 \x01(\x08\"\xc8\x01\n\x0eServiceBackend\x12\x10\n\x08workload\x18\x01 \x01(\t\x12@\n\x08selector\x18\x02 \x03(\x0b\x32..cloudless.api.v1.ServiceBackend.SelectorEntry\x12\x13\n\x06weight\x18\x03 \x01(\x05H\x00\x88\x01\x01\x12\x11\n\taddresses\x18\x04 \x03(\t\x1a/\n\rSelectorEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\t\n\x07_weight\"\xd2\x04\n\x0bServiceSpec\x12=\n\x08selector\x18\x01 \x03(\x0b\x32+.cloudless.api.v1.ServiceSpec.SelectorEntry\x12\x10\n\x08workload\x18\x02 \x01(\t\x12,\n\x05ports\x18\x03 \x03(\x0b\x32\x1d.cloudless.api.v1.ServicePort\x12;\n\x10session_affinity\x18\x04 \x01(\x0e\x32!.cloudless.api.v1.SessionAffinity\x12\x10\n\x08headless\x18\x05 \x01(\x08\x12\x12\n\nallow_from\x18\x06 \x03(\t\x12\x32\n\x08\x62\x61\x63kends\x18\x07 \x03(\x0b\x32 .cloudless.api.v1.ServiceBackend\x12\x14\n\x0cprefer_close\x18\x08 \x01(\x08\x12\x46\n\rnode_selector\x18\t \x03(\x0b\x32/.cloudless.api.v1.ServiceSpec.NodeSelectorEntry\x12\x13\n\x0bip_families\x18\n \x03(\t\x12\x0f\n\x07\x61liases\x18\x0b \x03(\t\x12\x11\n\tall_ports\x18\x0c \x01(\x08\x12\x19\n\x11publish_not_ready\x18\r \x01(\x08\x12\x15\n\rexternal_name\x18\x0e \x01(\t\x1a/\n\rSelectorEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x33\n\x11NodeSelectorEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x9a\x01\n\x0fServiceEndpoint\x12\x12\n\nreplica_id\x18\x01 \x01(\t\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x0c\n\x04zone\x18\x03 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x04 \x01(\t\x12\r\n\x05ports\x18\x05 \x03(\x05\x12\x0f\n\x07\x62\x61\x63kend\x18\x06 \x01(\x05\x12\x10\n\x08hostname\x18\x07 \x01(\t\x12\x11\n\tnot_ready\x18\x08 \x01(\x08\"\xc9\x02\n\x07Service\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12+\n\x04spec\x18\x02 \x01(\x0b\x32\x1d.cloudless.api.v1.ServiceSpec\x12\x12\n\nvirtual_ip\x18\x03 \x01(\t\x12\x10\n\x08revision\x18\x04 \x01(\x03\x12\x15\n\rcreated_at_ms\x18\x05 \x01(\x03\x12\x15\n\rupdated_at_ms\x18\x06 \x01(\x03\x12\x34\n\tendpoints\x18\x07 \x03(\x0b\x32!.cloudless.api.v1.ServiceEndpoint\x12\x12\n\nnode_ports\x18\x08 \x03(\x05\x12\x11\n\tentrances\x18\t \x03(\t\x12\x32\n\x0bpublication\x18\n \x01(\x0b\x32\x1d.cloudless.api.v1.Publication\";\n\x0bPublication\x12,\n\x05nodes\x18\x01 \x03(\x0b\x32\x1d.cloudless.api.v1.ServiceNode\"\xa9\x01\n\x0bServiceNode\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07pending\x18\x02 \x01(\x08\x12\x39\n\x06\x63losed\x18\x03 \x03(\x0b\x32).cloudless.api.v1.ServiceNode.ClosedEntry\x12\x0e\n\x06\x61\x62sent\x18\x04 \x03(\x05\x1a-\n\x0b\x43losedEntry\x12\x0b\n\x03key\x18\x01 \x01(\x05\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x88\x01\n\x0eNodePortReport\x12\x0c\n\x04host\x18\x01 \x01(\t\x12:\n\x05ports\x18\x02 \x03(\x0b\x32+.cloudless.api.v1.NodePortReport.PortsEntry\x1a,\n\nPortsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xd6\x01\n\tNodePorts\x12,\n\x08metadata\x18\x01 \x01(\x0b\x32\x1a.cloudless.api.v1.Metadata\x12\x0c\n\x04host\x18\x02 \x01(\t\x12\x35\n\x05ports\x18\x03 \x03(\x0b\x32&.cloudless.api.v1.NodePorts.PortsEntry\x12\x16\n\x0e\x65nrolled_at_ms\x18\x04 \x01(\x03\x12\x10\n\x08revision\x18\x05 \x01(\x03\x1a,\n\nPortsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x9b\x01\n\x0fReportNodePorts\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0c\n\x04host\x18\x02 \x01(\t\x12;\n\x05ports\x18\x03 \x03(\x0b\x32,.cloudless.api.v1.ReportNodePorts.PortsEntry\x1a,\n\nPortsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xbb\x03\n\x10\x43\x61talogueService\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x12\n\nvirtual_ip\x18\x03 \x01(\t\x12,\n\x05ports\x18\x04 \x03(\x0b\x32\x1d.cloudless.api.v1.ServicePort\x12;\n\x10session_affinity\x18\x05 \x01(\x0e\x32!.cloudless.api.v1.SessionAffinity\x12\x34\n\tendpoints\x18\x06 \x03(\x0b\x32!.cloudless.api.v1.ServiceEndpoint\x12\x12\n\nallow_from\x18\x07 \x03(\t\x12\x0f\n\x07weights\x18\x08 \x03(\x05\x12\x14\n\x0cprefer_close\x18\t \x01(\x08\x12\x11\n\tentrances\x18\n \x03(\t\x12\x13\n\x0bip_families\x18\x0b \x03(\t\x12\x0f\n\x07\x61liases\x18\x0c \x03(\t\x12\x11\n\tall_ports\x18\r \x01(\x08\x12\x19\n\x11publish_not_ready\x18\x0e \x01(\x08\x12\x15\n\rexternal_name\x18\x0f \x01(\t\x12\x18\n\x10\x62ound_node_ports\x18\x10 \x03(\x05\"\xe1\x01\n\x10\x43\x61talogueReplica\x12\n\n\x02id\x18\x01 \x01(\t\x12\x11\n\tnamespace\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\x12>\n\x06labels\x18\x04 \x03(\x0b\x32..cloudless.api.v1.CatalogueReplica.LabelsEntry\x12.\n\x05ports\x18\x05 \x03(\x0b\x32\x1f.cloudless.api.v1.ContainerPort\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xf6\x01\n\rCatalogueNode\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x0f\n\x07subnets\x18\x02 \x03(\t\x12?\n\x08replicas\x18\x03 \x03(\x0b\x32-.cloudless.api.v1.CatalogueNode.ReplicasEntry\x12\x0e\n\x06region\x18\x04 \x01(\t\x12\x0c\n\x04zone\x18\x05 \x01(\t\x12\x33\n\x07members\x18\x06 \x03(\x0b\x32\".cloudless.api.v1.CatalogueReplica\x1a/\n\rReplicasEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x9f\x01\n\x11NetworkPolicyPeer\x12\x31\n\x08replicas\x18\x01 \x01(\x0b\x32\x1f.cloudless.api.v1.LabelSelector\x12\x33\n\nnamespaces\x18\x02 \x01(\x0b\x32\x1f.cloudless.api.v1.LabelSelector\x12\x0c\n\x04\x63idr\x18\x03 \x01(\t\x12\x14\n\x0c\x65xcept_cidrs\x18\x04 \x03(\t\"a\n\x11NetworkPolicyPort\x12,\n\x08protocol\x18\x01 \x01(\x0e\x32\x1a.cloudless.api.v1.Protocol\x12\x0c\n\x04port\x18\x02 \x01(\t\x12\x10\n\x08\x65nd_port\x18\x03 \x01(\x05\"{\n\x11NetworkPolicyRule\x12\x32\n\x05peers\x18\x01 \x03(\x0b\x32#.cloudless.api.v1.NetworkPolicyPeer\x12\x32\n\x05ports\x18\x02 \x03(\x0b\x32#.cloudless.api.v1.NetworkPolicyPort\"H\n\x12NetworkPolicyRules\x12\x32\n\x05\x61llow\x18\x01 \x03(\x0b\x32#.cloudless.api.v1.NetworkPolicyRule\"\xb3\x01\n\x11NetworkPolicySpec\x12\x31\n\x08selector\x18\x01 \x01(\x0b\x32\x1f.cloudless.api.v1.LabelSelector\x12\x35\n\x07ingress\x18\x02 \x01(\x0b\x32$.cloudless.api.v1.NetworkPolicyRules\x12\x34\n\x06\x65gress\x18\x03 \x01(\x0b\x32$.cloudless.api.v1.NetworkPolicyRules\"e\n\x0f\x43\x61taloguePolicy\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x31\n\x04spec\x18\x03 \x01(\x0b\x32#.cloudless.api.v1.NetworkPolicySpec*n\n\x0fSessionAffinity\x12 \n\x1cSESSION_AFFINITY_UNSPECIFIED\x10\x00\x12\x19\n\x15SESSION_AFFINITY_NONE\x10\x01\x12\x1e\n\x1aSESSION_AFFINITY_CLIENT_IP\x10\x02\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -38,12 +38,20 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SERVICESPEC_SELECTORENTRY']._serialized_options = b'8\001'
   _globals['_SERVICESPEC_NODESELECTORENTRY']._loaded_options = None
   _globals['_SERVICESPEC_NODESELECTORENTRY']._serialized_options = b'8\001'
+  _globals['_SERVICENODE_CLOSEDENTRY']._loaded_options = None
+  _globals['_SERVICENODE_CLOSEDENTRY']._serialized_options = b'8\001'
+  _globals['_NODEPORTREPORT_PORTSENTRY']._loaded_options = None
+  _globals['_NODEPORTREPORT_PORTSENTRY']._serialized_options = b'8\001'
+  _globals['_NODEPORTS_PORTSENTRY']._loaded_options = None
+  _globals['_NODEPORTS_PORTSENTRY']._serialized_options = b'8\001'
+  _globals['_REPORTNODEPORTS_PORTSENTRY']._loaded_options = None
+  _globals['_REPORTNODEPORTS_PORTSENTRY']._serialized_options = b'8\001'
   _globals['_CATALOGUEREPLICA_LABELSENTRY']._loaded_options = None
   _globals['_CATALOGUEREPLICA_LABELSENTRY']._serialized_options = b'8\001'
   _globals['_CATALOGUENODE_REPLICASENTRY']._loaded_options = None
   _globals['_CATALOGUENODE_REPLICASENTRY']._serialized_options = b'8\001'
-  _globals['_SESSIONAFFINITY']._serialized_start=3181
-  _globals['_SESSIONAFFINITY']._serialized_end=3291
+  _globals['_SESSIONAFFINITY']._serialized_start=3980
+  _globals['_SESSIONAFFINITY']._serialized_end=4090
   _globals['_SERVICEPORT']._serialized_start=82
   _globals['_SERVICEPORT']._serialized_end=274
   _globals['_SERVICEBACKEND']._serialized_start=277
@@ -59,27 +67,45 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SERVICEENDPOINT']._serialized_start=1077
   _globals['_SERVICEENDPOINT']._serialized_end=1231
   _globals['_SERVICE']._serialized_start=1234
-  _globals['_SERVICE']._serialized_end=1511
-  _globals['_CATALOGUESERVICE']._serialized_start=1514
-  _globals['_CATALOGUESERVICE']._serialized_end=1957
-  _globals['_CATALOGUEREPLICA']._serialized_start=1960
-  _globals['_CATALOGUEREPLICA']._serialized_end=2185
-  _globals['_CATALOGUEREPLICA_LABELSENTRY']._serialized_start=2140
-  _globals['_CATALOGUEREPLICA_LABELSENTRY']._serialized_end=2185
-  _globals['_CATALOGUENODE']._serialized_start=2188
-  _globals['_CATALOGUENODE']._serialized_end=2434
-  _globals['_CATALOGUENODE_REPLICASENTRY']._serialized_start=2387
-  _globals['_CATALOGUENODE_REPLICASENTRY']._serialized_end=2434
-  _globals['_NETWORKPOLICYPEER']._serialized_start=2437
-  _globals['_NETWORKPOLICYPEER']._serialized_end=2596
-  _globals['_NETWORKPOLICYPORT']._serialized_start=2598
-  _globals['_NETWORKPOLICYPORT']._serialized_end=2695
-  _globals['_NETWORKPOLICYRULE']._serialized_start=2697
-  _globals['_NETWORKPOLICYRULE']._serialized_end=2820
-  _globals['_NETWORKPOLICYRULES']._serialized_start=2822
-  _globals['_NETWORKPOLICYRULES']._serialized_end=2894
-  _globals['_NETWORKPOLICYSPEC']._serialized_start=2897
-  _globals['_NETWORKPOLICYSPEC']._serialized_end=3076
-  _globals['_CATALOGUEPOLICY']._serialized_start=3078
-  _globals['_CATALOGUEPOLICY']._serialized_end=3179
+  _globals['_SERVICE']._serialized_end=1563
+  _globals['_PUBLICATION']._serialized_start=1565
+  _globals['_PUBLICATION']._serialized_end=1624
+  _globals['_SERVICENODE']._serialized_start=1627
+  _globals['_SERVICENODE']._serialized_end=1796
+  _globals['_SERVICENODE_CLOSEDENTRY']._serialized_start=1751
+  _globals['_SERVICENODE_CLOSEDENTRY']._serialized_end=1796
+  _globals['_NODEPORTREPORT']._serialized_start=1799
+  _globals['_NODEPORTREPORT']._serialized_end=1935
+  _globals['_NODEPORTREPORT_PORTSENTRY']._serialized_start=1891
+  _globals['_NODEPORTREPORT_PORTSENTRY']._serialized_end=1935
+  _globals['_NODEPORTS']._serialized_start=1938
+  _globals['_NODEPORTS']._serialized_end=2152
+  _globals['_NODEPORTS_PORTSENTRY']._serialized_start=1891
+  _globals['_NODEPORTS_PORTSENTRY']._serialized_end=1935
+  _globals['_REPORTNODEPORTS']._serialized_start=2155
+  _globals['_REPORTNODEPORTS']._serialized_end=2310
+  _globals['_REPORTNODEPORTS_PORTSENTRY']._serialized_start=1891
+  _globals['_REPORTNODEPORTS_PORTSENTRY']._serialized_end=1935
+  _globals['_CATALOGUESERVICE']._serialized_start=2313
+  _globals['_CATALOGUESERVICE']._serialized_end=2756
+  _globals['_CATALOGUEREPLICA']._serialized_start=2759
+  _globals['_CATALOGUEREPLICA']._serialized_end=2984
+  _globals['_CATALOGUEREPLICA_LABELSENTRY']._serialized_start=2939
+  _globals['_CATALOGUEREPLICA_LABELSENTRY']._serialized_end=2984
+  _globals['_CATALOGUENODE']._serialized_start=2987
+  _globals['_CATALOGUENODE']._serialized_end=3233
+  _globals['_CATALOGUENODE_REPLICASENTRY']._serialized_start=3186
+  _globals['_CATALOGUENODE_REPLICASENTRY']._serialized_end=3233
+  _globals['_NETWORKPOLICYPEER']._serialized_start=3236
+  _globals['_NETWORKPOLICYPEER']._serialized_end=3395
+  _globals['_NETWORKPOLICYPORT']._serialized_start=3397
+  _globals['_NETWORKPOLICYPORT']._serialized_end=3494
+  _globals['_NETWORKPOLICYRULE']._serialized_start=3496
+  _globals['_NETWORKPOLICYRULE']._serialized_end=3619
+  _globals['_NETWORKPOLICYRULES']._serialized_start=3621
+  _globals['_NETWORKPOLICYRULES']._serialized_end=3693
+  _globals['_NETWORKPOLICYSPEC']._serialized_start=3696
+  _globals['_NETWORKPOLICYSPEC']._serialized_end=3875
+  _globals['_CATALOGUEPOLICY']._serialized_start=3877
+  _globals['_CATALOGUEPOLICY']._serialized_end=3978
 # @@protoc_insertion_point(module_scope)

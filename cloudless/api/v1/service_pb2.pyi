@@ -123,7 +123,7 @@ class ServiceEndpoint(_message.Message):
     def __init__(self, replica_id: _Optional[str] = ..., node_id: _Optional[str] = ..., zone: _Optional[str] = ..., address: _Optional[str] = ..., ports: _Optional[_Iterable[int]] = ..., backend: _Optional[int] = ..., hostname: _Optional[str] = ..., not_ready: bool = ...) -> None: ...
 
 class Service(_message.Message):
-    __slots__ = ("metadata", "spec", "virtual_ip", "revision", "created_at_ms", "updated_at_ms", "endpoints", "node_ports", "entrances")
+    __slots__ = ("metadata", "spec", "virtual_ip", "revision", "created_at_ms", "updated_at_ms", "endpoints", "node_ports", "entrances", "publication")
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     VIRTUAL_IP_FIELD_NUMBER: _ClassVar[int]
@@ -133,6 +133,7 @@ class Service(_message.Message):
     ENDPOINTS_FIELD_NUMBER: _ClassVar[int]
     NODE_PORTS_FIELD_NUMBER: _ClassVar[int]
     ENTRANCES_FIELD_NUMBER: _ClassVar[int]
+    PUBLICATION_FIELD_NUMBER: _ClassVar[int]
     metadata: _spec_pb2.Metadata
     spec: ServiceSpec
     virtual_ip: str
@@ -142,7 +143,86 @@ class Service(_message.Message):
     endpoints: _containers.RepeatedCompositeFieldContainer[ServiceEndpoint]
     node_ports: _containers.RepeatedScalarFieldContainer[int]
     entrances: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[ServiceSpec, _Mapping]] = ..., virtual_ip: _Optional[str] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., endpoints: _Optional[_Iterable[_Union[ServiceEndpoint, _Mapping]]] = ..., node_ports: _Optional[_Iterable[int]] = ..., entrances: _Optional[_Iterable[str]] = ...) -> None: ...
+    publication: Publication
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., spec: _Optional[_Union[ServiceSpec, _Mapping]] = ..., virtual_ip: _Optional[str] = ..., revision: _Optional[int] = ..., created_at_ms: _Optional[int] = ..., updated_at_ms: _Optional[int] = ..., endpoints: _Optional[_Iterable[_Union[ServiceEndpoint, _Mapping]]] = ..., node_ports: _Optional[_Iterable[int]] = ..., entrances: _Optional[_Iterable[str]] = ..., publication: _Optional[_Union[Publication, _Mapping]] = ...) -> None: ...
+
+class Publication(_message.Message):
+    __slots__ = ("nodes",)
+    NODES_FIELD_NUMBER: _ClassVar[int]
+    nodes: _containers.RepeatedCompositeFieldContainer[ServiceNode]
+    def __init__(self, nodes: _Optional[_Iterable[_Union[ServiceNode, _Mapping]]] = ...) -> None: ...
+
+class ServiceNode(_message.Message):
+    __slots__ = ("node_id", "pending", "closed", "absent")
+    class ClosedEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: int
+        value: str
+        def __init__(self, key: _Optional[int] = ..., value: _Optional[str] = ...) -> None: ...
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    PENDING_FIELD_NUMBER: _ClassVar[int]
+    CLOSED_FIELD_NUMBER: _ClassVar[int]
+    ABSENT_FIELD_NUMBER: _ClassVar[int]
+    node_id: str
+    pending: bool
+    closed: _containers.ScalarMap[int, str]
+    absent: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, node_id: _Optional[str] = ..., pending: bool = ..., closed: _Optional[_Mapping[int, str]] = ..., absent: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class NodePortReport(_message.Message):
+    __slots__ = ("host", "ports")
+    class PortsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    HOST_FIELD_NUMBER: _ClassVar[int]
+    PORTS_FIELD_NUMBER: _ClassVar[int]
+    host: str
+    ports: _containers.ScalarMap[str, str]
+    def __init__(self, host: _Optional[str] = ..., ports: _Optional[_Mapping[str, str]] = ...) -> None: ...
+
+class NodePorts(_message.Message):
+    __slots__ = ("metadata", "host", "ports", "enrolled_at_ms", "revision")
+    class PortsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    METADATA_FIELD_NUMBER: _ClassVar[int]
+    HOST_FIELD_NUMBER: _ClassVar[int]
+    PORTS_FIELD_NUMBER: _ClassVar[int]
+    ENROLLED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    metadata: _spec_pb2.Metadata
+    host: str
+    ports: _containers.ScalarMap[str, str]
+    enrolled_at_ms: int
+    revision: int
+    def __init__(self, metadata: _Optional[_Union[_spec_pb2.Metadata, _Mapping]] = ..., host: _Optional[str] = ..., ports: _Optional[_Mapping[str, str]] = ..., enrolled_at_ms: _Optional[int] = ..., revision: _Optional[int] = ...) -> None: ...
+
+class ReportNodePorts(_message.Message):
+    __slots__ = ("node_id", "host", "ports")
+    class PortsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    HOST_FIELD_NUMBER: _ClassVar[int]
+    PORTS_FIELD_NUMBER: _ClassVar[int]
+    node_id: str
+    host: str
+    ports: _containers.ScalarMap[str, str]
+    def __init__(self, node_id: _Optional[str] = ..., host: _Optional[str] = ..., ports: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class CatalogueService(_message.Message):
     __slots__ = ("namespace", "name", "virtual_ip", "ports", "session_affinity", "endpoints", "allow_from", "weights", "prefer_close", "entrances", "ip_families", "aliases", "all_ports", "publish_not_ready", "external_name", "bound_node_ports")

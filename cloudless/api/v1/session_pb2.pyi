@@ -12,7 +12,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class ConnectRequest(_message.Message):
-    __slots__ = ("hello", "heartbeat", "report", "device", "goodbye", "endpoints", "call_back", "egress_denial", "volumes", "ingress")
+    __slots__ = ("hello", "heartbeat", "report", "device", "goodbye", "endpoints", "call_back", "egress_denial", "volumes", "ingress", "node_ports")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
     REPORT_FIELD_NUMBER: _ClassVar[int]
@@ -23,6 +23,7 @@ class ConnectRequest(_message.Message):
     EGRESS_DENIAL_FIELD_NUMBER: _ClassVar[int]
     VOLUMES_FIELD_NUMBER: _ClassVar[int]
     INGRESS_FIELD_NUMBER: _ClassVar[int]
+    NODE_PORTS_FIELD_NUMBER: _ClassVar[int]
     hello: Hello
     heartbeat: Heartbeat
     report: ReplicaReport
@@ -33,7 +34,8 @@ class ConnectRequest(_message.Message):
     egress_denial: EgressDenial
     volumes: VolumeReport
     ingress: _ingress_table_pb2.IngressReport
-    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ..., report: _Optional[_Union[ReplicaReport, _Mapping]] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., goodbye: _Optional[_Union[Goodbye, _Mapping]] = ..., endpoints: _Optional[_Union[NodeEndpoints, _Mapping]] = ..., call_back: _Optional[_Union[CallBack, _Mapping]] = ..., egress_denial: _Optional[_Union[EgressDenial, _Mapping]] = ..., volumes: _Optional[_Union[VolumeReport, _Mapping]] = ..., ingress: _Optional[_Union[_ingress_table_pb2.IngressReport, _Mapping]] = ...) -> None: ...
+    node_ports: _service_pb2.NodePortReport
+    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., heartbeat: _Optional[_Union[Heartbeat, _Mapping]] = ..., report: _Optional[_Union[ReplicaReport, _Mapping]] = ..., device: _Optional[_Union[_types_pb2.DeviceInfo, _Mapping]] = ..., goodbye: _Optional[_Union[Goodbye, _Mapping]] = ..., endpoints: _Optional[_Union[NodeEndpoints, _Mapping]] = ..., call_back: _Optional[_Union[CallBack, _Mapping]] = ..., egress_denial: _Optional[_Union[EgressDenial, _Mapping]] = ..., volumes: _Optional[_Union[VolumeReport, _Mapping]] = ..., ingress: _Optional[_Union[_ingress_table_pb2.IngressReport, _Mapping]] = ..., node_ports: _Optional[_Union[_service_pb2.NodePortReport, _Mapping]] = ...) -> None: ...
 
 class EgressDenial(_message.Message):
     __slots__ = ("replica_id", "to", "others")

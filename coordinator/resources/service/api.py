@@ -5,13 +5,16 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from typing import Any, Final
 
 from cloudless.api.v1 import discovery_pb2, service_pb2
 from cloudless.api.v1.convert import fill, from_proto, to_proto
+from cloudless.coordinator.core.network import port_reports
 from cloudless.coordinator.core.network.endpoints import Selection, endpoints_of, entrances_of, services_touched
+from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.resources.service.state import TABLE, DeleteService, PutService
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import (
@@ -37,7 +40,19 @@ from cloudless.core.violations import Violation
 from cloudless.errors import NotFound, PermissionDenied
 
 SERVICE_BYTES_MAX: Final = 64 * 2**10
-_SERVICES: Final = Collection.of(TABLE, derived=services_touched)
+
+
+def _touched(before: State, after: State, changes: Iterable[Change]) -> Iterable[Key]:
+    """For watches: the services whose endpoints or published ports may differ."""
+    changes = tuple(changes)
+    touched = services_touched(before, after, changes)
+    if any(port_reports.affects_publication(before, after, change) for change in changes):
+        services = after.table(Service).items()
+        return touched | {key for key, each in services if any(port.is_published for port in each.spec.ports)}
+    return touched
+
+
+_SERVICES: Final = Collection.of(TABLE, derived=_touched)
 
 
 class Discovery:
@@ -149,6 +164,8 @@ def _to_proto(state: State, service: Service, selection: Selection | None = None
     for endpoint in endpoints_of(state, service, selection):
         fill(endpoint, message.endpoints.add())
     message.entrances.extend(entrances_of(state, service))
+    if any(port.node_port for port in service.ports):
+        message.publication.CopyFrom(service_pb2.Publication(nodes=port_reports.publication(state, service)))
     return message
 
 

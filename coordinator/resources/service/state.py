@@ -7,6 +7,7 @@ from typing import Final
 
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.core.network import port_reports
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.preconditions import expect_revision
@@ -126,4 +127,6 @@ def _tell(t: Transition, namespace: str, name: str, word: str, description: str)
 COMMANDS: Final = (
     CommandType(PutService, put_service, since=6, needs=_schema),
     CommandType(DeleteService, delete_service, since=6),
+    port_reports.COMMAND,
 )
+MORE_TABLES: Final = (port_reports.TABLE,)

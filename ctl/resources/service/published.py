@@ -1,19 +1,24 @@
-"""Lists where the node ports of services answer."""
+"""Lists where the node ports of services answer, and where they do not."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import time
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final
 
-from cloudless.api.v1 import control_pb2
+from cloudless.api.v1 import control_pb2, discovery_pb2
+from cloudless.core.service import WILDCARDS
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word
-from cloudless.errors import PermissionDenied
+from cloudless.errors import FailedPrecondition, PermissionDenied
+from cloudless.resources.service.publication import REMEDY, UNCONFIRMED, closed_ports, ports_of, states_of
 
 _PORTS_SHOWN: Final = 50
 _NODES_SHOWN: Final = 3
+_REPORT_WAIT_MS: Final = 5_000
+_POLL_S: Final = 0.05
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,16 +32,44 @@ class PublishedPort:
     port: int
     protocol: str  # TCP or UDP
     target_port: str
-
-
-def ports_of(service: Any) -> list[tuple[Any, int]]:
-    """Each port of a Service message with the node port that is in effect; 0: it has none."""
-    numbers = service.node_ports or [port.node_port for port in service.spec.ports]
-    return list(zip(service.spec.ports, numbers, strict=True))
+    problem: str  # empty: the node reports that the port is open
 
 
 def host_port(address: str, port: int) -> str:
     return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
+
+
+def reported(app: App, services: Sequence[Any]) -> list[Any]:
+    """The services that were just written, read again until their nodes have reported or a few seconds have passed."""
+    deadline_ms = app.clock.monotonic_ms() + _REPORT_WAIT_MS
+    found = []
+    for service in services:
+        current = service
+        while any(node.pending for node in current.publication.nodes) and app.clock.monotonic_ms() < deadline_ms:
+            time.sleep(_POLL_S)
+            current = _read(app, service)
+        found.append(current)
+    return found
+
+
+def require_open(app: App, services: Sequence[Any]) -> None:
+    """Reads the services again. Raises FailedPrecondition if all nodes report that one of their ports is closed."""
+    for before in services:
+        service = _read(app, before) if any(closed_ports(before)) else before
+        for at, (port, number) in enumerate(ports_of(service)):
+            states = states_of(service, at) if number else []
+            if states and all(node and why and why not in UNCONFIRMED for node, why in states):
+                raise FailedPrecondition(
+                    f"port {number}/{field_word(port, 'protocol').upper()} of service {service.metadata.name} is open "
+                    f"on no node; {states[0][0]} reports: {states[0][1]}",
+                    reason="NodePortClosed",
+                    remedy=REMEDY,
+                )
+
+
+def _read(app: App, service: Any) -> Any:
+    request = discovery_pb2.GetServiceRequest(namespace=service.metadata.namespace, name=service.metadata.name)
+    return app.client.call("Discovery", "GetService", request).service
 
 
 def published_ports(app: App, services: Sequence[Any]) -> list[PublishedPort]:
@@ -47,55 +80,52 @@ def published_ports(app: App, services: Sequence[Any]) -> list[PublishedPort]:
     found = []
     for service in services:
         metadata = service.metadata
-        selected = [node for node in nodes if not service.spec.node_selector or node.id in service.entrances]
-        for port, number in ports_of(service):
+        for at, (port, number) in enumerate(ports_of(service)):
             protocol = field_word(port, "protocol").upper()
-            places = list(_places(selected, port.node_address)) or [("", port.node_address)]
             found += [
-                PublishedPort(metadata.namespace, metadata.name, node, address, number, protocol, port.target_port)
-                for node, address in (places if number else ())
+                PublishedPort(metadata.namespace, metadata.name, node, address, number, protocol, port.target_port, why)
+                for node, address, why in (_places(service, at, nodes) if number else ())
             ]
     return found
 
 
 def summary(ports: Sequence[PublishedPort]) -> Iterator[str]:
-    """A line for each port, with its first nodes."""
-    by_port: dict[tuple[str, str, int, str, str], list[PublishedPort]] = {}
+    """A line for each port and state, with its first nodes."""
+    groups: dict[tuple[str, str, int, str, str, str], list[PublishedPort]] = {}
     for each in ports:
-        by_port.setdefault((each.namespace, each.service, each.port, each.protocol, each.target_port), []).append(each)
-    for (_, service, _, protocol, target), places in islice(by_port.items(), _PORTS_SHOWN):
+        key = (each.namespace, each.service, each.port, each.protocol, each.target_port, each.problem)
+        groups.setdefault(key, []).append(each)
+    for (_, service, _, protocol, target, problem), places in islice(groups.items(), _PORTS_SHOWN):
         shown = ", ".join(map(_where, places[:_NODES_SHOWN]))
         more = f" and on {len(places) - _NODES_SHOWN} more nodes" if len(places) > _NODES_SHOWN else ""
-        yield f"service/{service} port {target}/{protocol} is published at {shown}{more}"
-    if len(by_port) > _PORTS_SHOWN:
-        yield f"... and {len(by_port) - _PORTS_SHOWN} more ports; `cloudlessctl get services` lists them"
+        verdict = "may be open" if problem in UNCONFIRMED else "is not open" if problem else "is published"
+        yield f"service/{service} port {target}/{protocol} {verdict} at {shown}{more}{problem and f': {problem}'}"
+    if len(groups) > _PORTS_SHOWN:
+        yield f"... and {len(groups) - _PORTS_SHOWN} more ports; `cloudlessctl get services` lists them"
 
 
 def _where(place: PublishedPort) -> str:
     address = host_port(place.address, place.port) if place.address else f"port {place.port}"
-    return f"{address} ({place.node or 'of each node that runs containers'})"
+    return f"{address} ({place.node})" if place.node else address
 
 
-def _nodes(app: App) -> list[Any]:
-    """The ready nodes that can open node ports; none for a user who may not list nodes."""
+def _nodes(app: App) -> dict[str, Any]:
+    """By id; none for a user who may not list nodes."""
     try:
         views, _ = app.client.pages("Node", "ListNodes", control_pb2.ListNodesRequest(), "nodes")
     except PermissionDenied:
-        return []
-    return [view.node for view in views if field_word(view.node, "state").lower() == "ready" and _forwards(view.node)]
+        return {}
+    return {view.node.id: view.node for view in views}
 
 
-def _forwards(node: Any) -> bool:
-    return any(feature.name == "containerd.services" and feature.available for feature in node.device.features)
-
-
-def _places(nodes: Sequence[Any], bound: str) -> Iterator[tuple[str, str]]:
-    for node in nodes:
+def _places(service: Any, at: int, nodes: Mapping[str, Any]) -> Iterator[tuple[str, str, str]]:
+    """Node, address and problem."""
+    bound = service.spec.ports[at].node_address
+    for node_id, problem in states_of(service, at):
+        if bound not in ("", *WILDCARDS) or node_id not in nodes:
+            yield node_id, bound, problem
+            continue
         # An address that ends with .1 usually belongs to a bridge, such as Docker's, that no other machine reaches.
-        addresses = sorted(node.device.addresses, key=lambda each: (":" in each, each.endswith(".1")))
-        if bound in ("", "0.0.0.0"):  # noqa: S104 (a value of nodeAddress)
-            yield node.id, next((each for each in addresses if not bound or ":" not in each), "127.0.0.1")
-        elif bound == "::":
-            yield from [(node.id, each) for each in addresses if ":" in each][:1]
-        elif bound.startswith("127.") or bound in addresses:
-            yield node.id, bound
+        addresses = sorted(nodes[node_id].device.addresses, key=lambda each: (":" in each, each.endswith(".1")))
+        fitting = (each for each in addresses if not bound or (":" in each) == (":" in bound))
+        yield node_id, next(fitting, bound if ":" in bound else "127.0.0.1"), problem

@@ -14,11 +14,12 @@ from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.describe import block, labels, pair, rows
 from cloudless.ctl.resources.resource import Column
-from cloudless.ctl.resources.service.published import host_port, ports_of, published_ports
+from cloudless.ctl.resources.service.published import host_port, published_ports
 from cloudless.ctl.resources.standard import standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.errors import CloudlessError
 from cloudless.resources import registered
+from cloudless.resources.service.publication import closed_ports, ports_of, summary_of
 
 if TYPE_CHECKING:
     from cloudless.resources.document import Document
@@ -45,7 +46,11 @@ def _status(service: Any) -> dict[str, Any]:
         for e in service.endpoints
     ]
     allocated = {"nodePorts": list(service.node_ports)} if service.node_ports else {}
-    return {"virtualIP": service.virtual_ip or "None", "endpoints": endpoints, **allocated}
+    status = {"virtualIP": service.virtual_ip or "None", "endpoints": endpoints, **allocated}
+    if published := summary_of(service):
+        closed = [{"port": port, "node": node, "cause": why} for port, node, why in closed_ports(service)]
+        status |= {"published": published, "closedPorts": closed}
+    return status
 
 
 def name(service: Any) -> str:
@@ -111,9 +116,12 @@ def _describe(app: App, service: Any) -> Iterator[str]:
         (p.name, port(p, number), p.target_port + " (node port only)" * p.node_only) for p, number in ports_of(service)
     ]
     yield from block("Ports", rows(("NAME", "PORT", "TARGET"), cells))
-    places = [(f"{each.port}/{each.protocol}", each.node, each.address) for each in published_ports(app, [service])]
+    places = [
+        (f"{each.port}/{each.protocol}", each.node, each.address, each.problem or "open")
+        for each in published_ports(app, [service])
+    ]
     if places:
-        yield from block("Published", rows(("NODE PORT", "NODE", "ADDRESS"), places))
+        yield from block("Published", rows(("NODE PORT", "NODE", "ADDRESS", "STATE"), places))
     ready = [(_endpoint(e), e.node_id, e.address, _targets(service, e)) for e in service.endpoints]
     yield from block("Endpoints", rows(("REPLICA", "NODE", "ADDRESS", "PORTS"), ready))
 
@@ -135,6 +143,7 @@ _COLUMNS: Final = (
     Column("PORTS", lambda s, _: _ports(s)),
     Column("ENDPOINTS", lambda s, _: str(len(s.endpoints))),
     Column("AGE", lambda s, at: age(s.created_at_ms, at.now_ms)),
+    Column("PUBLISHED", lambda s, _: summary_of(s) or "-"),
     Column("SERVES", lambda s, _: selects(s), wide=True),
     Column("DNS NAME", lambda s, _: name(s), wide=True),
 )

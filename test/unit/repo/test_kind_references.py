@@ -183,7 +183,11 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         "hints for the commands of other tools": "ctl/cli/suggestions.py",
     },
     "Service": {
-        PROBLEMS: "cloudless/problems/model.py",
+        PROBLEMS: "cloudless/problems/{model,rules/services}.py",
+        "nodes reserve and report their node ports": (
+            "agent/network/{node_ports,reservations}.py agent/session/stream.py "
+            "coordinator/core/network/port_reports.py coordinator/sessions/status_recorder.py"
+        ),
         "ingresses route to services": (
             "agent/ingress/{endpoints,node}.py cloudless/resources/ingress/manifest.py "
             "coordinator/resources/ingress/status.py"
@@ -218,7 +222,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         ),
     },
     "Policy": {
-        "an ingress cannot use secrets that are denied": "coordinator/resources/ingress/api.py",
+        "policies restrict the hosts and secrets of ingresses": "coordinator/resources/ingress/{api,feed,status}.py",
         PUBLIC: "cloudless/core/{policy,policy_rules}.py cloudless/manifest/{documents,encode,policy_docs,schema}.py",
         "the policy engine, which the scheduler calls": (
             "coordinator/core/policy/{admission,conditions,defaults,destinations,evaluation,messages,placement,"

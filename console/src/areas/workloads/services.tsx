@@ -22,8 +22,34 @@ import { IngressLinks } from "./ingresses";
 type Service = Schema<"Service">;
 type Endpoint = Schema<"ServiceEndpoint">;
 
-function serviceStatus({ spec, endpoints }: Service): Status {
+/** Why node ports are not open, as the nodes report it. */
+function closedPorts({ spec, nodePorts, publication }: Service): string[] {
+  if (!publication) return [];
+  return (spec?.ports ?? []).flatMap(({ nodePort, protocol }, index) => {
+    const number = nodePorts[index] || nodePort;
+    if (!number) return [];
+    const name = `${number}/${protocolOf(protocol)}`;
+    const nodes = publication.nodes.filter((node) => !node.absent.includes(index));
+    if (!nodes.length) return [`${name}: no ready node can open it`];
+    return nodes.flatMap(({ nodeId, closed }) => (closed[index] ? [`${name} on ${nodeId}: ${closed[index]}`] : []));
+  });
+}
+
+function publishedOn(service: Service): string {
+  const wanted = service.spec?.ports.filter((port, index) => service.nodePorts[index] || port.nodePort).length ?? 0;
+  const nodes = service.publication?.nodes.filter((node) => node.absent.length < wanted) ?? [];
+  const open = nodes.filter((node) => !node.pending && !Object.keys(node.closed).length);
+  return [`${open.length} of ${plural(nodes.length, "node")}`, ...closedPorts(service).slice(0, 10)].join("; ");
+}
+
+function protocolOf(protocol: string): string {
+  return protocol === "PROTOCOL_UDP" ? "UDP" : "TCP";
+}
+
+function serviceStatus(service: Service): Status {
+  const { spec, endpoints } = service;
   if (spec?.externalName) return ["neutral", "External"];
+  if (closedPorts(service).length) return ["warn", "Port closed"];
   const ready = endpoints.filter((endpoint) => !endpoint.notReady).length;
   return ready ? ["ok", plural(ready, "endpoint")] : ["warn", "No endpoints"];
 }
@@ -35,7 +61,7 @@ function addressOf({ spec, virtualIp }: Service): string {
 function portsOf({ spec, nodePorts }: Service): string {
   const listed = spec?.ports.map(({ port, protocol, nodePort }, index) => {
     const onNodes = nodePorts[index] || nodePort;
-    return `${port}/${protocol === "PROTOCOL_UDP" ? "UDP" : "TCP"}${onNodes ? ` (node port ${onNodes})` : ""}`;
+    return `${port}/${protocolOf(protocol)}${onNodes ? ` (node port ${onNodes})` : ""}`;
   });
   return listed?.join(", ") || (spec?.allPorts ? "All" : "");
 }
@@ -94,6 +120,7 @@ function ServiceView({ service }: { service: Service }) {
             ["DNS name", `${name}.${namespace}.svc.cloudless`],
             ["Address", addressOf(service)],
             ["Ports", portsOf(service)],
+            service.publication && ["Published on", publishedOn(service)],
             ["URLs", <IngressLinks key="urls" namespace={namespace} services={[name]} />],
             workloads.length
               ? ["Workloads", linksTo("workloads", namespace, workloads)]
