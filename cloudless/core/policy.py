@@ -116,7 +116,7 @@ class HostAccessCondition:
 
 @quick_frozen
 class IngressHostCondition:
-    """The hosts of ingresses, by domains; none stated: all hosts."""
+    """The hosts of ingresses, by domains."""
 
     domains: tuple[str, ...] = ()
 

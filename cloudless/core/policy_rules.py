@@ -153,6 +153,8 @@ def _condition(condition: Any, path: str) -> Iterator[Violation]:
             yield from _ranges(condition.ports, f"{path}.ports")
             yield from _words(condition.protocols, tuple(Protocol), f"{path}.protocols", starred=False)
         case IngressHostCondition():
+            if not condition.domains:
+                yield Violation(f"{path}.domains", "a domain is required", 'list the domains, or write ["*"] for all')
             for index, word in enumerate(condition.domains):
                 if word != "*" and not all(map(is_dns_label, word.removeprefix("*.").split("."))):
                     remedy = "write example.org or *.example.org, in lower case and without a final dot, or * for all"

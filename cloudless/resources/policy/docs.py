@@ -85,7 +85,7 @@ POLICY_DOCS: Final[Mapping[Any, Mapping[str, str]]] = {
         "require_read_only": "Whether host paths must be mounted read-only.",
     },
     policy.IngressHostCondition: {
-        "domains": "example.org is that name and all below it, *.example.org only those below; all when left out.",
+        "domains": "example.org is that name and all below it, *.example.org only those below, and * every name.",
     },
     policy.VolumeCondition: {
         "kinds": "ephemeral, secret, config, configMap, projected, persistent or hostPath; all when left out.",

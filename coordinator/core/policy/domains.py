@@ -6,13 +6,13 @@ from collections.abc import Iterable
 
 
 class Domains:
-    """`example.org` is that name and all below it, `*.example.org` only those below, and `*` or no word every name.
+    """`example.org` is that name and all below it, `*.example.org` only those below, and `*` every name.
 
     A host is a name, a wildcard for one label, or empty for every name that no other ingress has.
     """
 
     def __init__(self, words: Iterable[str]) -> None:
-        self._words = frozenset(words) or frozenset("*")
+        self._words = frozenset(words)
         self._parents = frozenset(word.partition(".")[2] for word in self._words if not word.startswith("*"))
 
     def contain(self, host: str) -> bool:
