@@ -47,6 +47,7 @@ class Facts:
     ingresses: Sequence[Any] = ()
     incidents: Sequence[Any] = ()
     storage: Any = None  # GetStorageStatusResponse
+    tasks: Sequence[Any] = ()  # HumanTask
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,10 +59,11 @@ class Source:
     method: str
     items: str = ""  # the repeated field of a paged response; empty: the response itself is the fact
     pages_max: int = 0  # 0: all
+    only: str = ""  # a switch of the request that filters the list
 
     def request(self, request_class: Any, *, namespace: str | None, page_size: int, page_token: str) -> Any:
         """`namespace` None: every one that the caller may see."""
-        request = request_class()
+        request = request_class(**({self.only: True} if self.only else {}))
         if self.items:
             options = getattr(request, "options", request)
             options.namespace, options.all_namespaces = namespace or "", namespace is None
@@ -77,5 +79,6 @@ SOURCES: Final = (
     Source("snapshots", "VolumeSnapshot", "ListVolumeSnapshots", "volumesnapshots"),
     Source("ingresses", "Ingress", "ListIngresses", "ingresses"),
     Source("incidents", "WorkflowRun", "ListIncidents", "incidents", pages_max=20),
+    Source("tasks", "HumanTask", "ListHumanTasks", "tasks", pages_max=20, only="undelivered"),
     Source("storage", "Repair", "GetStorageStatus"),
 )

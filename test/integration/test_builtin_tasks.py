@@ -31,6 +31,7 @@ from cloudless.errors import CloudlessError
 from cloudless.identity.credentials import Credentials
 from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator
 from cloudless.testing.web_server import Reply, WebServer, web_server
+from cloudless.testing.workflow_api import workflow_api
 
 MOCK_STEP = {"name": "ask", "ai": {"provider": "mock", "prompt": "hello"}}
 WORKER = ("default", builtin.NAME)
@@ -298,6 +299,34 @@ async def test_lineage_events_of_a_masked_workflow_have_no_error_message(fabric:
         await eventually(lambda: any(each.json["eventType"] == "FAIL" for each in web.requests), what="an event")
     facets = [each.json["run"]["facets"] for each in web.requests]
     assert {each["errorMessage"]["message"] for each in facets if "errorMessage" in each} == {"Unknown"}
+
+
+async def test_a_refused_notification_is_a_problem_while_its_task_is_open(fabric: Fabric, web: WebServer) -> None:
+    web.routes["/refuses"], web.routes["/accepts"] = Reply(400), Reply()
+    await fabric.add_node(builtin.FEATURE)
+    steps = [
+        {"name": name, "approval": {"notify": [{"webhook": f"{web.url}/{name}"}]}} for name in ("accepts", "refuses")
+    ]
+    run_id = await fabric.start(*steps)
+    async with workflow_api(fabric.c) as api:
+
+        async def problems() -> list[str]:
+            return [
+                each["cause"]
+                for each in (await api.ok("GET", "/v1/problems"))["problems"]
+                if each["kind"] == "workflow"
+            ]
+
+        async with fabric.worker():
+            await eventually(
+                lambda: any(each.type == "workflow.not_delivered" for each in fabric.c.state.events), what="the event"
+            )
+        (failure,) = (await api.run(f"/v1/executions/{run_id}"))["undelivered"]
+        assert (failure["step"], failure["message"]) == ("refuses", "the webhook answered 400 Bad Request")
+        (cause,) = await problems()
+        assert ("1 open task" in cause, cause.endswith("at refuses: Http400")) == (True, True)
+        await api.ok("POST", f"/v1/executions/{run_id}/decide", {"step": "refuses", "approved": True})
+        assert await problems() == []
 
 
 async def test_a_quota_that_refuses_the_worker_is_an_incident(fabric: Fabric, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -7,7 +7,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class HumanTask(_message.Message):
-    __slots__ = ("namespace", "run_id", "token", "key", "workflow", "step", "name", "type", "assignee", "candidates", "created_ms", "deadline_ms", "title", "version", "may_complete", "may_release", "input_json", "schema_json", "headers", "process")
+    __slots__ = ("namespace", "run_id", "token", "key", "workflow", "step", "name", "type", "assignee", "candidates", "created_ms", "deadline_ms", "title", "version", "may_complete", "may_release", "undelivered", "input_json", "schema_json", "headers", "process")
     class HeadersEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -31,6 +31,7 @@ class HumanTask(_message.Message):
     VERSION_FIELD_NUMBER: _ClassVar[int]
     MAY_COMPLETE_FIELD_NUMBER: _ClassVar[int]
     MAY_RELEASE_FIELD_NUMBER: _ClassVar[int]
+    UNDELIVERED_FIELD_NUMBER: _ClassVar[int]
     INPUT_JSON_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_JSON_FIELD_NUMBER: _ClassVar[int]
     HEADERS_FIELD_NUMBER: _ClassVar[int]
@@ -51,11 +52,12 @@ class HumanTask(_message.Message):
     version: int
     may_complete: bool
     may_release: bool
+    undelivered: str
     input_json: str
     schema_json: str
     headers: _containers.ScalarMap[str, str]
     process: HumanTaskProcess
-    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., key: _Optional[str] = ..., workflow: _Optional[str] = ..., step: _Optional[str] = ..., name: _Optional[str] = ..., type: _Optional[str] = ..., assignee: _Optional[str] = ..., candidates: _Optional[_Iterable[str]] = ..., created_ms: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., title: _Optional[str] = ..., version: _Optional[int] = ..., may_complete: bool = ..., may_release: bool = ..., input_json: _Optional[str] = ..., schema_json: _Optional[str] = ..., headers: _Optional[_Mapping[str, str]] = ..., process: _Optional[_Union[HumanTaskProcess, _Mapping]] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., run_id: _Optional[int] = ..., token: _Optional[int] = ..., key: _Optional[str] = ..., workflow: _Optional[str] = ..., step: _Optional[str] = ..., name: _Optional[str] = ..., type: _Optional[str] = ..., assignee: _Optional[str] = ..., candidates: _Optional[_Iterable[str]] = ..., created_ms: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., title: _Optional[str] = ..., version: _Optional[int] = ..., may_complete: bool = ..., may_release: bool = ..., undelivered: _Optional[str] = ..., input_json: _Optional[str] = ..., schema_json: _Optional[str] = ..., headers: _Optional[_Mapping[str, str]] = ..., process: _Optional[_Union[HumanTaskProcess, _Mapping]] = ...) -> None: ...
 
 class HumanTaskProcess(_message.Message):
     __slots__ = ("id", "name", "generation", "form")
@@ -70,7 +72,7 @@ class HumanTaskProcess(_message.Message):
     def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., generation: _Optional[int] = ..., form: _Optional[str] = ...) -> None: ...
 
 class ListHumanTasksRequest(_message.Message):
-    __slots__ = ("namespace", "all_namespaces", "workflow", "run_id", "mine", "page_size", "page_token", "with_process")
+    __slots__ = ("namespace", "all_namespaces", "workflow", "run_id", "mine", "page_size", "page_token", "with_process", "undelivered")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     ALL_NAMESPACES_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
@@ -79,6 +81,7 @@ class ListHumanTasksRequest(_message.Message):
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     WITH_PROCESS_FIELD_NUMBER: _ClassVar[int]
+    UNDELIVERED_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     all_namespaces: bool
     workflow: str
@@ -87,7 +90,8 @@ class ListHumanTasksRequest(_message.Message):
     page_size: int
     page_token: str
     with_process: bool
-    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., workflow: _Optional[str] = ..., run_id: _Optional[int] = ..., mine: bool = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., with_process: bool = ...) -> None: ...
+    undelivered: bool
+    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., workflow: _Optional[str] = ..., run_id: _Optional[int] = ..., mine: bool = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., with_process: bool = ..., undelivered: bool = ...) -> None: ...
 
 class ListHumanTasksResponse(_message.Message):
     __slots__ = ("tasks", "next_page_token")

@@ -1,4 +1,4 @@
-"""Problems of workflows: runs that wait at an open incident."""
+"""Problems of workflows: runs that wait at an open incident, or for people who were not notified."""
 
 from __future__ import annotations
 
@@ -13,6 +13,11 @@ _MESSAGE_CHARACTERS_MAX: Final = 300
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
+    yield from _incidents(facts)
+    yield from _undelivered(facts)
+
+
+def _incidents(facts: Facts) -> Iterator[Problem]:
     by_workflow: dict[tuple[str, str], list[Any]] = defaultdict(list)
     for incident in facts.incidents:
         by_workflow[incident.namespace, incident.workflow].append(incident)
@@ -22,3 +27,18 @@ def problems(facts: Facts) -> Iterator[Problem]:
         cause = f"has {counted(len(incidents), 'open incident')}; run/{first.run_id} waits at {first.step}: {error}"
         step = f"`cloudlessctl describe run {first.run_id} -n {namespace}` shows how to resolve it"
         yield Problem(Severity.ERROR, "workflow", workflow, "Incidents", cause, step, namespace)
+
+
+def _undelivered(facts: Facts) -> Iterator[Problem]:
+    by_workflow: dict[tuple[str, str], list[Any]] = defaultdict(list)
+    for task in facts.tasks:
+        if task.undelivered:  # an older coordinator ignores the filter
+            by_workflow[task.namespace, task.workflow].append(task)
+    for (namespace, workflow), tasks in by_workflow.items():
+        first = min(tasks, key=lambda each: each.run_id)
+        cause = (
+            f"has {counted(len(tasks), 'open task')} whose notification was not delivered; "
+            f"run/{first.run_id} waits at {first.step}: {first.undelivered}"
+        )
+        step = f"tell the assignees; `cloudlessctl describe run {first.run_id} -n {namespace}` shows the cause"
+        yield Problem(Severity.ERROR, "workflow", workflow, "NotDelivered", cause, step, namespace)

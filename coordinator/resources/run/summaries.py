@@ -53,8 +53,8 @@ def events(run: Run, history: Sequence[HistoryRecord]) -> tuple[RunEvent, ...]:
             step = record.node or (run.header.failure.node if run.header.failure else "")
             found.append(RunEvent(type_, f"run {run.id} {what}" + (f" at step {step}" if step else ""), warning))
     steps = dict.fromkeys(undelivered_step(record) for record in history if record.type == Type.HOOK_FAILED)
-    what = [f"the notification of step {step}" if step else "a lineage event" for step in list(steps)[:_EVENTS_MAX]]
-    missed = (RunEvent("workflow.not_delivered", f"run {run.id} could not deliver {each}", True) for each in what)
+    names = [f"the notification of step {step}" if step else "a lineage event" for step in list(steps)[:_EVENTS_MAX]]
+    missed = (RunEvent("workflow.not_delivered", f"run {run.id} could not deliver {each}", True) for each in names)
     return (*missed, *found[-_EVENTS_MAX:])
 
 

@@ -92,6 +92,8 @@ class HumanTaskService:
 
         def show(graph: Graph, run: Run, token: Token) -> pb.HumanTask | None:
             origin, work = run.header.origin, graph.nodes[token.node].work
+            if request.undelivered and not views.undelivered_code(run, token):
+                return None
             person = person_in(origin.namespace)
             if not (person.may_complete(token) if request.mine else person.may_see(token)):
                 return None

@@ -251,6 +251,10 @@ def incident(run: Run, token: Token, mask: Mask) -> run_pb2.Incident:
     )
 
 
+def undelivered_code(run: Run, token: Token) -> str:
+    return next((each.code for each in run.header.undelivered if each.node == token.node), "")
+
+
 def human_task(graph: Graph, run: Run, token: Token, *, whole: bool, mask: Mask | None) -> task_pb2.HumanTask:
     """Without a `mask`, it has the real values."""
     origin, node = run.header.origin, graph.nodes[token.node]
@@ -270,6 +274,7 @@ def human_task(graph: Graph, run: Run, token: Token, *, whole: bool, mask: Mask 
         created_ms=token.since_ms,
         version=origin.version,
         deadline_ms=token.deadline_ms,
+        undelivered=undelivered_code(run, token),
     )
     given = json_values.decode(run.value(token.id, INPUT) or json_values.NULL)
     if isinstance(given, dict) and isinstance(given.get("title"), str):
