@@ -7,10 +7,10 @@ that nothing is mounted at. The coordinator adds volumes for them to the spec, a
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from pathlib import PurePosixPath
 from typing import Final
 
 from cloudless.core.compose_names import anonymous_volume_name
+from cloudless.core.file_rules import path_parts
 from cloudless.core.labels import COMPOSE_PROJECT, COMPOSE_SERVICE
 from cloudless.core.replacing import replace
 from cloudless.core.spec import (
@@ -79,7 +79,7 @@ def _with_mounts(spec: WorkloadSpec, mounts: Mapping[str, list[VolumeMount]]) ->
         more = {
             each.mount_path: each
             for each in (*mounts.get(container.name, ()), *container.volume_mounts)
-            if not any(PurePosixPath(each.mount_path).is_relative_to(other.mount_path) for other in stated)
+            if not any(_is_within(each.mount_path, other.mount_path) for other in stated)
         }
         return replace(container, volume_mounts=(*stated, *(more[path] for path in sorted(more))))
 
@@ -99,3 +99,8 @@ def _with_mounts(spec: WorkloadSpec, mounts: Mapping[str, list[VolumeMount]]) ->
         ordinals=spec.ordinals or Ordinals(parallel=True),
         replica_annotations={**spec.replica_annotations, ADDED: " ".join(new)},
     )
+
+
+def _is_within(path: str, directory: str) -> bool:
+    parts = path_parts(directory)
+    return path_parts(path)[: len(parts)] == parts
