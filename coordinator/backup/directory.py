@@ -16,6 +16,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
+from cryptography import x509
+
 from cloudless import backup, disk_room
 from cloudless.backup import BackupWriter
 from cloudless.coordinator.backup.create import Contents
@@ -94,8 +96,15 @@ class BackupFolder:
 
     def surplus(self, names: Iterable[str], *, newest: str, keep: int, now_ms: int) -> list[str]:
         """Those of this coordinator beyond `keep`. One that followed another within the interval goes first,
-        so that a day of many changes does not displace the backups of earlier days. Reads nothing."""
+        so that a day of many changes does not displace the backups of earlier days. `newest` is in the directory."""
         others = sorted((one for one in self._parsed(names) if one.path.name != newest), key=self._age_order(now_ms))
+        try:
+            founded_at_ms = _founded_at_ms(self.directory / newest) if len(others) >= keep else 0
+        except Corrupt:
+            return []  # nothing goes in favour of a damaged one
+        if founded_at_ms <= now_ms:  # else one of the two clocks was wrong
+            # Older ones are of a fabric that this one replaced under the same settings, and may be all that is left.
+            others = [one for one in others if one.made_at_ms >= founded_at_ms]
         if (restored_at_ms := self._restored_at_ms()) is not None:
             # One that is ahead may be from before a restore on a machine whose clock is behind.
             others = [one for one in others if restored_at_ms < one.made_at_ms <= now_ms]
@@ -149,20 +158,31 @@ class BackupFolder:
 def holds(path: Path, made: Contents, *, or_newer: bool) -> bool:
     """Whether this file is whole and has exactly this state and identity; with `or_newer`, also whether it has later
     entries of the same fabric. The state stands for the tables: it names the last entry that changed them. Blocks."""
+    try:
+        info, identity = _read_identity(path)
+    except (Corrupt, OSError):
+        return False
+    if or_newer and info.index > made.info.index:
+        return identity.get(_ROOT) == made.identity.get(_ROOT)
+    return info.state_hash == made.info.state_hash and identity == made.identity
+
+
+def _founded_at_ms(path: Path) -> int:
+    """When the root certificate of this backup's fabric became valid. Raises Corrupt, OSError."""
+    root = x509.load_pem_x509_certificate(_read_identity(path)[1][_ROOT])
+    return int(root.not_valid_before_utc.timestamp()) * 1000
+
+
+def _read_identity(path: Path) -> tuple[backup.BackupInfo, dict[str, bytes]]:
+    """Raises Corrupt, OSError."""
     found: dict[str, io.BytesIO] = {}
 
     def open_section(name: str, length: int) -> backup.Sink:
         return _Nowhere() if name in (backup.STATE, backup.TABLES) else found.setdefault(name, io.BytesIO())
 
-    try:
-        with path.open("rb") as file:
-            info = backup.read_backup(file, open_section, source=str(path))
-    except (Corrupt, OSError):
-        return False
-    identity = {name: kept.getvalue() for name, kept in found.items()}
-    if or_newer and info.index > made.info.index:
-        return identity.get(_ROOT) == made.identity.get(_ROOT)
-    return info.state_hash == made.info.state_hash and identity == made.identity
+    with path.open("rb") as file:
+        info = backup.read_backup(file, open_section, source=str(path))
+    return info, {name: kept.getvalue() for name, kept in found.items()}
 
 
 class _Nowhere:

@@ -38,11 +38,16 @@ NOW_MS = SimClock.EPOCH_MS  # 2027-01-15 08:00:00 UTC
 _Usage = namedtuple("_Usage", "total used free")
 
 
+class _Founding(SystemClock):
+    def now_ms(self) -> int:
+        return NOW_MS - 30 * 24 * HOUR_MS
+
+
 @pytest.fixture
 def data_dir(tmp_path: Path) -> Path:
     """That of a coordinator, with an identity."""
     made = tmp_path / "data"
-    CertificateAuthority.create(made / "ca", DOMAIN, SystemClock())
+    CertificateAuthority.create(made / "ca", DOMAIN, _Founding())
     TokenSigner.create(made)
     return made
 
@@ -185,11 +190,12 @@ def test_old_ones_go_when_a_new_one_is_whole_and_nothing_else_does(data_dir: Pat
         "fabric-20201399T000000Z-c1.backup",  # no date
         ".fabric-20200101T000000Z-c2.backup.abcd1234",
         "before-the-move.backup",
+        "fabric-20260101T000000Z-c1.backup",  # of the fabric that was here before this one
     }
 
     async def test(c1: Scheduled) -> None:
         c1.folder.mkdir(mode=0o700)
-        for name in (*strangers, ".fabric-20200101T000000Z-c1.backup.abcd1234", "fabric-20200101T000000Z-c1.backup"):
+        for name in (*strangers, ".fabric-20200101T000000Z-c1.backup.abcd1234", "fabric-20270101T000000Z-c1.backup"):
             (c1.folder / name).write_bytes(b"x")
         async with c1.running():
             for day in range(5):

@@ -40,6 +40,13 @@ KEYS = f"export AWS_ACCESS_KEY_ID={s3.KEY_ID}\nAWS_SECRET_ACCESS_KEY={s3.SECRET_
 GOLDEN = Path(__file__).parents[3] / "golden/backups/v1.enc"
 
 
+class _In2019(SystemClock):
+    """Retention spares the backups that are older than the fabric, and these tests name theirs after 2020."""
+
+    def now_ms(self) -> int:
+        return 1_575_000_000_000
+
+
 @pytest.fixture
 def objects() -> s3.MemoryObjects:
     return s3.MemoryObjects()
@@ -58,7 +65,7 @@ async def coordinator(
 ) -> AsyncIterator[tuple[ScheduledBackups, Store[Any]]]:
     clock = SystemClock()
     if not (data_dir / "ca").exists():
-        CertificateAuthority.create(data_dir / "ca", "fabric.example", clock)
+        CertificateAuthority.create(data_dir / "ca", "fabric.example", _In2019())
         TokenSigner.create(data_dir)
     machine, engine = FabricMachine("fabric.example"), StoreConfig(engine="single")
     store = await Store.open(data_dir / "log", machine=machine, clock=clock, config=engine, member="c1")
