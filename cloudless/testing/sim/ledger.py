@@ -92,9 +92,9 @@ class Ledger:
         if self.restored:
             self.last_index, self.states[entry.index] = entry.index, host.snapshot.state
             if not is_internal(entry.data):
-                command, state = log_entry.decode(entry.data).command, host.snapshot.state
+                command, now = log_entry.decode(entry.data).command, host.snapshot.state
                 self._world.note(f"{entry.index}: {type(command).__name__} {_words(command)}")
-                self._world.volumes.entry(entry.index, command, state, state)
+                self._world.volumes.entry(entry.index, command, now, now)
             return
         with self._world.checking():
             known = self.entries.get(entry.index)

@@ -117,7 +117,7 @@ class Fit:
         for verdict in board.verdicts.at(row := board.table.index[node.id]):
             unmet_everywhere = verdict.name == "affinity" and verdict.codes.all()  # its peers do not run either
             if verdict.room is None and verdict.name not in _TRANSIENT and not unmet_everywhere:
-                return verdict.reasons[verdict.codes[row] - 1]
+                return verdict.reasons[int(verdict.codes[row]) - 1]
         return ""
 
     def _comes_along(self, record: WorkloadRecord, term: Affinity) -> bool:
