@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 from typing import Any, Final
 
 from cloudless.api.v1 import ingress_pb2
-from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.policy.messages import denied
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
@@ -31,8 +31,8 @@ from cloudless.coordinator.rpc.backend import Backend, refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.coordinator.rpc.request_reading import read_manifest
 from cloudless.coordinator.rpc.services.admission import Admissions, role_in
-from cloudless.core import defaults
 from cloudless.core.policy import PolicyFinding
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
@@ -73,11 +73,7 @@ class Ingresses:
         raise denial
 
     async def PutIngress(self, request: Any, context: Any) -> Any:
-        metadata, spec = (
-            defaults.metadata_of(from_proto(request.metadata, Metadata)),
-            from_proto(request.spec, IngressSpec),
-        )
-        refuse_violations(validate_ingress(metadata, spec))
+        metadata, spec = await read_manifest(request, IngressSpec, validate_ingress)
         key = metadata.namespace, metadata.name
         audits = await self._admit(metadata, spec, dry_run=request.dry_run)
         stored = {at: each.spec for at, each in self._backend.state.table(Ingress).items()}

@@ -30,6 +30,7 @@ from cloudless.coordinator.rpc.backend import Backend, refuse_violations, requir
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.coordinator.rpc.request_reading import read
 from cloudless.core import defaults
 from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label
 from cloudless.core.model import Role
@@ -61,7 +62,7 @@ class Discovery:
 
     async def PutService(self, request: Any, context: Any) -> Any:
         expected = request.expected_revision if request.HasField("expected_revision") else None
-        put = PutService(*_read(request), expected, network=self._backend.config.network.services)
+        put = PutService(*await read(request, _read), expected, network=self._backend.config.network.services)
         _check_node_ports(self._backend.state, put.metadata, put.spec)
         if request.dry_run:
             result, state = self._backend.dry_run(put)

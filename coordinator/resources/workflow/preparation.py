@@ -56,7 +56,7 @@ class Preparation:
                 job = Metadata(f"{metadata.name[:50]}-step", metadata.namespace, {WORKFLOW_LABEL: metadata.name})
                 put = PutWorkload(job, step_jobs.job_of(step.job, step.timeout_ms))
                 try:
-                    self._admissions.decided(self._backend.state, put, metadata.namespace)
+                    await self._admissions.decided(self._backend.state, put, metadata.namespace)
                 except Denied as denial:
                     message = f"{path}.job: step {node}: {denial.message}"
                     raise PermissionDenied(message, reason=denial.reason, remedy=denial.remedy) from None

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import structlog
 
+from cloudless import work_pool
 from cloudless.coordinator.core.commands import RecordEvent
 from cloudless.coordinator.core.policy.admission import Denied, admitted
 from cloudless.coordinator.core.policy.messages import told
@@ -23,7 +24,7 @@ from cloudless.coordinator.rpc.backend import Backend, write_id
 from cloudless.coordinator.rpc.call import Principal, current
 from cloudless.coordinator.rpc.services.stakes import refuse_erasure
 from cloudless.core.model import Severity
-from cloudless.core.policy import PolicyFinding
+from cloudless.core.policy import Policy, PolicyFinding
 from cloudless.core.replacing import replace
 from cloudless.errors import CloudlessError, Conflict
 from cloudless.observe.counters import LoopCounter
@@ -60,7 +61,7 @@ class Admissions:
             state, decided = store.snapshot.state, command
             if state.results.get(request_id) is None:
                 try:
-                    decided = self.decided(state, command, namespace)
+                    decided = await self.decided(state, command, namespace)
                 except Denied as denial:
                     await self.tell(denial, namespace)
                     raise
@@ -73,13 +74,14 @@ class Admissions:
                     raise
         raise AssertionError("unreachable")
 
-    def decided(self, state: State, command: Any, namespace: str) -> Any:
+    async def decided(self, state: State, command: Any, namespace: str) -> Any:
         """The command with what it was let through on by the state's policies, for the present caller. Raises
         Denied."""
         caller = current().caller
         try:
             role, now_ms = partial(role_in, caller, namespace), self._backend.store.now_ms
-            done = admitted(state, command, caller.actor, role, now_ms)
+            decide = partial(admitted, state, command, caller.actor, role, now_ms)
+            done = await work_pool.compute(namespace, decide) if state.table(Policy) else decide()
         except Denied:
             EVALUATIONS.inc("denied")
             raise

@@ -84,7 +84,7 @@ class Planning:
     async def PlanWorkloads(self, request: Any, context: Any) -> Any:
         ground = self._ground()
         asked = await read(request, puts_of, ground.state)
-        puts = [self._admissions.decided(ground.state, put, put.metadata.namespace) for put in asked]
+        puts = [await self._admissions.decided(ground.state, put, put.metadata.namespace) for put in asked]
         volumes = _volume_puts(request.volumes)
         forecast = await work_pool.run(current().caller.share, _plan, ground, volumes, puts)
         stakes = await forecast_stakes(self._backend, ground.state, forecast, away=())

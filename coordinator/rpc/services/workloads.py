@@ -362,7 +362,7 @@ async def _dry_run(backend: Backend, admissions: Admissions, puts: list[PutWorkl
 
     async def outcome(put: PutWorkload) -> Any:
         try:
-            put = admissions.decided(snapshot.state, put, put.metadata.namespace)
+            put = await admissions.decided(snapshot.state, put, put.metadata.namespace)
             if not erase_data:
                 await refuse_erasure(backend, put)
         except CloudlessError as error:
