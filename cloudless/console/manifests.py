@@ -148,7 +148,7 @@ async def _serve(exchange: Exchange, *, dry_run: bool) -> web.Response:
         deployed = _Deployed(api, loop, warnings)
         await asyncio.to_thread(deployed.check, parsed)
         writes = write_calls(documents, dry_run=dry_run, erase_data=pasted.erase)
-        calls = await work_pool.run(share, list, writes)
+        calls = await work_pool.run(share, lambda: list(writes))
         result["resources"] = await _write(api, calls, dry_run=dry_run)
         if not any("error" in each for each in result["resources"]):
             for kind, space, name in await asyncio.to_thread(former_routes, deployed, parsed):

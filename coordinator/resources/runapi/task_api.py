@@ -3,7 +3,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import Any, Final
 
 from cloudless import work_pool
@@ -130,7 +129,7 @@ class HumanTaskService:
             task.schema_json = await work_pool.run(version.namespace, _camunda_schema, version.spec, dict(task.headers))
         if request.with_process:
             task.process.CopyFrom(_process(version))
-            task.process.form = await asyncio.to_thread(_camunda_form, version.spec, dict(task.headers))
+            task.process.form = await work_pool.run(version.namespace, _camunda_form, version.spec, dict(task.headers))
         return pb.GetHumanTaskResponse(task=task)
 
     async def ClaimHumanTask(self, request: pb.ClaimHumanTaskRequest, _: Any) -> pb.ClaimHumanTaskResponse:
