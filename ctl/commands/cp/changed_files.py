@@ -68,8 +68,8 @@ def _compared(app: App, namespace: str, name: str, workload: str, digests: Mappi
     if report.kept:
         first = report.kept[0]
         yield (
-            f"warning: volume/{name} keeps its version of {_listed(report.kept)}, which changed both there and here; "
-            "yours is not copied"
+            f"warning: volume/{name} keeps its version of {_listed(report.kept)}, which the application may have "
+            "changed; yours is not copied"
         )
         place = table.safe(shlex.quote(f"volume/{name}:/{first}"))
         yield f"hint: to overwrite it: cloudlessctl -n {namespace} cp FILE {place}; to fetch it, swap the two paths"

@@ -44,11 +44,13 @@ RECORDS = {"Volume": "PersistentVolume"}
 PUBLIC = "a released module of the shared package keeps its path and its public names"
 NAMESPACES = "the console finds namespaces by listing what is in them"
 PROBLEMS = "problems and the coverage of backups are judged across kinds"
+PROJECTS = "a Compose project owns resources of the kinds that it can become"
 HOMONYM = "the word means something else here"
 # By kind and reason: paths separated by spaces, with alternatives in braces.
 EXCEPTIONS: dict[str, dict[str, str]] = {
     "Autoscaler": {"the scaling algorithm": "coordinator/core/autoscaling/{behavior,decision,targets}.py"},
     "Ingress": {
+        PROJECTS: "cloudless/deployed/compose_projects.py",
         PROBLEMS: "cloudless/problems/{model,rules/ingresses}.py",
         "the proxy on ingress nodes": "agent/ingress/{config,endpoints,frontends,metrics,routes}.py agent/paths.py",
         "sessions carry the route table": "agent/session/stream.py coordinator/{assembly,sessions/session}.py",
@@ -109,11 +111,15 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         ),
     },
     "ConfigMap": {
+        PROJECTS: "cloudless/deployed/compose_projects.py",
+        "an apply compares uploaded files with a volume": "ctl/commands/cp/changed_files.py",
         "superseded uploads are removed": "cloudless/deployed/compose_updates.py ctl/resources/workload/deployed.py",
         "assignments carry the config maps that replicas use": "coordinator/core/{assignments,config_maps}.py",
         "hints for the commands of other tools": "ctl/cli/suggestions.py",
     },
     "Volume": {
+        "an apply compares uploaded files with a volume": "ctl/commands/cp/changed_files.py",
+        PROJECTS: "cloudless/deployed/compose_projects.py",
         PROBLEMS: "cloudless/problems/{model,rules/volumes}.py",
         NAMESPACES: "cloudless/console/account.py",
         "an apply protects and plans a project's data": "cloudless/{console/manifests,deployed/compose_updates}.py",
@@ -145,6 +151,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         ),
     },
     "NetworkPolicy": {
+        PROJECTS: "cloudless/deployed/compose_projects.py",
         "the coordinator sends policies to the nodes": (
             "coordinator/core/network/policies.py coordinator/sessions/service_catalog.py"
         ),
@@ -154,6 +161,8 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         ),
     },
     "Secret": {
+        PROJECTS: "cloudless/{console/manifests,deployed/compose_projects}.py",
+        "an apply compares uploaded files with a volume": "ctl/commands/cp/changed_files.py",
         PROBLEMS: "coordinator/backup/coverage.py",
         "ingresses have passwords and certificates": (
             "cloudless/deployed/compose_routes.py cloudless/resources/ingress/{manifest,model}.py "
@@ -183,6 +192,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         "hints for the commands of other tools": "ctl/cli/suggestions.py",
     },
     "Service": {
+        PROJECTS: "cloudless/deployed/compose_projects.py",
         PROBLEMS: "cloudless/problems/{model,rules/services}.py",
         "nodes reserve and report their node ports": (
             "agent/network/{node_ports,reservations}.py agent/session/stream.py "
