@@ -55,7 +55,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         "the proxy on ingress nodes": "agent/ingress/{config,endpoints,frontends,metrics,routes}.py agent/paths.py",
         "sessions carry the route table": "agent/session/stream.py coordinator/{assembly,sessions/session}.py",
         "monitoring": "cloudless/dev/dashboards.py coordinator/metrics/certificates.py",
-        "a Compose project's former routes are deleted": "cloudless/{console/manifests,deployed/compose_routes}.py",
+        "a Compose project's former routes are deleted": "cloudless/deployed/compose_routes.py",
         "commands that say whether a host answers": "ctl/commands/{apply,doctor/findings,wait}.py",
         HOMONYM: (  # a direction of traffic
             "agent/network/{policies,shaping}.py cloudless/resources/networkpolicy/manifest.py "
@@ -118,7 +118,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         "hints for the commands of other tools": "ctl/cli/suggestions.py",
     },
     "Volume": {
-        "an apply compares uploaded files with a volume": "ctl/commands/cp/changed_files.py",
+        "an apply compares uploaded files with a volume": "ctl/commands/cp/{changed_files,volume_uploads}.py",
         PROJECTS: "cloudless/deployed/compose_projects.py",
         PROBLEMS: "cloudless/problems/{model,rules/volumes}.py",
         NAMESPACES: "cloudless/console/account.py",
