@@ -89,11 +89,11 @@ def workload_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
     completed = len(finished) - len(failed)
     troubled = [] if record.deleting else failing.failing(state, replicas)
     rollout, why = _rollout(record), failing.in_words(troubled[0]) if troubled else _message(state, replicas)
-    phase = _phase(record, replicas, steady, desired=desired, ready=ready + completed, updated=updated)
-    if phase is WorkloadPhase.FAILED:
+    overall = _phase(record, replicas, steady, desired=desired, ready=ready + completed, updated=updated)
+    if overall is WorkloadPhase.FAILED:
         troubled, why = [], _message(state, replicas)
     return WorkloadStatus(
-        phase=WorkloadPhase.DEGRADED if troubled else phase,
+        phase=WorkloadPhase.DEGRADED if troubled else overall,
         desired=desired,
         ready=ready,
         running=running,
