@@ -9,8 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from cloudless.coordinator.core import failing
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.workloads import failing, runs
+from cloudless.coordinator.core.workloads import runs
 from cloudless.core.cron import in_words, next_due
 from cloudless.core.model import (
     JobRun,

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from cloudless.coordinator.core import run_views
+from cloudless.coordinator.core import failing, run_views
 from cloudless.coordinator.core.scheduler.eligibility import eligible_nodes, matching_nodes
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.steady_replicas import SteadyIndex
-from cloudless.coordinator.core.workloads import failing, resources
+from cloudless.coordinator.core.workloads import resources
 from cloudless.coordinator.core.workloads.runs import RUN_TYPES
 from cloudless.core.model import (
     NodeState,
