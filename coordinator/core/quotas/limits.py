@@ -10,7 +10,18 @@ from cloudless.coordinator.core.quotas.usage import namespace_use
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.core.remembered import remembered
-from cloudless.resources.quota.model import COUNTED, RESOURCES, STORAGE, WORKLOADS, Quota, format_amount, parse_amount
+from cloudless.resources.quota.model import (
+    BUCKET_STORAGE,
+    COUNTED,
+    RESOURCES,
+    RUNS,
+    SNAPSHOT_STORAGE,
+    STORAGE,
+    WORKLOADS,
+    Quota,
+    format_amount,
+    parse_amount,
+)
 
 KIND: Final = "quota"  # of changes and of placement rejections
 
@@ -51,7 +62,7 @@ def excess(limits: Mapping[str, Limit], *, used: Mapping[str, int], request: Map
     )
 
 
-def excess_of(state: State, namespace: str, request: Mapping[str, int]) -> str:
+def _excess_of(state: State, namespace: str, request: Mapping[str, int]) -> str:
     """As `excess`, on top of the namespace's present use."""
     limits = {name: limit for name, limit in limits_of(state, namespace).items() if request.get(name, 0) > 0}
     return excess(limits, used=namespace_use(state, namespace, limits), request=request) if limits else ""
@@ -59,12 +70,29 @@ def excess_of(state: State, namespace: str, request: Mapping[str, int]) -> str:
 
 def storage_excess(state: State, namespace: str, *, more_bytes: int, more_volumes: int = 0) -> str:
     """As `excess`, for volumes that are created or grow without a user's write."""
-    return excess_of(state, namespace, {STORAGE: more_bytes, COUNTED["volume"]: more_volumes})
+    return _excess_of(state, namespace, {STORAGE: more_bytes, COUNTED["volume"]: more_volumes})
+
+
+def bucket_excess(state: State, namespace: str, *, more_bytes: int) -> str:
+    return _excess_of(state, namespace, {BUCKET_STORAGE: more_bytes})
+
+
+def snapshot_excess(state: State, namespace: str, *, more_bytes: int) -> str:
+    return _excess_of(state, namespace, {SNAPSHOT_STORAGE: more_bytes})
+
+
+def runs_limit(state: State, namespace: str) -> Limit | None:
+    return limits_of(state, namespace).get(RUNS)
+
+
+def run_excess(limit: Limit, *, live: int) -> str:
+    """As `excess`, for one more run."""
+    return excess({RUNS: limit}, used={RUNS: live}, request={RUNS: 1})
 
 
 def count_excess(state: State, namespace: str, kind: str) -> str:
     """As `excess`, for one more record of a kind that is created without a user's write."""
-    why = excess_of(state, namespace, {COUNTED[kind]: 1})
+    why = _excess_of(state, namespace, {COUNTED[kind]: 1})
     return why and f"it {why}"
 
 

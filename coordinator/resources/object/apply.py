@@ -22,7 +22,7 @@ from cloudless.coordinator.core.object_store import (
     usage_of,
 )
 from cloudless.coordinator.core.outcome import ApplyResult
-from cloudless.coordinator.core.quotas.limits import excess_of
+from cloudless.coordinator.core.quotas.limits import bucket_excess
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.resources.object import tables
@@ -42,7 +42,6 @@ from cloudless.core.quick import replace
 from cloudless.errors import Conflict, FailedPrecondition
 from cloudless.resources.bucket.model import Bucket, is_internal
 from cloudless.resources.bucket.usage import BucketUsage
-from cloudless.resources.quota.model import BUCKET_STORAGE
 
 WINDOW_ENTRIES: Final = 128
 _TRASH_DIGEST: Final = bytes(DIGEST_BYTES)  # stands for the whole trash in the window
@@ -93,7 +92,7 @@ def _refusal(state: State, index: int, change: ObjectChange, bucket: Bucket, inl
     blob, added, quota_bytes = change.blob, change.usage, bucket.spec.quota_bytes
     if quota_bytes and added.size_bytes > 0 and usage_of(state, bucket).size_bytes + added.size_bytes > quota_bytes:
         return "QuotaExceeded"
-    if excess_of(state, change.namespace, {BUCKET_STORAGE: added.size_bytes}) and not is_internal(change.bucket):
+    if bucket_excess(state, change.namespace, more_bytes=added.size_bytes) and not is_internal(change.bucket):
         return NAMESPACE_QUOTA
     if blob is not None and blob.nodes and ticket_expired(blob.ticket, ledger_of(state).horizon):
         return "TicketExpired"

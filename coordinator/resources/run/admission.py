@@ -10,14 +10,13 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from cloudless.coordinator.core.quotas.limits import Limit, excess
+from cloudless.coordinator.core.quotas.limits import Limit, run_excess
 from cloudless.coordinator.core.quotas.writes import REASON
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.resources.run.records import RUNS, LiveRun
 from cloudless.core import shares
 from cloudless.core.workflow import limits
 from cloudless.errors import ResourceExhausted
-from cloudless.resources.quota import model
 
 GROWTH_FACTOR: Final = 7  # a namespace that is alone may grow to seven eighths of the pool
 # Divisors of the pool's bytes. Whatever others hold, a namespace may start runs below the one and grow to the other.
@@ -61,7 +60,7 @@ def refusal(use: Use, quota: Limit | None, *, called: bool = False) -> ResourceE
     """Why the namespace may not have one more run. A `called` one is the growth of a run that was admitted."""
     namespace = use.namespace
     remedy = f"retry when some have finished, or cancel runs that wait; see `cloudlessctl get runs -n {namespace}`"
-    if quota and (why := excess({model.RUNS: quota}, used={model.RUNS: use.own_runs}, request={model.RUNS: 1})):
+    if quota and (why := run_excess(quota, live=use.own_runs)):
         remedy += ", or ask an administrator to raise the quota"
         return ResourceExhausted(f"a new run {why}", reason=REASON, remedy=remedy)
     factor = GROWTH_FACTOR if called else shares.FACTOR

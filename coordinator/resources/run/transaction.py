@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, TypeAlias, TypeVar, cast
 
-from cloudless.coordinator.core.quotas.limits import Limit, limits_of
+from cloudless.coordinator.core.quotas.limits import runs_limit
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.resources.run import admission, summaries
@@ -41,7 +41,6 @@ from cloudless.core.workflow.graph import Graph
 from cloudless.core.workflow.history import HistoryRecord
 from cloudless.core.workflow.run import Run
 from cloudless.errors import NotFound, ResourceExhausted
-from cloudless.resources.quota.model import RUNS
 
 T = TypeVar("T")
 
@@ -142,19 +141,16 @@ class Transaction:
     # Admission
 
     def refusal(self, namespace: str, *, called: bool = False) -> ResourceExhausted | None:
-        return admission.refusal(self._use(namespace), self._quota(namespace), called=called)
+        return admission.refusal(self._use(namespace), runs_limit(self.state, namespace), called=called)
 
     def admit(self, namespace: str, *, called: bool = False) -> None:
         """Raises ResourceExhausted unless the namespace may have one more live run."""
         if (refusal := self.refusal(namespace, called=called)) is not None:
             raise refusal
-        if self._quota(namespace):  # starts on different coordinators must not exceed it together
+        if runs_limit(self.state, namespace):  # starts on different coordinators must not exceed it together
             name = guard_name(f"quota/{namespace}")
             self.record("", name)
             self.put_record("", name, "1")
-
-    def _quota(self, namespace: str) -> Limit | None:
-        return limits_of(self.state, namespace).get(RUNS)
 
     def _use(self, namespace: str) -> admission.Use:
         batch, tally = self.batch, self.batch.tally

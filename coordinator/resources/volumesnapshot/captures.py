@@ -11,7 +11,7 @@ from typing import Final
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import expect_revision
-from cloudless.coordinator.core.quotas.limits import count_excess, excess_of
+from cloudless.coordinator.core.quotas.limits import count_excess, snapshot_excess
 from cloudless.coordinator.core.quotas.pools import share_excess
 from cloudless.coordinator.core.quotas.writes import REASON
 from cloudless.coordinator.core.state import State
@@ -34,7 +34,6 @@ from cloudless.core.model import Severity
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.errors import FailedPrecondition, NotFound, ResourceExhausted
-from cloudless.resources.quota.model import SNAPSHOT_STORAGE
 from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.volumesnapshot.model import (
     SnapshotPhase,
@@ -222,5 +221,5 @@ def _quota_used_up(state: State, namespace: str, name: str) -> str:
     volume = state.table(PersistentVolume).get((namespace, name))
     if volume is not None and volume.spec.snapshots and volume.spec.snapshots.destination:
         return ""
-    why = excess_of(state, namespace, {SNAPSHOT_STORAGE: 1})
+    why = snapshot_excess(state, namespace, more_bytes=1)
     return why and f"even one byte {why}"

@@ -6,7 +6,7 @@ import re
 from typing import Final
 
 from cloudless.coordinator.core.outcome import ApplyResult
-from cloudless.coordinator.core.quotas.limits import excess_of
+from cloudless.coordinator.core.quotas.limits import snapshot_excess
 from cloudless.coordinator.core.quotas.usage import snapshot_bytes
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
@@ -21,7 +21,6 @@ from cloudless.core.quantity import format_duration
 from cloudless.core.replacing import replace
 from cloudless.core.volume_tasks import CaptureTask, VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import InvalidArgument, NotFound
-from cloudless.resources.quota.model import SNAPSHOT_STORAGE
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volume.transfer import TaskProgress, VolumeFill
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeRepository, VolumeSnapshot
@@ -97,8 +96,8 @@ def _captured(t: Transition, job: Job, status: VolumeTaskStatus) -> None:
             pause_ms=status.pause_ms,
             progress=None,
         )
-        request = {SNAPSHOT_STORAGE: snapshot_bytes(t.state, replace(snapshot, status=done))}
-        if why := excess_of(t.state, job.key[0], request):
+        more_bytes = snapshot_bytes(t.state, replace(snapshot, status=done))
+        if why := snapshot_excess(t.state, job.key[0], more_bytes=more_bytes):
             captures.fail(t, snapshot, f"it {why}; delete older snapshots, or ask an administrator to raise the quota")
             return
         t.put(SNAPSHOTS, replace(snapshot, status=done))
