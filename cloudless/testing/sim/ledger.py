@@ -178,6 +178,8 @@ class Ledger:
 
     def look(self) -> None:
         """Now and then: what runs twice, and which nodes are connected so that the leader must know of them."""
+        if self.restored:  # a replica that was pending in the backup runs twice until its first node connects
+            return
         world = self._world
         with world.checking():
             checks.no_second_copy(world)

@@ -90,6 +90,7 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         ),
     },
     "Workflow": {
+        "job steps use volumes": "coordinator/resources/volumesnapshot/mounts.py",
         PROBLEMS: "cloudless/problems/rules/incidents.py",
         NAMESPACES: "cloudless/console/account.py",
         "runs, their triggers and their steps belong to a workflow": (
@@ -118,6 +119,10 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         "hints for the commands of other tools": "ctl/cli/suggestions.py",
     },
     "Volume": {
+        "copies that nodes report without a record are listed": "coordinator/core/volumes/found_copies.py",
+        "the rules of a volume's users say where its data may go": (
+            "coordinator/core/scheduler/volumes.py coordinator/resources/volumesnapshot/{key_holders,mounts}.py"
+        ),
         "an apply compares uploaded files with a volume": "ctl/commands/cp/{changed_files,volume_uploads}.py",
         PROJECTS: "cloudless/deployed/compose_projects.py",
         PROBLEMS: "cloudless/problems/{model,rules/volumes}.py",
