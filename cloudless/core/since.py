@@ -76,7 +76,7 @@ def schema_used(value: Any, above: int = 0) -> int:
 
     It visits only the parts whose class can hold such a field, so the cost for most commands is one lookup.
     """
-    cls = type(value)
+    cls: Any = type(value)
     if cls is tuple:
         return max([schema_used(item, above) for item in value], default=0)
     if cls in _MEMBERS:
@@ -110,7 +110,7 @@ def newest_declared(cls: type) -> int:
     """The newest schema that any value of the class can use."""
     newest, seen, pending = 0, {cls}, [cls]
     while pending:
-        current = pending.pop()
+        current: Any = pending.pop()
         if issubclass(current, Enum):
             newest = max([newest, *_MEMBERS.get(current, {}).values()])
             continue

@@ -73,7 +73,7 @@ def walk(roots: dict[type, int], prefix: str = "") -> dict[str, StoredField]:
     return found
 
 
-def _fields(cls: type) -> Iterator[tuple[str, int, list[type]]]:
+def _fields(cls: Any) -> Iterator[tuple[str, int, list[type]]]:
     if issubclass(cls, Enum):
         yield from ((member.name, member_schema(member), []) for member in cls)
         return
@@ -89,7 +89,7 @@ def _is_record(part: Any) -> bool:
     return isinstance(part, type) and (dataclasses.is_dataclass(part) or issubclass(part, Enum | Stored))
 
 
-def _subclasses(cls: type) -> Iterator[type]:
+def _subclasses(cls: type[Stored]) -> Iterator[type]:
     for each in cls.__subclasses__():
         if each.__module__.startswith("cloudless."):
             yield each
