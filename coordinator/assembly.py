@@ -16,9 +16,12 @@ import structlog
 from cloudless.backup import BackupInfo
 from cloudless.clock import Clock
 from cloudless.config import CoordinatorConfig, MetricsConfig
-from cloudless.coordinator import bootstrap, engine_factory, workflow_loops
-from cloudless.coordinator.audit.checkpoints import Checkpoints
-from cloudless.coordinator.audit.recorder import Recorder
+from cloudless.coordinator import bootstrap, engine_factory
+from cloudless.coordinator.access.audit.checkpoints import Checkpoints
+from cloudless.coordinator.access.audit.recorder import Recorder
+from cloudless.coordinator.access.secrets import key_api
+from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.access.secrets.key_controller import KeyController
 from cloudless.coordinator.backup import restore
 from cloudless.coordinator.backup.schedule import ScheduledBackups
 from cloudless.coordinator.bootstrap import Identity
@@ -35,26 +38,24 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.engine.members import one_of_several
 from cloudless.coordinator.engine_factory import Prepared, Wiring
 from cloudless.coordinator.metrics import collector, endpoint
-from cloudless.coordinator.relay import RelayPort
-from cloudless.coordinator.resources.autoscaler.controller import AutoscalerLoop
-from cloudless.coordinator.resources.ingress.feed import Feed
-from cloudless.coordinator.resources.ingress.issuance.controller import CertificateController
-from cloudless.coordinator.resources.object.cleanup import Cleanup
-from cloudless.coordinator.resources.object.expiry import Expiry
-from cloudless.coordinator.resources.repair.controller import RepairController
-from cloudless.coordinator.resources.secret import key_api
-from cloudless.coordinator.resources.secret.encryption import Envelope
-from cloudless.coordinator.resources.secret.key_controller import KeyController
-from cloudless.coordinator.resources.storagenode import api as storage_api
-from cloudless.coordinator.resources.storagenode import rules as storage_rules
-from cloudless.coordinator.resources.volumesnapshot.controller import volume_loop
-from cloudless.coordinator.rpc import audit
+from cloudless.coordinator.network.ingress.feed import Feed
+from cloudless.coordinator.network.ingress.issuance.controller import CertificateController
+from cloudless.coordinator.network.relay import RelayPort
 from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.interceptors import audit
 from cloudless.coordinator.rpc.peers import GrpcPeers
 from cloudless.coordinator.rpc.server import RpcServer
 from cloudless.coordinator.sessions.hub import SessionHub
+from cloudless.coordinator.storage.holders import api as storage_api
+from cloudless.coordinator.storage.holders import rules as storage_rules
+from cloudless.coordinator.storage.objects.cleanup import Cleanup
+from cloudless.coordinator.storage.objects.expiry import Expiry
+from cloudless.coordinator.storage.repair.controller import RepairController
 from cloudless.coordinator.store.store import Store
+from cloudless.coordinator.volumes.snapshots.controller import volume_loop
 from cloudless.coordinator.wal.machine import FabricMachine
+from cloudless.coordinator.workflows import loops as workflow_loops
+from cloudless.coordinator.workloads.autoscalers.controller import AutoscalerLoop
 from cloudless.errors import CloudlessError, FailedPrecondition, Internal
 from cloudless.identity.files import write_private
 from cloudless.identity.signing import Signer

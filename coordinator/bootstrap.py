@@ -29,13 +29,13 @@ import structlog
 from cloudless import admin_context, contexts
 from cloudless.clock import Clock
 from cloudless.config import CoordinatorConfig
+from cloudless.coordinator.access.core import rbac
+from cloudless.coordinator.access.core.policy.defaults import default_policies
+from cloudless.coordinator.access.core.rbac import EVERYWHERE
+from cloudless.coordinator.access.policies.state import PutPolicy
 from cloudless.coordinator.cluster import join
-from cloudless.coordinator.core import rbac
 from cloudless.coordinator.core.commands import PutUser
-from cloudless.coordinator.core.policy.defaults import default_policies
-from cloudless.coordinator.core.rbac import EVERYWHERE
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.resources.policy.state import PutPolicy
 from cloudless.coordinator.rpc import addresses
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.files import DirectoryLock, OsFilesystem

@@ -67,8 +67,8 @@ async def _etcd(wiring: Wiring) -> Prepared:
 
 async def _raft(wiring: Wiring) -> Prepared:
     from cloudless.coordinator.raft.engine import RaftEngine, open_raft
+    from cloudless.coordinator.raft.network.transport import TlsTransport
     from cloudless.coordinator.raft.options import RaftOptions
-    from cloudless.coordinator.raft.transport import TlsTransport
 
     config, opened = wiring.config, list[RaftEngine]()
 

@@ -1,7 +1,7 @@
 """Admission policies as immutable domain objects.
 
 The classes mirror `proto/cloudless/api/v1/policy.proto` field for field. A policy selects workloads (`PolicyMatch`) and
-holds rules; a rule has an effect and exactly one condition. `cloudless.coordinator.core.policy` evaluates the
+holds rules; a rule has an effect and exactly one condition. `cloudless.coordinator.access.core.policy` evaluates the
 conditions, and docs/policy.md describes them. In a pattern, `*` matches any text, including `/` and the empty string.
 
 A condition has selectors, which choose the parts of a workload that it applies to (none: all parts of that kind), and

@@ -1,8 +1,8 @@
 """Validates a policy and reports all violations, each with its manifest path and a remedy.
 
-Only the coordinator compiles expressions (`cloudless.coordinator.core.policy.cel`). This module checks that they occur
-only in fabric-wide policies, because evaluating them costs time that all namespaces share. A value that no workload
-could have is rejected, so that a typo cannot disable a rule.
+Only the coordinator compiles expressions (`cloudless.coordinator.access.core.policy.cel`). This module checks that they
+occur only in fabric-wide policies, because evaluating them costs time that all namespaces share. A value that no
+workload could have is rejected, so that a typo cannot disable a rule.
 """
 
 from __future__ import annotations

@@ -45,7 +45,7 @@ REQUEST_ID_METADATA = "cloudless-request-id"
 IDEMPOTENCY_KEY_METADATA = "idempotency-key"  # over HTTP also the request id; it starts a workflow once
 # Of a write that is repeated under its request id: how many ms ago it was sent for the first time.
 REQUEST_AGE_METADATA = "cloudless-request-age"
-# How new a read has to be (`coordinator.rpc.consistency`).
+# How new a read has to be (`coordinator.rpc.interceptors.consistency`).
 CONSISTENCY_METADATA = "cloudless-consistency"
 LINEARIZABLE = "linearizable"
 STALE = "stale"

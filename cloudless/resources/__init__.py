@@ -1,9 +1,9 @@
-"""The registry of resource kinds. One entry in `KINDS` registers a kind with the parser, coordinator and CLI.
+"""The registry of resource kinds. One entry in `KINDS` registers a kind with the parser and the CLI.
 
-Each side finds a kind's code by name, in a package called `kind.singular`:
+The coordinator's side of a kind is in its subsystem. The other sides find a kind's code by name, in a package called
+`kind.singular`:
 
     cloudless.resources.<kind>               the manifest: decoding, validation and field docs
-    cloudless.coordinator.resources.<kind>   storage and API
     cloudless.ctl.resources.<kind>           table columns and `describe`
 
 This package is pure, and imports only `cloudless.core` and `cloudless.yamlfile`. This module imports neither, because

@@ -5,12 +5,12 @@ from __future__ import annotations
 import hashlib
 from typing import Final
 
+from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.resources.bucket import keys
-from cloudless.coordinator.resources.bucket.grants import GATEWAY_LABEL
-from cloudless.coordinator.resources.bucket.state import PutBucket, data_key_name
-from cloudless.coordinator.resources.secret.encryption import Envelope
+from cloudless.coordinator.storage.buckets import keys
+from cloudless.coordinator.storage.buckets.grants import GATEWAY_LABEL
+from cloudless.coordinator.storage.buckets.state import PutBucket, data_key_name
 from cloudless.core.master_key import SealedKey
 from cloudless.core.model import Node, Role, RoleBinding, User
 from cloudless.core.replacing import replace

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from cloudless.coordinator.access.core.audit import CheckpointAudit, RecordAudit, ResetAudit
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
-from cloudless.coordinator.core.audit import CheckpointAudit, RecordAudit, ResetAudit
 from cloudless.coordinator.fsm import log_entry
 from cloudless.core.audit import AuditCheckpoint, AuditRecord
 from cloudless.core.model import Role, RoleBinding, User

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.coordinator.core.commands import Command
-from cloudless.coordinator.resources.autoscaler.state import DeleteAutoscaler, PutAutoscaler, ReportAutoscaler
+from cloudless.coordinator.workloads.autoscalers.state import DeleteAutoscaler, PutAutoscaler, ReportAutoscaler
 from cloudless.core.spec import Metadata
 from cloudless.resources.autoscaler.model import (
     AutoscalerMetric,

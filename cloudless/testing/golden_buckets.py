@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from cloudless.coordinator.access.secrets.master_keys import BeginRotation, FinishRotation, ResealedKey, ResealSecrets
 from cloudless.coordinator.core.commands import Command, PutUser
-from cloudless.coordinator.resources.bucket.keys import RemoveBucketKey
-from cloudless.coordinator.resources.bucket.state import ConfigureBucket, DeleteBucket
-from cloudless.coordinator.resources.secret.master_keys import BeginRotation, FinishRotation, ResealedKey, ResealSecrets
+from cloudless.coordinator.storage.buckets.keys import RemoveBucketKey
+from cloudless.coordinator.storage.buckets.state import ConfigureBucket, DeleteBucket
 from cloudless.resources.bucket.model import BucketSpec
 from cloudless.testing.buckets import OWNER, add_key, put_bucket
 

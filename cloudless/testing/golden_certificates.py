@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from cloudless.coordinator.access.secrets.state import PutSecret
 from cloudless.coordinator.core.commands import Command
-from cloudless.coordinator.resources.certificate.state import PutHostCertificate, ServeChallenges
-from cloudless.coordinator.resources.secret.state import PutSecret
+from cloudless.coordinator.network.certificates.state import PutHostCertificate, ServeChallenges
 from cloudless.core.certificate import NAMESPACE, AcmeBackoff, AcmeOrder, HostCertificate, StoredCertificate
 from cloudless.core.replacing import replace
 from cloudless.core.secret import SealedData, Secret

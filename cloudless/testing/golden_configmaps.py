@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.coordinator.core.commands import Command
-from cloudless.coordinator.resources.configmap.state import DeleteConfigMap, PutConfigMap
+from cloudless.coordinator.workloads.config_maps.state import DeleteConfigMap, PutConfigMap
 from cloudless.core.spec import Metadata
 from cloudless.resources.configmap.model import ConfigMapSpec
 

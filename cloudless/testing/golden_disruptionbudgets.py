@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.coordinator.core.commands import Command
-from cloudless.coordinator.resources.disruptionbudget.state import DeleteDisruptionBudget, PutDisruptionBudget
+from cloudless.coordinator.workloads.budgets.state import DeleteDisruptionBudget, PutDisruptionBudget
 from cloudless.core.spec import LabelRequirement, LabelSelector, Metadata
 from cloudless.resources.disruptionbudget.model import DisruptionBudgetSpec
 

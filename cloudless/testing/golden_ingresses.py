@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.coordinator.core.commands import Command, CreateToken, EnrollNode
-from cloudless.coordinator.resources.ingress.state import DeleteIngress, PutIngress, ReportIngress
+from cloudless.coordinator.network.ingress.state import DeleteIngress, PutIngress, ReportIngress
 from cloudless.core.model import JoinToken
 from cloudless.core.spec import Metadata
 from cloudless.resources.ingress.model import (

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from cloudless.coordinator.access.secrets import master_keys as m
+from cloudless.coordinator.access.secrets.state import PutSecret
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.resources.secret import master_keys as m
-from cloudless.coordinator.resources.secret.state import PutSecret
 from cloudless.core.master_key import CoordinatorReport, ExternalKey
 from cloudless.testing.golden_secrets import sealed, secret
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.coordinator.core.commands import Command
-from cloudless.coordinator.resources.networkpolicy.state import DeleteNetworkPolicy, PutNetworkPolicy
+from cloudless.coordinator.network.policies.state import DeleteNetworkPolicy, PutNetworkPolicy
 from cloudless.core.spec import LabelRequirement, LabelSelector, Metadata, Protocol
 from cloudless.resources.networkpolicy.model import (
     NetworkPolicyPeer,

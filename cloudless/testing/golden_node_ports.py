@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.coordinator.core.commands import Command, CreateToken, EnrollNode
-from cloudless.coordinator.core.network.port_reports import ReportNodePorts
+from cloudless.coordinator.network.core.port_reports import ReportNodePorts
 from cloudless.core.model import JoinToken
 
 

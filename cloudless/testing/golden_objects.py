@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.coordinator.core.commands import Command
-from cloudless.coordinator.resources.bucket.state import DeleteBucket
-from cloudless.coordinator.resources.object import commands as c
+from cloudless.coordinator.storage.buckets.state import DeleteBucket
+from cloudless.coordinator.storage.objects import commands as c
 from cloudless.core.quick import replace
 from cloudless.resources.bucket.model import BucketSpec
 from cloudless.resources.bucket.usage import BucketUsage

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from cloudless.coordinator.access.policies.state import DeletePolicy, PutPolicy
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.resources.policy.state import DeletePolicy, PutPolicy
 from cloudless.core.model import PlacementDecision, RolloutAction
 from cloudless.core.policy import (
     Admission,

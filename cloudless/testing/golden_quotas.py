@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from cloudless.coordinator.access.quotas.state import DeleteQuota, PutQuota
 from cloudless.coordinator.core.commands import Command, PutWorkload, ScaleWorkload
-from cloudless.coordinator.resources.object.commands import ChangeObjects, ObjectChange
-from cloudless.coordinator.resources.quota.state import DeleteQuota, PutQuota
+from cloudless.coordinator.storage.objects.commands import ChangeObjects, ObjectChange
 from cloudless.core.quick import replace
 from cloudless.core.spec import Container, Metadata, ResourceAmounts, Resources, WorkloadSpec, WorkloadType
 from cloudless.resources.bucket.model import BucketSpec

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.maintenance import ScrubResult
-from cloudless.coordinator.resources.repair import state
-from cloudless.coordinator.resources.repair.records import (
+from cloudless.coordinator.storage.repair import state
+from cloudless.coordinator.storage.repair.records import (
     BucketHealth,
     ChunkCopy,
     ChunkCount,

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from cloudless.coordinator.access.secrets.access_tokens import CreateAccessToken, RevokeAccessTokens, UseAccessToken
+from cloudless.coordinator.access.secrets.state import DeleteSecret, PutSecret
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.resources.secret.access_tokens import CreateAccessToken, RevokeAccessTokens, UseAccessToken
-from cloudless.coordinator.resources.secret.state import DeleteSecret, PutSecret
 from cloudless.core.secret import AccessToken, Secret
 from cloudless.testing.golden_secrets import sealed, secret
 

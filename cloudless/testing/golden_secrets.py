@@ -7,9 +7,9 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Iterator
 
+from cloudless.coordinator.access.secrets.rotation import RewrappedKey, RotateMasterKey
+from cloudless.coordinator.access.secrets.state import DeleteSecret, PutSecret
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.resources.secret.rotation import RewrappedKey, RotateMasterKey
-from cloudless.coordinator.resources.secret.state import DeleteSecret, PutSecret
 from cloudless.core.secret import REGISTRY, SealedData, Secret, SecretEntry
 from cloudless.core.spec import (
     ConfigVolume,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from cloudless.coordinator.access.api_tokens.state import ApiToken, CreateApiToken, RevokeApiToken
+from cloudless.coordinator.access.service_accounts.state import DeleteServiceAccount, PutServiceAccount
 from cloudless.coordinator.core.commands import Command, PutUser
-from cloudless.coordinator.resources.apitoken.state import ApiToken, CreateApiToken, RevokeApiToken
-from cloudless.coordinator.resources.serviceaccount.state import DeleteServiceAccount, PutServiceAccount
 from cloudless.core.model import Role, RoleBinding, User
 from cloudless.core.spec import Metadata
 from cloudless.resources.serviceaccount.model import ServiceAccountSpec

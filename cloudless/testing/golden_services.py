@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.resources.service.state import DeleteService, PutService
+from cloudless.coordinator.network.services.state import DeleteService, PutService
 from cloudless.core.service import ServiceBackend, ServicePort, ServiceSpec, SessionAffinity
 from cloudless.core.spec import Container, Egress, EgressRule, Metadata, Protocol, WorkloadSpec
 

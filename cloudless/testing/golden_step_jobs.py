@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.coordinator.core.commands import Command, PutWorkload
-from cloudless.coordinator.resources.stepjob.state import RecordStepLogs, StepLog
+from cloudless.coordinator.workflows.jobs.state import RecordStepLogs, StepLog
 from cloudless.core.spec import Container, Metadata, StepAttempt, WorkloadSpec, WorkloadType
 
 

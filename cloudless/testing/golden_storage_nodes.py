@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.resources.storagenode.state import MarkStorageNode, RemoveStorageNode, ReportStorageNode
+from cloudless.coordinator.storage.holders.state import MarkStorageNode, RemoveStorageNode, ReportStorageNode
 from cloudless.core.model import JoinToken
 from cloudless.core.quick import replace
 from cloudless.core.storage_node import StorageNode

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.resources.volume.state import DeleteVolume, PutVolume
+from cloudless.coordinator.volumes.persistent.state import DeleteVolume, PutVolume
 from cloudless.core import spec as s
 from cloudless.core.model import (
     DeviceInfo,

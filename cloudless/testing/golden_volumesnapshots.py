@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.resources.volume.state import PutVolume
-from cloudless.coordinator.resources.volumesnapshot import commands as v
+from cloudless.coordinator.volumes.persistent.state import PutVolume
+from cloudless.coordinator.volumes.snapshots import commands as v
 from cloudless.core import spec as s
 from cloudless.core.model import (
     DeviceInfo,

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from typing import Final
 
 from cloudless.coordinator.core.commands import Command
-from cloudless.coordinator.resources.run import commands as c
-from cloudless.coordinator.resources.run.records import WorkflowVersion
-from cloudless.coordinator.resources.runapi.state import DeletedRun, DeletedVersion, DeleteRuns
-from cloudless.coordinator.resources.workflow.state import PutWorkflow
+from cloudless.coordinator.workflows.api.state import DeletedRun, DeletedVersion, DeleteRuns
+from cloudless.coordinator.workflows.core.records import WorkflowVersion
+from cloudless.coordinator.workflows.definitions.state import PutWorkflow
+from cloudless.coordinator.workflows.runs import commands as c
 from cloudless.core.quick import replace
 from cloudless.core.spec import Metadata
 from cloudless.core.workflow.history import HistoryRecord

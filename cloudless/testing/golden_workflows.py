@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.coordinator.core.commands import Command
-from cloudless.coordinator.resources.workflow.state import DeleteWorkflow, PutWorkflow
+from cloudless.coordinator.workflows.definitions.state import DeleteWorkflow, PutWorkflow
 from cloudless.core.spec import Metadata
 
 

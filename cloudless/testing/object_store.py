@@ -11,12 +11,12 @@ from typing import Any, Final
 from cloudless.api.v1 import object_pb2 as pb
 from cloudless.api.v1.s3_gateway_pb2 import BucketAccess
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.object_store import usage_of
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.resources.bucket.grants import GATEWAY_LABEL
-from cloudless.coordinator.resources.bucket.state import bucket_named
-from cloudless.coordinator.resources.object.service import Caller, ObjectStore
-from cloudless.coordinator.resources.storagenode.state import ReportStorageNode
+from cloudless.coordinator.storage.buckets.grants import GATEWAY_LABEL
+from cloudless.coordinator.storage.buckets.state import bucket_named
+from cloudless.coordinator.storage.core.object_store import usage_of
+from cloudless.coordinator.storage.holders.state import ReportStorageNode
+from cloudless.coordinator.storage.objects.service import Caller, ObjectStore
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import JoinToken

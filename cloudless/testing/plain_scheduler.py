@@ -1,4 +1,5 @@
-"""The reference scheduler, which evaluates one node at a time. `coordinator.core.scheduler` is tested against it.
+"""The reference scheduler, which evaluates one node at a time. `coordinator.workloads.core.scheduler` is tested against
+it.
 
 It has the same filters and score terms, without numpy, caches or incremental counts: every decision recomputes
 everything. It is written for readability and is too slow for many nodes.
@@ -11,17 +12,17 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
 from cloudless.coordinator.core import topology
-from cloudless.coordinator.core.scheduler import attributes, filters, nominations, score
-from cloudless.coordinator.core.scheduler.affinity import Term, company
-from cloudless.coordinator.core.scheduler.explain import obstacles
-from cloudless.coordinator.core.scheduler.plan import CANDIDATES_SHOWN
-from cloudless.coordinator.core.scheduler.preferences import node_preferences
-from cloudless.coordinator.core.scheduler.relations import label_sets, required_about_others, selects
-from cloudless.coordinator.core.scheduler.score import Weights
-from cloudless.coordinator.core.scheduler.volumes import volume_needs
 from cloudless.coordinator.core.state import State, WorkloadKey
 from cloudless.coordinator.core.versions import schema_of_all
-from cloudless.coordinator.core.workloads import port_sharing, resources
+from cloudless.coordinator.workloads.core.records import port_sharing, resources
+from cloudless.coordinator.workloads.core.scheduler import attributes, filters, nominations, score
+from cloudless.coordinator.workloads.core.scheduler.affinity import Term, company
+from cloudless.coordinator.workloads.core.scheduler.explain import obstacles
+from cloudless.coordinator.workloads.core.scheduler.plan import CANDIDATES_SHOWN
+from cloudless.coordinator.workloads.core.scheduler.preferences import node_preferences
+from cloudless.coordinator.workloads.core.scheduler.relations import label_sets, required_about_others, selects
+from cloudless.coordinator.workloads.core.scheduler.score import Weights
+from cloudless.coordinator.workloads.core.scheduler.volumes import volume_needs
 from cloudless.core.label_matching import replica_labels
 from cloudless.core.model import (
     CandidateScore,

@@ -5,8 +5,8 @@ from __future__ import annotations
 import random
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.workloads import resources
-from cloudless.coordinator.core.workloads.port_sharing import FEATURE
+from cloudless.coordinator.workloads.core.records import resources
+from cloudless.coordinator.workloads.core.records.port_sharing import FEATURE
 from cloudless.core.model import (
     DeviceClass,
     DeviceInfo,

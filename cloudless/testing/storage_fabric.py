@@ -19,7 +19,7 @@ import grpc
 from cloudless import contexts
 from cloudless.agent.storage import listeners
 from cloudless.api.v1 import bucket_pb2, bucket_pb2_grpc
-from cloudless.coordinator.resources.bucket.grants import GATEWAY_LABEL
+from cloudless.coordinator.storage.buckets.grants import GATEWAY_LABEL
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
 from cloudless.identity.channel import error_from_rpc, open_sync_channel

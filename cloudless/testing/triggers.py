@@ -12,17 +12,17 @@ from pathlib import Path
 from typing import Any
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.resources.run import starts, tables
-from cloudless.coordinator.resources.run.commands import StoredRun
-from cloudless.coordinator.resources.run.engine import Engine
-from cloudless.coordinator.resources.run.records import EngineRecord, WorkflowVersion
-from cloudless.coordinator.resources.run.scheduler import RunScheduler
-from cloudless.coordinator.resources.trigger import loop
-from cloudless.coordinator.resources.trigger.messages import Message
-from cloudless.coordinator.resources.trigger.records import Receipt
-from cloudless.coordinator.resources.workflow.state import DeleteWorkflow, PutWorkflow
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
+from cloudless.coordinator.workflows.core.records import EngineRecord, WorkflowVersion
+from cloudless.coordinator.workflows.definitions.state import DeleteWorkflow, PutWorkflow
+from cloudless.coordinator.workflows.runs import starts, tables
+from cloudless.coordinator.workflows.runs.commands import StoredRun
+from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.scheduler import RunScheduler
+from cloudless.coordinator.workflows.triggers import loop
+from cloudless.coordinator.workflows.triggers.messages import Message
+from cloudless.coordinator.workflows.triggers.records import Receipt
 from cloudless.core.spec import Metadata
 from cloudless.core.workflow import events, graph
 from cloudless.core.workflow.graph import Definition

@@ -16,12 +16,12 @@ from typing import Any, Final, Self, TypeVar
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm import log_entry
-from cloudless.coordinator.resources.run import apply, effects, starts, versions
-from cloudless.coordinator.resources.run.admission import Tally
-from cloudless.coordinator.resources.run.commands import APPLIED, ChangeRuns
-from cloudless.coordinator.resources.run.decoding import RunCache
-from cloudless.coordinator.resources.run.records import SCHEMA, LiveRun, WorkflowVersion
-from cloudless.coordinator.resources.run.transaction import Batch, Transaction
+from cloudless.coordinator.workflows.core.records import SCHEMA, LiveRun, WorkflowVersion
+from cloudless.coordinator.workflows.runs import apply, effects, starts, versions
+from cloudless.coordinator.workflows.runs.admission import Tally
+from cloudless.coordinator.workflows.runs.commands import APPLIED, ChangeRuns
+from cloudless.coordinator.workflows.runs.decoding import RunCache
+from cloudless.coordinator.workflows.runs.transaction import Batch, Transaction
 from cloudless.core.workflow import events, graph, json_values
 from cloudless.core.workflow.draft import Advanced
 from cloudless.core.workflow.graph import Definition, Edge, Executor, Graph, Kind, Language, Node, Value, Work

@@ -12,11 +12,11 @@ from prometheus_client import Counter, Summary
 from cloudless.config import SchedulerConfig
 from cloudless.coordinator.controllers.runner import ReconcileLoop
 from cloudless.coordinator.core.commands import ApplyPlan
-from cloudless.coordinator.core.reconcile import workload
-from cloudless.coordinator.core.reconcile.dirty import dirty_keys, in_order
-from cloudless.coordinator.core.scheduler.weights import weights_of
 from cloudless.coordinator.core.state import State, WorkloadKey
 from cloudless.coordinator.store.store import Batch, Store
+from cloudless.coordinator.workloads.core.reconcile import workload
+from cloudless.coordinator.workloads.core.reconcile.dirty import dirty_keys, in_order
+from cloudless.coordinator.workloads.core.scheduler.weights import weights_of
 from cloudless.core.model import NodeUsage, PlacementDecision
 
 _NODES_DESCRIBED: Final = 10

@@ -5,9 +5,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.coordinator.core.object_store import restored_since
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Table
+from cloudless.coordinator.storage.core.object_store import restored_since
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata
 

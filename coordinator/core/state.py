@@ -15,10 +15,10 @@ from cloudless.coordinator.core.dedup_cache import Answers
 from cloudless.coordinator.core.outcome import RememberedResult
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.table import Key, Table, TableContents
-from cloudless.coordinator.core.workloads import resources
-from cloudless.coordinator.core.workloads.port_sharing import may_share
-from cloudless.coordinator.core.workloads.priority import PREEMPTED
-from cloudless.coordinator.core.workloads.runs import is_result
+from cloudless.coordinator.workloads.core.records import resources
+from cloudless.coordinator.workloads.core.records.port_sharing import may_share
+from cloudless.coordinator.workloads.core.records.priority import PREEMPTED
+from cloudless.coordinator.workloads.core.records.runs import is_result
 from cloudless.core.audit import AuditCheckpoint
 from cloudless.core.model import (
     Coordinator,

@@ -12,15 +12,15 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from cloudless.coordinator.access.core.quotas.writes import check_quotas
 from cloudless.coordinator.core.commands import ApplyPlan, Command, ReportedReplica, ReportReplicas
 from cloudless.coordinator.core.outcome import Change
-from cloudless.coordinator.core.quotas.writes import check_quotas
-from cloudless.coordinator.core.reconcile import dirty_keys, in_order, reconcile
-from cloudless.coordinator.core.scheduler.score import Weights
 from cloudless.coordinator.core.state import State, WorkloadKey
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.core.workloads.priority import PREEMPTED
 from cloudless.coordinator.fsm.registry import COMMANDS
+from cloudless.coordinator.workloads.core.reconcile import dirty_keys, in_order, reconcile
+from cloudless.coordinator.workloads.core.records.priority import PREEMPTED
+from cloudless.coordinator.workloads.core.scheduler.score import Weights
 from cloudless.core.model import NodeState, NodeUsage, Replica, ReplicaPhase, ReplicaStatus
 from cloudless.core.replacing import replace
 from cloudless.core.spec import WorkloadType

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Union
 from google.protobuf.message import DecodeError
 
 from cloudless.api.v1 import convert, log_pb2
-from cloudless.coordinator.core import audit, schemas
+from cloudless.coordinator.access.core import audit
+from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.fsm.registry import COMMANDS, schema_of
 from cloudless.core.audit import AuditRecord

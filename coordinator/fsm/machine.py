@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from typing import Final
 
+from cloudless.coordinator.access.core.quotas.writes import check_quotas
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas, versions
 from cloudless.coordinator.core.disk_table import RowChange
 from cloudless.coordinator.core.outcome import ApplyResult, Change, RememberedResult
-from cloudless.coordinator.core.quotas.writes import check_quotas
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm import log_entry

@@ -1,4 +1,4 @@
-"""Collects every command and table: those in `fsm.apply`, and those in the `state` module of each registered kind."""
+"""Collects every command and table: those in `fsm.apply`, and those in the `state` modules of the subsystems."""
 
 from __future__ import annotations
 
@@ -26,7 +26,6 @@ from cloudless.coordinator.fsm.apply import (
     workloads,
 )
 from cloudless.core.since import LAST_BY_FUNCTION, schema_used
-from cloudless.resources import KINDS
 
 _BUILT_IN: Final = (
     authority,
@@ -43,21 +42,18 @@ _BUILT_IN: Final = (
     volumes,
     workloads,
 )
-_OF_KINDS: Final = tuple(kind.load("cloudless.coordinator.resources", "state") for kind in KINDS)
-_OF_SUBSYSTEMS: Final = subsystems.load("state")
+_MODULES: Final = (*_BUILT_IN, *subsystems.load("state"))
 _NO_OP: Final = CommandType(NoOp, lambda t, command: t.accepted("unchanged"), since=1)
 
 COMMANDS: Final[Mapping[type[Command], CommandType[Any]]] = {NoOp: _NO_OP} | {
-    declared.cls: declared for module in (*_BUILT_IN, *_OF_KINDS, *_OF_SUBSYSTEMS) for declared in module.COMMANDS
+    declared.cls: declared for module in _MODULES for declared in module.COMMANDS
 }
-# `MORE_TABLES`: those of records that belong to a kind and are no resources themselves.
 TABLES: Final[tuple[Table[Any], ...]] = (
-    tuple(table for module in _OF_KINDS for table in (module.TABLE, *getattr(module, "MORE_TABLES", ())))
-    + authority.TABLES
-    + tuple(table for module in _OF_SUBSYSTEMS for table in module.TABLES)
+    *(module.TABLE for module in _MODULES if hasattr(module, "TABLE")),
+    *(table for module in _MODULES for table in getattr(module, "TABLES", ())),
 )
 DISK_TABLES: Final[tuple[DiskTable, ...]] = tuple(
-    table for module in (*_BUILT_IN, *_OF_KINDS, *_OF_SUBSYSTEMS) for table in getattr(module, "DISK_TABLES", ())
+    table for module in _MODULES for table in getattr(module, "DISK_TABLES", ())
 )
 
 

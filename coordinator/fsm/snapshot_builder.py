@@ -22,7 +22,7 @@ from cloudless.coordinator.core.state import (
     makes_room,
 )
 from cloudless.coordinator.core.table import Key, Table
-from cloudless.coordinator.core.workloads import resources
+from cloudless.coordinator.workloads.core.records import resources
 from cloudless.core.model import Coordinator, Event, JoinToken, Node, Replica, User, WorkloadRecord
 from cloudless.core.overlay.subnets import blocks
 from cloudless.core.spec import ResourceAmounts, WorkloadType

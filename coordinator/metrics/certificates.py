@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.resources.certificate.serving import status_of
+from cloudless.coordinator.network.certificates.serving import status_of
 from cloudless.core.certificate import EXPIRED, FAILED, PENDING, READY, HostCertificate
 
 _HOST: Final = ("namespace", "ingress", "host", "issuer")

@@ -20,12 +20,12 @@ from prometheus_client.metrics_core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.views import node_reserved, workload_status
-from cloudless.coordinator.core.workloads import resources
-from cloudless.coordinator.core.workloads.runs import RUN_TYPES
 from cloudless.coordinator.metrics import certificates, volume_snapshots
 from cloudless.coordinator.sessions.connected_nodes import LiveNode
 from cloudless.coordinator.store.store import Store
+from cloudless.coordinator.workloads.core.records import resources
+from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES
+from cloudless.coordinator.workloads.core.views import node_reserved, workload_status
 from cloudless.core.model import Node, NodeState, ReplicaPhase, WorkloadPhase
 from cloudless.core.policy import Policy
 from cloudless.core.spec import ResourceAmounts

@@ -6,9 +6,9 @@ import ssl
 from collections.abc import Callable
 
 from cloudless.clock import Clock
-from cloudless.coordinator.core.rbac import EVERYWHERE
+from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.rpc.authentication import Authentication
+from cloudless.coordinator.rpc.interceptors.authentication import Authentication
 from cloudless.core.model import Role
 from cloudless.errors import CloudlessError
 from cloudless.identity.channel import ServerCertificate

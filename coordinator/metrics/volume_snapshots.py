@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.volumes.snapshots import latest_snapshot, own_snapshots
+from cloudless.coordinator.volumes.core.snapshots import latest_snapshot, own_snapshots
 from cloudless.core import cron
 from cloudless.core.spec import Schedule
 from cloudless.resources.volume.model import PersistentVolume

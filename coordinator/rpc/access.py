@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, Final, TypeAlias
 
-from cloudless.coordinator.core.rbac import EVERYWHERE
+from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.rpc.call import ANONYMOUS
 from cloudless.core.model import Role
 from cloudless.identity.spiffe import COORDINATOR, NODE, USER

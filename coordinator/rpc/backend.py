@@ -9,8 +9,8 @@ from typing import Any
 
 from cloudless.clock import Clock
 from cloudless.config import CoordinatorConfig
-from cloudless.coordinator.audit.checkpoints import Checkpoints
-from cloudless.coordinator.audit.recorder import Recorder
+from cloudless.coordinator.access.audit.checkpoints import Checkpoints
+from cloudless.coordinator.access.audit.recorder import Recorder
 from cloudless.coordinator.backup.schedule import BackupStatus
 from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.cluster.keyring import Keyring

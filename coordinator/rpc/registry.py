@@ -29,7 +29,6 @@ from cloudless.coordinator.rpc.services import (
     users,
     workload_service,
 )
-from cloudless.resources import KINDS
 
 _BUILT_IN: Final = (
     authority,
@@ -44,7 +43,6 @@ _BUILT_IN: Final = (
     cluster,
     members,
 )
-_OF_KINDS: Final = tuple(kind.load("cloudless.coordinator.resources", "api") for kind in KINDS)
 
 HEALTH: Final = Servicer(
     health_pb2.DESCRIPTOR.services_by_name["Health"],
@@ -60,7 +58,7 @@ _REFLECTION: Final[Servicer] = Servicer(
 # On the API listener, which requires a client certificate or a bearer token, except for `access.LOGIN`.
 SERVICERS: Final[tuple[Servicer, ...]] = (
     *(module.SERVICER for module in _BUILT_IN),
-    *(servicer for module in (*_OF_KINDS, *subsystems.load("api")) for servicer in module.SERVICERS),
+    *(servicer for module in subsystems.load("api") for servicer in module.SERVICERS),
     can_i.servicer(lambda: METHODS),
     problems.servicer(lambda: SERVICERS),
     audit.SERVICER,

@@ -17,18 +17,18 @@ from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.cluster.member_certificates import CertificateRecorder
 from cloudless.coordinator.rpc import addresses, registry
 from cloudless.coordinator.rpc.access import API, LOGIN
-from cloudless.coordinator.rpc.audit import Auditing
-from cloudless.coordinator.rpc.authentication import Authentication
-from cloudless.coordinator.rpc.authorization import Authorization
 from cloudless.coordinator.rpc.backend import Backend
-from cloudless.coordinator.rpc.consistency import Consistency
-from cloudless.coordinator.rpc.deadlines import Deadlines
-from cloudless.coordinator.rpc.enrollment_limits import Fairness
 from cloudless.coordinator.rpc.grpcio_server import GrpcioServer
 from cloudless.coordinator.rpc.http2 import session
 from cloudless.coordinator.rpc.http2.server import Http2Server
-from cloudless.coordinator.rpc.member_hints import Learning
-from cloudless.coordinator.rpc.observation import Observation
+from cloudless.coordinator.rpc.interceptors.audit import Auditing
+from cloudless.coordinator.rpc.interceptors.authentication import Authentication
+from cloudless.coordinator.rpc.interceptors.authorization import Authorization
+from cloudless.coordinator.rpc.interceptors.consistency import Consistency
+from cloudless.coordinator.rpc.interceptors.deadlines import Deadlines
+from cloudless.coordinator.rpc.interceptors.enrollment_limits import Fairness
+from cloudless.coordinator.rpc.interceptors.member_hints import Learning
+from cloudless.coordinator.rpc.interceptors.observation import Observation
 from cloudless.coordinator.rpc.pipeline import Pipeline
 from cloudless.coordinator.rpc.probation import Probation
 from cloudless.coordinator.rpc.tls_proxy import ProxiedServer

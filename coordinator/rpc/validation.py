@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.core.commands import UpdateNode
-from cloudless.coordinator.core.rbac import EVERYWHERE
 from cloudless.coordinator.fsm.apply.tokens import USES_MAX
 from cloudless.core.labels import is_dns_label, is_label_value
 from cloudless.core.model import JoinToken, User

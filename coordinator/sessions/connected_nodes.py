@@ -10,10 +10,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from cloudless.clock import Clock
-from cloudless.coordinator.core.scheduler.table import Usages
 from cloudless.coordinator.sessions.failure_detector import HERE
 from cloudless.coordinator.sessions.peer_sessions import Observations, Sighting
 from cloudless.coordinator.sessions.session import AgentSession
+from cloudless.coordinator.workloads.core.scheduler.table import Usages
 from cloudless.core.model import NodeUsage
 
 _ALWAYS_CURRENT_MAX = 200  # nodes at other coordinators, whose changes of pressure `usages_changed` does not announce

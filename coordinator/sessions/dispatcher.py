@@ -11,16 +11,16 @@ from collections.abc import Callable, Mapping, Sequence
 
 import structlog
 
-from cloudless.coordinator.core.assignments import nodes_to_tell
-from cloudless.coordinator.core.network.policies import has_policies
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.network.core.policies import has_policies
 from cloudless.coordinator.sessions.ingress_link import IngressFeed
 from cloudless.coordinator.sessions.overlay_map import NetworkMaps
 from cloudless.coordinator.sessions.reliability import HealthKeeper
 from cloudless.coordinator.sessions.service_catalog import Catalogue
 from cloudless.coordinator.sessions.session import AgentSession
 from cloudless.coordinator.store.store import Store
+from cloudless.coordinator.workloads.core.assignments import nodes_to_tell
 from cloudless.core.model import NodeState
 from cloudless.core.policy import Policy
 from cloudless.core.references import reads_labels

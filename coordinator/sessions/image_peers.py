@@ -21,8 +21,8 @@ from prometheus_client import Counter
 from cloudless.api.v1 import session_pb2
 from cloudless.clock import Clock
 from cloudless.coordinator.core.commands import RecordEvent
-from cloudless.coordinator.core.network import image_access
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.network.core import image_access
 from cloudless.coordinator.sessions.channels import Channel
 from cloudless.core.model import NodeUsage, Severity
 from cloudless.errors import (

@@ -1,4 +1,4 @@
-"""What sessions need of `resources.ingress.feed`, which is in a higher layer."""
+"""What sessions need of `network.ingress.feed`, which is in a higher layer."""
 
 from __future__ import annotations
 

@@ -16,12 +16,12 @@ from prometheus_client import Gauge
 
 from cloudless.api.v1 import service_pb2, session_pb2
 from cloudless.api.v1.convert import to_proto
-from cloudless.coordinator.core.network import policies
-from cloudless.coordinator.core.network.address_owners import nodes_touched, residents_of
-from cloudless.coordinator.core.network.endpoints import Selection, entry_of, services_touched
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key as ServiceKey
+from cloudless.coordinator.network.core import policies
+from cloudless.coordinator.network.core.address_owners import nodes_touched, residents_of
+from cloudless.coordinator.network.core.endpoints import Selection, entry_of, services_touched
 from cloudless.core.replacing import replace
 from cloudless.core.service import Service
 from cloudless.resources.networkpolicy.model import NetworkPolicy

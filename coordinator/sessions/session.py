@@ -20,12 +20,9 @@ from cloudless.api.v1 import session_pb2, types_pb2
 from cloudless.api.v1.convert import fill, from_proto
 from cloudless.clock import Clock
 from cloudless.config import SessionConfig
-from cloudless.coordinator.core.assignments import assignments_for
 from cloudless.coordinator.core.authority import authority_of
 from cloudless.coordinator.core.health.heartbeat_interval import node_interval_ms
 from cloudless.coordinator.core.health.liveness import LEFT
-from cloudless.coordinator.core.volumes.inventory import assigned_volumes
-from cloudless.coordinator.core.volumes.tasks import assigned_tasks
 from cloudless.coordinator.sessions.assignment_signer import Granting
 from cloudless.coordinator.sessions.ingress_link import IngressFeed, IngressPeer
 from cloudless.coordinator.sessions.overlay_map import NetworkMaps
@@ -38,6 +35,9 @@ from cloudless.coordinator.sessions.status_recorder import (
     ReplicatedStore,
 )
 from cloudless.coordinator.sessions.tracing import assigning
+from cloudless.coordinator.volumes.core.inventory import assigned_volumes
+from cloudless.coordinator.volumes.core.tasks import assigned_tasks
+from cloudless.coordinator.workloads.core.assignments import assignments_for
 from cloudless.core.model import AssignedVolume, Assignment, Node, NodeUsage
 from cloudless.core.volume_tasks import VolumeTask
 from cloudless.errors import CloudlessError, InvalidArgument, PermissionDenied, ResourceExhausted, Unavailable

@@ -18,12 +18,12 @@ from prometheus_client import Counter
 from cloudless.api.v1 import service_pb2, session_pb2, types_pb2
 from cloudless.api.v1.convert import from_proto
 from cloudless.clock import Clock
+from cloudless.coordinator.access.core.policy.signing import refusals
 from cloudless.coordinator.core.commands import RecordEvent, ReportedReplica, ReportNode, ReportReplicas, ReportVolumes
 from cloudless.coordinator.core.health.liveness import news
 from cloudless.coordinator.core.health.records import SKEW_STEP_MS, recordable, skew_to_record, with_health
-from cloudless.coordinator.core.network import port_reports, subnets
-from cloudless.coordinator.core.policy.signing import refusals
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.network.core import port_reports, subnets
 from cloudless.coordinator.sessions.egress_events import EgressDenials
 from cloudless.coordinator.sessions.overlay_map import NetworkMaps
 from cloudless.coordinator.sessions.tracing import reporting

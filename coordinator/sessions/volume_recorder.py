@@ -11,8 +11,8 @@ from cloudless.clock import Clock
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import ReportVolumes
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.volumes.reports import report_of
-from cloudless.coordinator.core.volumes.table import SCHEMA, VOLUMES_MAX
+from cloudless.coordinator.volumes.core.reports import report_of
+from cloudless.coordinator.volumes.core.table import SCHEMA, VOLUMES_MAX
 from cloudless.core.model import VolumeObservation
 
 USE_INTERVAL_MS: Final = 5_000  # between two entries of a node that only update the use of its volumes

@@ -9,7 +9,8 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Protocol, TypeVar, runtime_checkable
 
-from cloudless.coordinator.core import audit, schemas, versions
+from cloudless.coordinator.access.core import audit
+from cloudless.coordinator.core import schemas, versions
 from cloudless.coordinator.core.disk_table import DiskTable
 from cloudless.coordinator.core.outcome import ApplyResult, Change
 from cloudless.coordinator.core.state import State

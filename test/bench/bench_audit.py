@@ -39,7 +39,7 @@ OUT = Path(__file__).parents[2] / "build" / "bench" / "audit.json"
 
 SERVE = "import sys; from cloudless.coordinator.main import main; sys.exit(main())"
 UNAUDITED = (
-    "from cloudless.coordinator.rpc.audit import Auditing; "
+    "from cloudless.coordinator.rpc.interceptors.audit import Auditing; "
     "Auditing.__call__ = Auditing.authorized = lambda self, signature, proceed: proceed; "
 )
 

@@ -30,9 +30,9 @@ sys.path.insert(0, str(Path(__file__).parent))
 from bench_placement import placed, put, settled
 from bench_scheduler import TYPICAL, fabric, plans
 
-from cloudless.coordinator.core.scheduler.table import Usages, table_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store
+from cloudless.coordinator.workloads.core.scheduler.table import Usages, table_of
 from cloudless.core.replacing import replace
 from cloudless.core.validation import REPLICAS_MAX
 

@@ -35,11 +35,11 @@ from cloudless.clock import SystemClock
 from cloudless.config import SchedulerConfig
 from cloudless.coordinator.controllers.workloads import workload_loop
 from cloudless.coordinator.core.commands import PutWorkload, ScaleWorkload
-from cloudless.coordinator.core.scheduler.table import Usages
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal import gc_tuning
 from cloudless.coordinator.wal.machine import FabricMachine
+from cloudless.coordinator.workloads.core.scheduler.table import Usages
 from cloudless.core import defaults
 from cloudless.core.model import NodeUsage
 from cloudless.core.replacing import replace

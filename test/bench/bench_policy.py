@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import time
 
-from cloudless.coordinator.core.policy.evaluation import PolicySet
+from cloudless.coordinator.access.core.policy.evaluation import PolicySet
 from cloudless.core import defaults
 from cloudless.core.policy import (
     CapabilityCondition,

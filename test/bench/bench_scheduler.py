@@ -17,13 +17,13 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
-from cloudless.coordinator.core.scheduler import Weights, table
-from cloudless.coordinator.core.scheduler.plan import Board
-from cloudless.coordinator.core.scheduler.preemption import victims
-from cloudless.coordinator.core.scheduler.suggestions import would_fit_if
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.workloads import resources
 from cloudless.coordinator.fsm.snapshot_builder import StateBuilder
+from cloudless.coordinator.workloads.core.records import resources
+from cloudless.coordinator.workloads.core.scheduler import Weights, table
+from cloudless.coordinator.workloads.core.scheduler.plan import Board
+from cloudless.coordinator.workloads.core.scheduler.preemption import victims
+from cloudless.coordinator.workloads.core.scheduler.suggestions import would_fit_if
 from cloudless.core.model import (
     DeviceClass,
     Node,

@@ -34,7 +34,7 @@ from botocore.credentials import Credentials
 from cloudless import contexts
 from cloudless.api.v1 import auth_pb2, convert
 from cloudless.client import AsyncClient, Client
-from cloudless.coordinator.resources.bucket.grants import GATEWAY_LABEL
+from cloudless.coordinator.storage.buckets.grants import GATEWAY_LABEL
 from cloudless.core.model import Role, RoleBinding
 from cloudless.dev.bench import Report, Sample, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric

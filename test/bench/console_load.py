@@ -21,12 +21,12 @@ import uvloop
 from bench_scheduler import a_node, record_of
 
 from cloudless.coordinator.core.commands import ReportedReplica, ReportNode, ReportReplicas
-from cloudless.coordinator.core.replica_deletion import deletion_plan
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.workloads.resources import fragment_of
 from cloudless.coordinator.fsm.snapshot_builder import StateBuilder
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
+from cloudless.coordinator.workloads.core.records.resources import fragment_of
+from cloudless.coordinator.workloads.core.replica_deletion import deletion_plan
 from cloudless.core import defaults
 from cloudless.core.model import (
     CandidateScore,

@@ -23,7 +23,7 @@ import uvloop
 from cloudless.clock import SystemClock
 from cloudless.config import StoreConfig
 from cloudless.coordinator.raft.engine import RaftOptions, open_raft
-from cloudless.coordinator.raft.transport import TlsTransport
+from cloudless.coordinator.raft.network.transport import TlsTransport
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal import gc_tuning
 from cloudless.identity.ca import CertificateAuthority

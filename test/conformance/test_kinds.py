@@ -24,7 +24,7 @@ from google.protobuf.message_factory import GetMessageClass
 from structlog.testing import capture_logs
 
 from cloudless.api.v1 import log_pb2
-from cloudless.coordinator.core import schemas
+from cloudless.coordinator.core import schemas, subsystems
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.fsm import snapshot
 from cloudless.coordinator.rpc.method import READ, WRITE
@@ -46,9 +46,10 @@ class Subject:
 
     def __init__(self, kind: Kind) -> None:
         self.kind = kind
-        self.declared = kind.load("cloudless.coordinator.resources", "state")
+        kinds = {module.TABLE.kind: module for module in subsystems.load("state") if hasattr(module, "TABLE")}
+        self.declared = kinds[kind.singular]
         self.table = self.declared.TABLE
-        servicers = kind.load("cloudless.coordinator.resources", "api").SERVICERS
+        servicers = importlib.import_module(f"{self.declared.__package__}.api").SERVICERS
         self.methods = {method.name: (each.service, method) for each in servicers for method in each.methods}
         self._fill = getattr(kind.load("cloudless.ctl.resources", "resource"), kind.name.upper()).stub.fill
         sample = SAMPLES / kind.singular / "sample.yaml"

@@ -8,10 +8,10 @@ import time
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from cloudless.coordinator.core.policy import cel
-from cloudless.coordinator.core.policy.evaluation import PolicySet
-from cloudless.coordinator.core.policy.rules import policy_violations
-from cloudless.coordinator.core.policy.view import view_of
+from cloudless.coordinator.access.core.policy import cel
+from cloudless.coordinator.access.core.policy.evaluation import PolicySet
+from cloudless.coordinator.access.core.policy.rules import policy_violations
+from cloudless.coordinator.access.core.policy.view import view_of
 from cloudless.core import defaults
 from cloudless.core.policy import Policy, PolicySpec
 from cloudless.core.spec import Container, EnvVar, Metadata, WorkloadSpec

@@ -6,8 +6,8 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from cloudless.api.v1 import raft_pb2 as pb
-from cloudless.coordinator.raft import wire
 from cloudless.coordinator.raft.core.messages import AppendEntries, AppendResponse, SnapshotChunk
+from cloudless.coordinator.raft.network import wire
 from cloudless.coordinator.wal.record import LogEntry
 from cloudless.testing.raft.messages import any_message
 

@@ -8,7 +8,7 @@ import json
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cloudless.coordinator.resources.secret.encryption import Envelope
+from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.core import registry_credentials as registries
 from cloudless.core.secret import REGISTRY, SealedData, Secret, SecretRecord
 from cloudless.core.secret_rules import validate_secret

@@ -19,7 +19,7 @@ from google.protobuf import descriptor_pool
 from google.protobuf.message_factory import GetMessageClass
 
 from cloudless.api.v1 import auth_pb2, auth_pb2_grpc, secret_pb2, secret_pb2_grpc
-from cloudless.coordinator.rpc import failure_limit
+from cloudless.coordinator.rpc.interceptors import failure_limit
 from cloudless.coordinator.rpc.registry import METHODS
 from cloudless.core.model import Role
 from cloudless.identity.channel import error_from_rpc

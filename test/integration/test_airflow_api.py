@@ -11,7 +11,7 @@ import httpx
 import pytest
 
 from cloudless import contexts
-from cloudless.coordinator.resources.airflow.routes import API
+from cloudless.coordinator.workflows.compat.airflow.routes import API
 from cloudless.dev.fabric import AgentPlan
 from cloudless.testing.addresses import free_port
 from cloudless.testing.fabric import running_fabric

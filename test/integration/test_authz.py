@@ -23,8 +23,8 @@ from cloudless.api.v1 import (
     session_pb2_grpc,
 )
 from cloudless.clock import SystemClock
-from cloudless.coordinator.rpc import authorization
 from cloudless.coordinator.rpc.call import ANONYMOUS
+from cloudless.coordinator.rpc.interceptors import authorization
 from cloudless.coordinator.rpc.registry import METHODS, OPEN_METHODS
 from cloudless.core.model import Role
 from cloudless.errors import CloudlessError, Unauthenticated

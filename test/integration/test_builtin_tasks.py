@@ -21,8 +21,8 @@ from cloudless.builtin_worker.worker import Worker
 from cloudless.client import AsyncClient
 from cloudless.coordinator.core.commands import ReportNode
 from cloudless.coordinator.core.schemas import SCHEMA
-from cloudless.coordinator.resources.builtin import controller, tasks
-from cloudless.coordinator.resources.run.records import LiveRun
+from cloudless.coordinator.workflows.builtin import controller, tasks
+from cloudless.coordinator.workflows.core.records import LiveRun
 from cloudless.core.model import DeviceInfo, Feature, NodeState, RuntimeInfo
 from cloudless.core.spec import ResourceAmounts
 from cloudless.core.validation import validate_spec

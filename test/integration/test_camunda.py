@@ -13,8 +13,8 @@ import pytest
 from camunda_orchestration_sdk import CamundaAsyncClient, WorkerConfig, errors
 from camunda_orchestration_sdk import models as m
 
-from cloudless.coordinator.resources.camunda.routes import API
-from cloudless.coordinator.rpc import failure_limit
+from cloudless.coordinator.rpc.interceptors import failure_limit
+from cloudless.coordinator.workflows.compat.camunda.routes import API
 from cloudless.core.model import Role
 from cloudless.testing.coordinator import running_coordinator
 from cloudless.testing.workflow_api import without_certificate, workflow_api

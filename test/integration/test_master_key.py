@@ -22,11 +22,11 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cloudless import backup, contexts
 from cloudless.api.v1 import control_pb2, control_pb2_grpc, secret_pb2, secret_pb2_grpc
 from cloudless.clock import SystemClock
+from cloudless.coordinator.access.secrets import key_controller, resealing
+from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.access.secrets.master_keys import keys_of, silent_coordinators, stale_versions
+from cloudless.coordinator.access.secrets.token_signing import AccessTokenSigner
 from cloudless.coordinator.core import versions
-from cloudless.coordinator.resources.secret import key_controller, resealing
-from cloudless.coordinator.resources.secret.encryption import Envelope
-from cloudless.coordinator.resources.secret.master_keys import keys_of, silent_coordinators, stale_versions
-from cloudless.coordinator.resources.secret.token_signing import AccessTokenSigner
 from cloudless.core.secret import AccessToken, SecretRecord, kept_versions
 from cloudless.ctl.commands.doctor.findings import findings_of
 from cloudless.errors import Compacted

@@ -13,7 +13,7 @@ from cloudless.api.v1.object_pb2_grpc import ObjectServiceStub
 from cloudless.coordinator.backup.create import Backups
 from cloudless.coordinator.cluster import join
 from cloudless.coordinator.core.commands import UpdateNode
-from cloudless.coordinator.resources.bucket.grants import GATEWAY_LABEL
+from cloudless.coordinator.storage.buckets.grants import GATEWAY_LABEL
 from cloudless.errors import FailedPrecondition
 from cloudless.identity.channel import REQUEST_ID_METADATA
 from cloudless.resources.bucket.model import BucketSpec

@@ -12,9 +12,9 @@ import grpc.aio
 import pytest
 
 from cloudless.api.v1 import control_pb2, control_pb2_grpc, policy_pb2, policy_pb2_grpc, spec_pb2
+from cloudless.coordinator.access.core.policy.defaults import default_policies
+from cloudless.coordinator.access.policies.state import PutPolicy
 from cloudless.coordinator.core.commands import PutWorkload
-from cloudless.coordinator.core.policy.defaults import default_policies
-from cloudless.coordinator.resources.policy.state import PutPolicy
 from cloudless.core.model import Role
 from cloudless.core.policy import (
     Admission,

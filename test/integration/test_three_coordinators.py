@@ -16,7 +16,7 @@ from cloudless.coordinator.cluster import join
 from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.coordinator.main import EXIT_REMOVED, exit_code
 from cloudless.coordinator.raft import membership_changes
-from cloudless.coordinator.raft.transport import TlsTransport
+from cloudless.coordinator.raft.network.transport import TlsTransport
 from cloudless.errors import CloudlessError, InvalidArgument
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.csr import make_csr

@@ -10,12 +10,12 @@ import json
 import pytest
 from prometheus_client import REGISTRY
 
-from cloudless.coordinator.resources.apitoken.state import ApiToken, CreateApiToken
-from cloudless.coordinator.resources.run import engine as engines
-from cloudless.coordinator.resources.run import tables
-from cloudless.coordinator.resources.runapi import listing, retention
-from cloudless.coordinator.resources.runapi.state import DeleteRuns
-from cloudless.coordinator.resources.runapi.telemetry import Telemetry
+from cloudless.coordinator.access.api_tokens.state import ApiToken, CreateApiToken
+from cloudless.coordinator.workflows.api import listing, retention
+from cloudless.coordinator.workflows.api.state import DeleteRuns
+from cloudless.coordinator.workflows.api.telemetry import Telemetry
+from cloudless.coordinator.workflows.runs import engine as engines
+from cloudless.coordinator.workflows.runs import tables
 from cloudless.core.model import Role, RoleBinding
 from cloudless.core.workflow import limits, masking
 from cloudless.testing.coordinator import eventually, running_coordinator
@@ -436,8 +436,8 @@ async def test_each_attempt_has_a_span_in_the_trace_of_its_start(c, api, monkeyp
     from opentelemetry.sdk.trace.export import SimpleSpanProcessor
     from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
-    from cloudless.coordinator.resources.runapi import telemetry
-    from cloudless.coordinator.rpc import observation
+    from cloudless.coordinator.rpc.interceptors import observation
+    from cloudless.coordinator.workflows.api import telemetry
     from cloudless.observe import tracing
 
     provider, exporter = TracerProvider(), InMemorySpanExporter()

@@ -7,15 +7,15 @@ from unittest.mock import patch
 
 import pytest
 
+from cloudless.coordinator.access.core.quotas import usage
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import state as states
-from cloudless.coordinator.core import views
-from cloudless.coordinator.core.assignments import assignments_for, nodes_to_tell
-from cloudless.coordinator.core.quotas import usage
-from cloudless.coordinator.core.reconcile import replica_groups
-from cloudless.coordinator.core.scheduler.affinity import company
-from cloudless.coordinator.core.scheduler.relations import relations_of
-from cloudless.coordinator.core.steady_replicas import SteadyIndex
+from cloudless.coordinator.workloads.core import views
+from cloudless.coordinator.workloads.core.assignments import assignments_for, nodes_to_tell
+from cloudless.coordinator.workloads.core.reconcile import replica_groups
+from cloudless.coordinator.workloads.core.scheduler.affinity import company
+from cloudless.coordinator.workloads.core.scheduler.relations import relations_of
+from cloudless.coordinator.workloads.core.steady_replicas import SteadyIndex
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Disruption, Placement, Rollout, SpreadConstraint

@@ -7,9 +7,9 @@ import re
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cloudless.coordinator.core.policy import cel
-from cloudless.coordinator.core.policy.evaluation import PolicySet
-from cloudless.coordinator.core.policy.patterns import Patterns
+from cloudless.coordinator.access.core.policy import cel
+from cloudless.coordinator.access.core.policy.evaluation import PolicySet
+from cloudless.coordinator.access.core.policy.patterns import Patterns
 from cloudless.core import defaults
 from cloudless.core.policy import (
     CapabilityCondition,

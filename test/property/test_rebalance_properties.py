@@ -7,10 +7,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.reconcile.rebalance import LOOK_EVERY_MS, STAYS_MS
-from cloudless.coordinator.core.scheduler import Weights
-from cloudless.coordinator.core.scheduler.rebalance import MARGIN, better_place
-from cloudless.coordinator.core.workloads import resources
+from cloudless.coordinator.workloads.core.reconcile.rebalance import LOOK_EVERY_MS, STAYS_MS
+from cloudless.coordinator.workloads.core.records import resources
+from cloudless.coordinator.workloads.core.scheduler import Weights
+from cloudless.coordinator.workloads.core.scheduler.rebalance import MARGIN, better_place
 from cloudless.core.annotation_rules import REBALANCE
 from cloudless.core.model import (
     DeviceClass,

@@ -6,7 +6,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.views import workload_status
+from cloudless.coordinator.workloads.core.views import workload_status
 from cloudless.core.model import NodeState, ReplicaPhase, WorkloadPhase
 from cloudless.core.spec import (
     AntiAffinity,

@@ -10,11 +10,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.reconcile.rebalance import STAYS_MS
-from cloudless.coordinator.core.reconcile.rollout import step_of, stepwise, weighed
-from cloudless.coordinator.core.reconcile.targets import bounds
-from cloudless.coordinator.core.workloads import rollouts
 from cloudless.coordinator.fsm import log_entry
+from cloudless.coordinator.workloads.core.reconcile.rebalance import STAYS_MS
+from cloudless.coordinator.workloads.core.reconcile.rollout import step_of, stepwise, weighed
+from cloudless.coordinator.workloads.core.reconcile.targets import bounds
+from cloudless.coordinator.workloads.core.records import rollouts
 from cloudless.core.annotation_rules import REBALANCE
 from cloudless.core.model import DeviceClass, NodeState, OwnerTerms, ReplicaPhase, RolloutAction, RolloutPhase
 from cloudless.core.spec import (

@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.workloads.runs import is_unfinished
+from cloudless.coordinator.workloads.core.records.runs import is_unfinished
 from cloudless.core import cron
 from cloudless.core.model import NodeState, ReplicaPhase, RunPhase
 from cloudless.core.spec import ConcurrencyPolicy, Disruption, MissedRuns, ReconnectRule, Schedule

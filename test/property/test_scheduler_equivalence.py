@@ -5,8 +5,8 @@ import random
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cloudless.coordinator.core.scheduler import Weights
-from cloudless.coordinator.core.scheduler.plan import Board
+from cloudless.coordinator.workloads.core.scheduler import Weights
+from cloudless.coordinator.workloads.core.scheduler.plan import Board
 from cloudless.testing.plain_scheduler import PlainBoard
 from cloudless.testing.random_clusters import HOUR_MS, NAMES, NOW_MS, changed, cluster, usage
 

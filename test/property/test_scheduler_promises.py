@@ -6,11 +6,11 @@ import random
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cloudless.coordinator.core.scheduler import Weights, place
-from cloudless.coordinator.core.scheduler.preemption import room_to_come, victims
-from cloudless.coordinator.core.scheduler.suggestions import would_fit_if
-from cloudless.coordinator.core.workloads import resources
-from cloudless.coordinator.core.workloads.priority import PRIORITY_GAP
+from cloudless.coordinator.workloads.core.records import resources
+from cloudless.coordinator.workloads.core.records.priority import PRIORITY_GAP
+from cloudless.coordinator.workloads.core.scheduler import Weights, place
+from cloudless.coordinator.workloads.core.scheduler.preemption import room_to_come, victims
+from cloudless.coordinator.workloads.core.scheduler.suggestions import would_fit_if
 from cloudless.core.model import Node, NodeState, Replica, ReplicaPhase, ReplicaStatus, WorkloadRecord, WorkloadRevision
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata, Placement, Rollout, SpreadConstraint

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cloudless.coordinator.core.scheduler import Weights, place
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.workloads import resources
+from cloudless.coordinator.workloads.core.records import resources
+from cloudless.coordinator.workloads.core.scheduler import Weights, place
 from cloudless.core.model import (
     DeviceClass,
     DeviceInfo,

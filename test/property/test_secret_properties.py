@@ -10,15 +10,15 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cloudless.agent.state.journal import encode_assignments
+from cloudless.coordinator.access.secrets import proposals
+from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.access.secrets.state import DeleteSecret
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
-from cloudless.coordinator.core.assignments import assignments_for
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.fsm.snapshot import encode
-from cloudless.coordinator.resources.secret import proposals
-from cloudless.coordinator.resources.secret.encryption import Envelope
-from cloudless.coordinator.resources.secret.state import DeleteSecret
+from cloudless.coordinator.workloads.core.assignments import assignments_for
 from cloudless.core.model import Node, Replica, ReplicaPhase, ReplicaStatus
 from cloudless.core.secret import REGISTRY, SecretRecord
 from cloudless.core.spec import Metadata, SecretReference

@@ -6,8 +6,8 @@ from collections import Counter
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.reconcile import reconcile
-from cloudless.coordinator.core.scheduler import Weights
+from cloudless.coordinator.workloads.core.reconcile import reconcile
+from cloudless.coordinator.workloads.core.scheduler import Weights
 from cloudless.core.model import NodeState, PlacementDecision
 from cloudless.core.spec import AntiAffinity, Placement, Rollout, RolloutStrategy
 from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, service

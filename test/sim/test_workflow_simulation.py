@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from cloudless.coordinator.resources.run import committer, scheduler
-from cloudless.coordinator.resources.run.starts import StartRequest
+from cloudless.coordinator.workflows.runs import committer, scheduler
+from cloudless.coordinator.workflows.runs.starts import StartRequest
 from cloudless.core.workflow import events, limits
 from cloudless.core.workflow.variables import timestamp
 from cloudless.errors import InvalidArgument

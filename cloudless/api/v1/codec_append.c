@@ -1,5 +1,5 @@
 /* The two messages that each write costs between the coordinators, AppendEntries and AppendResponse (raft.proto), in
- * the one form that coordinator/raft/wire.py gives them: fields in order, each once, entries of one term. For all else
+ * the one form that coordinator/raft/network/wire.py gives them: fields in order, each once, entries of one term. For all else
  * these functions return None, and protobuf's own library does it, or says what is wrong. What is read may be a
  * stranger's. */
 #include "codec.h"

@@ -10,7 +10,6 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable, Iterable
 
-from cloudless.coordinator.core.assignments import assignments_for
 from cloudless.coordinator.core.commands import (
     ApplyPlan,
     Command,
@@ -22,14 +21,15 @@ from cloudless.coordinator.core.commands import (
     ReportReplicas,
 )
 from cloudless.coordinator.core.fabric_time import Steadiness
-from cloudless.coordinator.core.object_store import RESTORE_GAP
-from cloudless.coordinator.core.reconcile import dirty_keys, in_order, reconcile
-from cloudless.coordinator.core.scheduler import Weights
 from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.core.state import State, WorkloadKey
 from cloudless.coordinator.fsm import machine
 from cloudless.coordinator.fsm.log_entry import Entry, encode
 from cloudless.coordinator.fsm.machine import Applied
+from cloudless.coordinator.storage.core.object_store import RESTORE_GAP
+from cloudless.coordinator.workloads.core.assignments import assignments_for
+from cloudless.coordinator.workloads.core.reconcile import dirty_keys, in_order, reconcile
+from cloudless.coordinator.workloads.core.scheduler import Weights
 from cloudless.core.model import (
     DeviceClass,
     DeviceInfo,

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 
 from cloudless.coordinator.raft.core.messages import AppendEntries, SnapshotChunk
 from cloudless.coordinator.raft.link import AnyMessage, Forward, Transport
-from cloudless.coordinator.raft.wire import decode, encode
+from cloudless.coordinator.raft.network.wire import decode, encode
 
 BACKLOG_BYTES_MAX = 64 * 2**20  # as the real transport: what more would wait is dropped
 

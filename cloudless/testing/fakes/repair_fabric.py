@@ -19,19 +19,19 @@ from cloudless.api.v1 import object_pb2 as pb
 from cloudless.api.v1.s3_gateway_pb2 import BucketAccess
 from cloudless.config.repair import RepairConfig
 from cloudless.coordinator.core import commands
-from cloudless.coordinator.core.object_store import RESTORE_GAP, horizon_of, restored_since
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.storage_nodes import holders, storage_node
 from cloudless.coordinator.fsm import snapshot
-from cloudless.coordinator.resources.bucket.grants import GATEWAY_LABEL
-from cloudless.coordinator.resources.object.cleanup import Cleanup
-from cloudless.coordinator.resources.object.service import Caller, ObjectStore
-from cloudless.coordinator.resources.repair import queries
-from cloudless.coordinator.resources.repair.controller import RepairController
-from cloudless.coordinator.resources.repair.holder_calls import HolderCalls
-from cloudless.coordinator.resources.repair.planning import Copy
-from cloudless.coordinator.resources.repair.records import BucketHealth, health_of
-from cloudless.coordinator.resources.storagenode.state import MarkStorageNode, ReportStorageNode
+from cloudless.coordinator.storage.buckets.grants import GATEWAY_LABEL
+from cloudless.coordinator.storage.core.object_store import RESTORE_GAP, horizon_of, restored_since
+from cloudless.coordinator.storage.core.storage_nodes import holders, storage_node
+from cloudless.coordinator.storage.holders.state import MarkStorageNode, ReportStorageNode
+from cloudless.coordinator.storage.objects.cleanup import Cleanup
+from cloudless.coordinator.storage.objects.service import Caller, ObjectStore
+from cloudless.coordinator.storage.repair import queries
+from cloudless.coordinator.storage.repair.controller import RepairController
+from cloudless.coordinator.storage.repair.holder_calls import HolderCalls
+from cloudless.coordinator.storage.repair.planning import Copy
+from cloudless.coordinator.storage.repair.records import BucketHealth, health_of
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.coordinator.wal.snapshots import Snapshots, StoredSnapshot

@@ -6,12 +6,12 @@ from collections.abc import Callable
 
 from cloudless.coordinator.core.commands import Command, ReportNode, UpdateNode
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.volumes.tasks import assigned_tasks
 from cloudless.coordinator.fsm.machine import Applied
-from cloudless.coordinator.resources.volume.state import PutVolume
-from cloudless.coordinator.resources.volumesnapshot import controller
-from cloudless.coordinator.resources.volumesnapshot.commands import PutVolumeSnapshot, RecordVolumeTask
-from cloudless.coordinator.resources.volumesnapshot.transfer_api import TransferVolumeRequest, start_for
+from cloudless.coordinator.volumes.core.tasks import assigned_tasks
+from cloudless.coordinator.volumes.persistent.state import PutVolume
+from cloudless.coordinator.volumes.snapshots import controller
+from cloudless.coordinator.volumes.snapshots.commands import PutVolumeSnapshot, RecordVolumeTask
+from cloudless.coordinator.volumes.snapshots.transfer_api import TransferVolumeRequest, start_for
 from cloudless.core.model import DeviceInfo, Event, Feature, NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata

@@ -7,10 +7,10 @@ from collections.abc import Iterable
 
 from cloudless.agent.core import volumes as node_rules
 from cloudless.agent.core.volumes import Action, StoredVolume
-from cloudless.coordinator.core.volumes.inventory import assigned_volumes
-from cloudless.coordinator.core.volumes.reports import report_of
 from cloudless.coordinator.fsm.machine import Applied
-from cloudless.coordinator.resources.volume.state import PutVolume
+from cloudless.coordinator.volumes.core.inventory import assigned_volumes
+from cloudless.coordinator.volumes.core.reports import report_of
+from cloudless.coordinator.volumes.persistent.state import PutVolume
 from cloudless.core import spec as s
 from cloudless.core.model import DeviceInfo, Feature, NodeState, OwnerTerms
 from cloudless.core.replacing import replace

@@ -18,8 +18,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from cloudless.coordinator import main as coordinator_main
+from cloudless.coordinator.access.core.audit import RecordAudit
 from cloudless.coordinator.assembly import Coordinator
-from cloudless.coordinator.core.audit import RecordAudit
 from cloudless.core.audit import OK, AuditRecord
 from cloudless.testing.fabric import InProcessCtlFabric
 

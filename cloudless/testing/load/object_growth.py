@@ -21,9 +21,9 @@ from typing import Any, Final
 from cloudless.api.v1.object_pb2 import ObjectAttributes
 from cloudless.coordinator import main as coordinator_main
 from cloudless.coordinator.assembly import Coordinator
-from cloudless.coordinator.resources.bucket.state import bucket_named
-from cloudless.coordinator.resources.object import commands as c
-from cloudless.coordinator.resources.object.limits import pack_positions
+from cloudless.coordinator.storage.buckets.state import bucket_named
+from cloudless.coordinator.storage.objects import commands as c
+from cloudless.coordinator.storage.objects.limits import pack_positions
 from cloudless.coordinator.tables.view import View
 from cloudless.resources.bucket.usage import BucketUsage
 from cloudless.testing.fabric import InProcessCtlFabric

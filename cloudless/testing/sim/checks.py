@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 
 from cloudless.agent.runtime_api import ContainerState
 from cloudless.config import SchedulerConfig
-from cloudless.coordinator.core.scheduler.eligibility import eligible_nodes
-from cloudless.coordinator.core.scheduler.plan import place
-from cloudless.coordinator.core.scheduler.weights import weights_of
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.workloads import resources, rollouts, runs
+from cloudless.coordinator.workloads.core.records import resources, rollouts, runs
+from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_nodes
+from cloudless.coordinator.workloads.core.scheduler.plan import place
+from cloudless.coordinator.workloads.core.scheduler.weights import weights_of
 from cloudless.core.model import NodeState, ReplicaPhase, WorkloadRecord
 from cloudless.core.spec import WorkloadType
 from cloudless.testing.sim import workloads

@@ -9,9 +9,9 @@ from contextlib import closing
 from typing import Final
 
 from cloudless.coordinator.core import commands
-from cloudless.coordinator.core.replica_deletion import deletion_plan
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store
+from cloudless.coordinator.workloads.core.replica_deletion import deletion_plan
 from cloudless.core.model import Event, RolloutAction
 from cloudless.core.spec import WorkloadSpec, WorkloadType
 from cloudless.errors import CloudlessError, Compacted, FailedPrecondition, WatchLagged

@@ -19,14 +19,14 @@ from cloudless.coordinator.engine.interface import Engine, EngineParts, StateHos
 from cloudless.coordinator.raft.core.model import Configuration, Member, encode_configuration
 from cloudless.coordinator.raft.engine import open_raft
 from cloudless.coordinator.raft.options import RaftOptions
-from cloudless.coordinator.resources.volumesnapshot.controller import volume_loop
-from cloudless.coordinator.rpc.authentication import Authentication, is_superseded
-from cloudless.coordinator.rpc.authorization import Authorization
 from cloudless.coordinator.rpc.call import Call, Signature
+from cloudless.coordinator.rpc.interceptors.authentication import Authentication, is_superseded
+from cloudless.coordinator.rpc.interceptors.authorization import Authorization
 from cloudless.coordinator.rpc.services import sessions as session_service
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.sessions.peer_sessions import RelayStream
 from cloudless.coordinator.store.store import Store
+from cloudless.coordinator.volumes.snapshots.controller import volume_loop
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.coordinator.wal.record import HardState, LogEntry

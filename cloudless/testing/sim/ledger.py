@@ -12,10 +12,10 @@ from itertools import permutations
 from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.coordinator.core import commands
-from cloudless.coordinator.core.assignments import assignments_for
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, snapshot
 from cloudless.coordinator.wal.record import LogEntry, is_internal
+from cloudless.coordinator.workloads.core.assignments import assignments_for
 from cloudless.core.model import Assignment, Event, NodeState
 from cloudless.core.quick import quick_frozen
 from cloudless.testing.sim import checks

@@ -16,15 +16,16 @@ from dataclasses import dataclass
 from typing import Final
 
 from cloudless.config import SchedulerConfig
-from cloudless.coordinator.core import commands, replica_deletion
-from cloudless.coordinator.core.reconcile.replica_groups import must_leave
-from cloudless.coordinator.core.reconcile.rollout import step_of, stepwise, weighed
-from cloudless.coordinator.core.reconcile.targets import bounds
-from cloudless.coordinator.core.scheduler.eligibility import eligible_nodes
-from cloudless.coordinator.core.scheduler.plan import place
-from cloudless.coordinator.core.scheduler.weights import weights_of
+from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State, WorkloadKey, makes_room
-from cloudless.coordinator.core.workloads import resources, rollouts
+from cloudless.coordinator.workloads.core import replica_deletion
+from cloudless.coordinator.workloads.core.reconcile.replica_groups import must_leave
+from cloudless.coordinator.workloads.core.reconcile.rollout import step_of, stepwise, weighed
+from cloudless.coordinator.workloads.core.reconcile.targets import bounds
+from cloudless.coordinator.workloads.core.records import resources, rollouts
+from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_nodes
+from cloudless.coordinator.workloads.core.scheduler.plan import place
+from cloudless.coordinator.workloads.core.scheduler.weights import weights_of
 from cloudless.core.model import NodeState, Replica, ReplicaPhase, RolloutPhase, WorkloadRecord
 from cloudless.core.spec import RolloutStrategy, WorkloadSpec, WorkloadType
 

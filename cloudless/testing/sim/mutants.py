@@ -73,9 +73,9 @@ class Mutant:
     first: int = 0
 
 
-_SERVICE: Final = "coordinator.core.reconcile.service:"
-_RETIRING: Final = "coordinator.core.reconcile.scale_down:"
-_TARGETS: Final = "coordinator.core.reconcile.targets:"
+_SERVICE: Final = "coordinator.workloads.core.reconcile.service:"
+_RETIRING: Final = "coordinator.workloads.core.reconcile.scale_down:"
+_TARGETS: Final = "coordinator.workloads.core.reconcile.targets:"
 
 MUTANTS: Final = (
     Mutant(
@@ -120,7 +120,7 @@ MUTANTS: Final = (
     Mutant(
         "system workloads are replaced everywhere at once",
         "ready, and",
-        "coordinator.core.reconcile.system:_replace_outdated",
+        "coordinator.workloads.core.reconcile.system:_replace_outdated",
         (("if serving <= floor:", "if serving < 0:"),),
         first=1,
     ),
@@ -167,8 +167,8 @@ MUTANTS: Final = (
         "equal priorities make room for each other",
         "makes room for",
         constants=(
-            ("coordinator.core.scheduler.preemption_search", "PRIORITY_GAP", 0),
-            ("coordinator.core.scheduler.nominations", "PRIORITY_GAP", 0),
+            ("coordinator.workloads.core.scheduler.preemption_search", "PRIORITY_GAP", 0),
+            ("coordinator.workloads.core.scheduler.nominations", "PRIORITY_GAP", 0),
             ("coordinator.fsm.apply.plan", "PRIORITY_GAP", 0),
         ),
         profile=_TIGHT,
@@ -189,13 +189,13 @@ MUTANTS: Final = (
     Mutant(
         "successes count twice",
         "replicas reported one",
-        "coordinator.core.workloads.runs:tally",
+        "coordinator.workloads.core.records.runs:tally",
         (("return run.succeeded + succeeded,", "return run.succeeded + 2 * succeeded,"),),
     ),
     Mutant(
         "what runs already is no part of the parallelism",
         "may run",
-        "coordinator.core.reconcile.jobs:_Runs._place",
+        "coordinator.workloads.core.reconcile.jobs:_Runs._place",
         (("free = wanted - held - still", "free = wanted - still"),),
     ),
     Mutant(
@@ -222,14 +222,14 @@ MUTANTS: Final = (
     Mutant(
         "an attachment does not begin a new epoch",
         "two writers of one volume",
-        "coordinator.core.volumes.attachments:attach",
+        "coordinator.volumes.core.attachments:attach",
         (("max(volume.status.epoch, t.index)", "volume.status.epoch"),),
         profile=_VOLUMES,
     ),
     Mutant(
         "a writer on a lost node is taken for stopped",
         "may still run",
-        "coordinator.core.volumes.fencing:may_run",
+        "coordinator.volumes.core.fencing:may_run",
         (("return bool(replica.node_id)", 'return bool(replica.node_id) and replica.status.phase != "Lost"'),),
         profile=_VOLUMES_AWAY,
     ),
@@ -250,28 +250,28 @@ MUTANTS: Final = (
     Mutant(
         "a move does not send what was written after its copy ahead",
         "has lost writes",
-        "coordinator.resources.volumesnapshot.transfers:_send",
+        "coordinator.volumes.snapshots.transfers:_send",
         (("if transfer_of(volume).kind is MOVE:", "if False:"),),
         profile=MOVES,
     ),
     Mutant(
         "a move switches before the new copy is filled",
         "has lost writes",
-        "coordinator.resources.volumesnapshot.rules:may_switch",
+        "coordinator.volumes.snapshots.rules:may_switch",
         (("all(is_filled(state, each)", "all(is_filled(state, each) or transfer_of(each).kind is MOVE"),),
         profile=MOVES,
     ),
     Mutant(
         "replicas are placed in the pause of a move",
         "has lost writes",
-        "coordinator.core.volumes.demand:unusable",
+        "coordinator.volumes.core.demand:unusable",
         (("status.transfer.phase in PAUSED", "status.transfer.phase == 'Stopping'"),),
         profile=MOVES,
     ),
     Mutant(
         "a snapshot commits whatever its epoch",
         "under an old epoch",
-        "coordinator.resources.volumesnapshot.results:is_fenced",
+        "coordinator.volumes.snapshots.results:is_fenced",
         (("status.epoch != capture.epoch", "False"),),
         profile=MOVES,
         first=1,
@@ -279,14 +279,14 @@ MUTANTS: Final = (
     Mutant(
         "a prune keeps only the newest snapshot",
         "was pruned",
-        "coordinator.core.volumes.tasks:jobs_of",
+        "coordinator.volumes.core.tasks:jobs_of",
         (("stored_in(state, name))", "stored_in(state, name)[-1:])"),),
         profile=MOVES,
     ),
     Mutant(
         "a volume that fails over has no lease of its own",
         "fails over while",
-        "coordinator.core.volumes.transfers:with_volume_lease",
+        "coordinator.volumes.core.transfers:with_volume_lease",
         (("if not shortest_ms or", "if True or"),),
         profile=FAILOVERS,
         first=1,
@@ -294,7 +294,7 @@ MUTANTS: Final = (
     Mutant(
         "a failover deletes the old copy",
         "which nobody deleted",
-        "coordinator.resources.volumesnapshot.transfers:_retire",
+        "coordinator.volumes.snapshots.transfers:_retire",
         (("status=status)", "status=status, deleting=keep)"),),
         profile=FAILOVERS,
         first=1,
@@ -302,21 +302,21 @@ MUTANTS: Final = (
     Mutant(
         "a restore seals no repository",
         "followed the restored backup was pruned",
-        "coordinator.core.volumes.snapshots:is_sealed",
+        "coordinator.volumes.core.snapshots:is_sealed",
         (("restored_since(repository.known_at, index)", "False"),),
         profile=RESTORES,
     ),
     Mutant(
         "a restored record keeps its name against a newer copy",
         "after the restore",
-        "coordinator.core.volumes.found_copies:prefer_if_newer",
+        "coordinator.volumes.core.found_copies:prefer_if_newer",
         (("not _is_stale(t, volume, epoch)", "True"),),
         profile=RESTORES,
     ),
     Mutant(
         "a dependency's previous generation counts",
         "did not wait for",
-        "coordinator.core.reconcile.dependencies:_newest",
+        "coordinator.workloads.core.reconcile.dependencies:_newest",
         (("r.generation == record.generation and ", ""),),
         profile=_CHAIN,
         first=3,
@@ -324,7 +324,7 @@ MUTANTS: Final = (
     Mutant(
         "a replica that has finished with a failure is replaced",
         "runs again",
-        "coordinator.core.reconcile.replica_groups:take",
+        "coordinator.workloads.core.reconcile.replica_groups:take",
         (("elif replica.finished and not replica.stopping:", "elif False:"),),
         profile=_CHAIN,
     ),

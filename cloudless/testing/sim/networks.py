@@ -15,7 +15,7 @@ from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.overlay.membership import Membership
 from cloudless.agent.runtime_api import Sandbox, SandboxView
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.resources.service.state import PutService
+from cloudless.coordinator.network.services.state import PutService
 from cloudless.core.model import ReplicaPhase
 from cloudless.core.replacing import replace
 from cloudless.core.service import Service, ServicePort, ServiceSpec

@@ -17,9 +17,9 @@ from typing import TYPE_CHECKING
 
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.resources.repair.state import RequestMaintenance
-from cloudless.coordinator.resources.volume.state import PutVolume
-from cloudless.coordinator.resources.volumesnapshot.commands import DeleteVolumeSnapshot, PutVolumeSnapshot
+from cloudless.coordinator.storage.repair.state import RequestMaintenance
+from cloudless.coordinator.volumes.persistent.state import PutVolume
+from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot, PutVolumeSnapshot
 from cloudless.core.model import AssignedVolume
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata

@@ -6,7 +6,7 @@ from typing import Final
 
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State, WorkloadKey
-from cloudless.coordinator.core.workloads import runs
+from cloudless.coordinator.workloads.core.records import runs
 from cloudless.core.model import JobRun, NodeState, Replica, ReplicaPhase, RunPhase, WorkloadRecord
 from cloudless.core.spec import ConcurrencyPolicy, WorkloadType
 

@@ -8,10 +8,10 @@ from typing import Final
 
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.volumes.transfers import undecided
-from cloudless.coordinator.resources.volume.state import DeleteVolume, PutVolume
-from cloudless.coordinator.resources.volumesnapshot import commands as c
-from cloudless.coordinator.resources.volumesnapshot.transfer_api import TransferVolumeRequest, start_for
+from cloudless.coordinator.volumes.core.transfers import undecided
+from cloudless.coordinator.volumes.persistent.state import DeleteVolume, PutVolume
+from cloudless.coordinator.volumes.snapshots import commands as c
+from cloudless.coordinator.volumes.snapshots.transfer_api import TransferVolumeRequest, start_for
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final
 
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.resources.volumesnapshot.commands import RecordVolumeTask, StartVolumeTransfer
-from cloudless.coordinator.resources.volumesnapshot.key_holders import pruners
+from cloudless.coordinator.volumes.snapshots.commands import RecordVolumeTask, StartVolumeTransfer
+from cloudless.coordinator.volumes.snapshots.key_holders import pruners
 from cloudless.core.volume_tasks import VolumeTask
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase

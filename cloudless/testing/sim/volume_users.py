@@ -12,10 +12,10 @@ from collections.abc import Iterator
 from typing import Final
 
 from cloudless.coordinator.core import commands
-from cloudless.coordinator.core.replica_deletion import deletion_plan
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.workloads import rollouts, runs
-from cloudless.coordinator.resources.volume.state import DeleteVolume, PutVolume
+from cloudless.coordinator.volumes.persistent.state import DeleteVolume, PutVolume
+from cloudless.coordinator.workloads.core.records import rollouts, runs
+from cloudless.coordinator.workloads.core.replica_deletion import deletion_plan
 from cloudless.core import defaults
 from cloudless.core import spec as s
 from cloudless.core.model import ReplicaPhase, RolloutAction, WorkloadRecord

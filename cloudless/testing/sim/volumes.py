@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.resources.volume.state import DeleteVolume
+from cloudless.coordinator.volumes.persistent.state import DeleteVolume
 from cloudless.core.model import AssignedVolume, Replica, ReplicaPhase
 from cloudless.core.replacing import replace
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase

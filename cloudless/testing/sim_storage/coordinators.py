@@ -15,11 +15,11 @@ from cloudless.coordinator.engine.interface import Engine, EngineParts, StateHos
 from cloudless.coordinator.raft.core.model import Configuration, Member, encode_configuration
 from cloudless.coordinator.raft.engine import open_raft
 from cloudless.coordinator.raft.options import RaftOptions
-from cloudless.coordinator.resources.object.cleanup import Cleanup
-from cloudless.coordinator.resources.object.service import Caller, ObjectStore
-from cloudless.coordinator.resources.repair.controller import RepairController
-from cloudless.coordinator.resources.repair.holder_calls import HolderCalls
-from cloudless.coordinator.resources.storagenode.sessions import StorageSessions
+from cloudless.coordinator.storage.holders.sessions import StorageSessions
+from cloudless.coordinator.storage.objects.cleanup import Cleanup
+from cloudless.coordinator.storage.objects.service import Caller, ObjectStore
+from cloudless.coordinator.storage.repair.controller import RepairController
+from cloudless.coordinator.storage.repair.holder_calls import HolderCalls
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.machine import FabricMachine

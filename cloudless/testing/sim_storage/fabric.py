@@ -7,7 +7,7 @@ from typing import Final
 
 from cloudless.api.v1.s3_gateway_pb2 import BucketAccess
 from cloudless.coordinator.core import commands
-from cloudless.coordinator.resources.bucket.grants import GATEWAY_LABEL
+from cloudless.coordinator.storage.buckets.grants import GATEWAY_LABEL
 from cloudless.core.model import DeviceInfo, Feature, JoinToken, NodeState
 from cloudless.core.storage_node import HOLDER_FEATURE, STORAGE_FEATURE
 from cloudless.resources.bucket.model import COLD, BucketSpec, with_defaults

@@ -50,8 +50,8 @@ _LEADERS: Final = replace(
     _CALM, coordinators=3, keys=1, clients=6, think_s=0.1, faults=("isolate_leader",), fault_phase_s=12.0
 )
 _WRITER: Final = "agent.storage.chunks.writer:BlobWriter."
-_OBJECT: Final = "coordinator.resources.object."
-_REPAIR: Final = "coordinator.resources.repair."
+_OBJECT: Final = "coordinator.storage.objects."
+_REPAIR: Final = "coordinator.storage.repair."
 _DISCARDED: Final = "has discarded the recorded copy"
 
 MUTANTS: Final = (

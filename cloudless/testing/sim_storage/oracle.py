@@ -10,8 +10,8 @@ from cloudless.agent.storage.chunks import erasure
 from cloudless.agent.storage.chunks.cipher import name_of
 from cloudless.api.v1.object_pb2 import Blob
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.resources.object.tables import WHOLE
-from cloudless.coordinator.resources.repair import queries
+from cloudless.coordinator.storage.objects.tables import WHOLE
+from cloudless.coordinator.storage.repair import queries
 from cloudless.coordinator.store.store import Store
 from cloudless.testing.checkers import linearizability
 from cloudless.testing.checkers.linearizability import Operation, Register

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
-from cloudless.coordinator.resources.repair.state import RequestMaintenance
+from cloudless.coordinator.storage.repair.state import RequestMaintenance
 from cloudless.errors import FailedPrecondition
 from cloudless.testing.sim_raft import backups
 from cloudless.testing.sim_storage.clients import Clients

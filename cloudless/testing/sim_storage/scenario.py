@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
 from typing import Any, Final, cast
 
-from cloudless.coordinator.resources.repair.state import RequestMaintenance
+from cloudless.coordinator.storage.repair.state import RequestMaintenance
 from cloudless.testing.sim.scenario import listening
 from cloudless.testing.sim_raft.processes import ProcessLoop
 from cloudless.testing.sim_storage import restores

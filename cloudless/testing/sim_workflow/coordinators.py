@@ -7,8 +7,8 @@ import random
 from collections.abc import Sequence
 from typing import Final
 
-from cloudless.coordinator import workflow_loops
-from cloudless.coordinator.resources.run.engine import Engine
+from cloudless.coordinator.workflows import loops as workflow_loops
+from cloudless.coordinator.workflows.runs.engine import Engine
 from cloudless.errors import CloudlessError
 from cloudless.testing.sim_storage.coordinators import StoreHost
 from cloudless.testing.sim_storage.world import World

@@ -8,10 +8,10 @@ from collections import defaultdict
 from contextlib import suppress
 from typing import Final, TypeAlias
 
-from cloudless.coordinator.resources.run.index import WORKER
-from cloudless.coordinator.resources.run.polling import Leased, Poll
-from cloudless.coordinator.resources.runapi import workers
-from cloudless.coordinator.resources.stepjob.reports import end_attempt
+from cloudless.coordinator.workflows.api import workers
+from cloudless.coordinator.workflows.jobs.reports import end_attempt
+from cloudless.coordinator.workflows.runs.index import WORKER
+from cloudless.coordinator.workflows.runs.polling import Leased, Poll
 from cloudless.core.spec import StepAttempt
 from cloudless.core.workflow import events
 from cloudless.core.workflow.graph import Executor

@@ -9,10 +9,10 @@ from collections.abc import Callable, Coroutine, Iterator
 from typing import Any, Final, TypeVar
 
 from cloudless.api.v1 import convert, workflow_pb2
-from cloudless.coordinator.resources.run.decoding import graph_of, version_of
-from cloudless.coordinator.resources.run.engine import Engine
-from cloudless.coordinator.resources.run.records import LiveRun
-from cloudless.coordinator.resources.workflow.state import PutWorkflow
+from cloudless.coordinator.workflows.core.records import LiveRun
+from cloudless.coordinator.workflows.definitions.state import PutWorkflow
+from cloudless.coordinator.workflows.runs.decoding import graph_of, version_of
+from cloudless.coordinator.workflows.runs.engine import Engine
 from cloudless.core.spec import Metadata
 from cloudless.core.workflow import graph
 from cloudless.core.workflow.graph import Node

@@ -9,11 +9,11 @@ from cloudless.coordinator.core.disk_table import DeleteRow, PutRow
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import machine
 from cloudless.coordinator.fsm.snapshot import state_hash
-from cloudless.coordinator.resources.run import tables
-from cloudless.coordinator.resources.run.commands import StoredRun
-from cloudless.coordinator.resources.run.decoding import RunCache, graph_of, version_of
-from cloudless.coordinator.resources.run.records import RUNS, LiveRun, WorkflowVersion
 from cloudless.coordinator.wal.machine import FabricMachine
+from cloudless.coordinator.workflows.core.records import RUNS, LiveRun, WorkflowVersion
+from cloudless.coordinator.workflows.runs import tables
+from cloudless.coordinator.workflows.runs.commands import StoredRun
+from cloudless.coordinator.workflows.runs.decoding import RunCache, graph_of, version_of
 from cloudless.core.workflow.history import HistoryRecord
 from cloudless.testing.checkers.run_invariants import validate
 

@@ -55,7 +55,7 @@ def hunt(mutant: Mutant, *, seeds_max: int) -> Outcome:
 
 
 _CORE: Final = "core.workflow."
-_RUN: Final = "coordinator.resources.run."
+_RUN: Final = "coordinator.workflows.runs."
 
 MUTANTS: Final = (
     Mutant(

@@ -6,10 +6,10 @@ import asyncio
 import itertools
 from typing import Final
 
-from cloudless.coordinator.resources.quota.state import PutQuota
-from cloudless.coordinator.resources.run.engine import Engine
-from cloudless.coordinator.resources.run.records import LiveRun
-from cloudless.coordinator.resources.run.starts import StartRequest
+from cloudless.coordinator.access.quotas.state import PutQuota
+from cloudless.coordinator.workflows.core.records import LiveRun
+from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.starts import StartRequest
 from cloudless.core.spec import Metadata
 from cloudless.errors import ResourceExhausted
 from cloudless.resources.quota.model import QuotaSpec

@@ -9,11 +9,11 @@ from typing import Any, Final
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.snapshot import state_hash
-from cloudless.coordinator.resources.run import tables
-from cloudless.coordinator.resources.run.decoding import graph_of
-from cloudless.coordinator.resources.run.records import WorkflowVersion
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.tables.view import View
+from cloudless.coordinator.workflows.core.records import WorkflowVersion
+from cloudless.coordinator.workflows.runs import tables
+from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.core.workflow.history import Type
 from cloudless.testing.checkers.run_history import check_history
 from cloudless.testing.random_workflows import TECHNICAL_ERROR

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any, Final, cast
 from unittest import mock
 
-from cloudless.coordinator.resources.run.records import LiveRun
+from cloudless.coordinator.workflows.core.records import LiveRun
 from cloudless.core import allowance
 from cloudless.core.workflow import limits
 from cloudless.testing.sim.scenario import listening

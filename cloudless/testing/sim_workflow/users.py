@@ -8,12 +8,12 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import Any, Final, Literal
 
-from cloudless.coordinator.resources.run.engine import Engine
-from cloudless.coordinator.resources.run.starts import StartRequest
-from cloudless.coordinator.resources.runapi import operations, repeats
-from cloudless.coordinator.resources.runapi.retention import Retention
-from cloudless.coordinator.resources.trigger.loop import publish
-from cloudless.coordinator.resources.trigger.messages import Message
+from cloudless.coordinator.workflows.api import operations, repeats
+from cloudless.coordinator.workflows.api.retention import Retention
+from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.starts import StartRequest
+from cloudless.coordinator.workflows.triggers.loop import publish
+from cloudless.coordinator.workflows.triggers.messages import Message
 from cloudless.core.quick import replace
 from cloudless.core.spec import ConcurrencyPolicy
 from cloudless.core.workflow import events

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from msgspec.structs import astuple
 
-from cloudless.coordinator.core.audit import (
+from cloudless.coordinator.access.core.audit import (
     BATCH_MAX,
     CHECKPOINTS,
     LOG_SCHEMA,

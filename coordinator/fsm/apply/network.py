@@ -7,9 +7,9 @@ from typing import Final
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ReportNetwork
-from cloudless.coordinator.core.network.subnets import ENDPOINTS_MAX, SUBNETS_MAX, placed
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.network.core.subnets import ENDPOINTS_MAX, SUBNETS_MAX, placed
 from cloudless.core.model import NodeNetwork, Severity
 from cloudless.core.overlay import subnets
 from cloudless.core.replacing import replace

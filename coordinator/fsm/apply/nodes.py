@@ -12,12 +12,12 @@ from cloudless.coordinator.core.health import online_hours
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.core.workloads import resources
-from cloudless.coordinator.core.workloads.priority import CAPACITY_REDUCED
-from cloudless.coordinator.core.workloads.runs import is_result
 from cloudless.coordinator.fsm.apply.runs import remember_results
 from cloudless.coordinator.fsm.apply.tokens import pattern_admits, usable_token
 from cloudless.coordinator.fsm.apply.volumes import abandon_volumes, check_node_removal
+from cloudless.coordinator.workloads.core.records import resources
+from cloudless.coordinator.workloads.core.records.priority import CAPACITY_REDUCED
+from cloudless.coordinator.workloads.core.records.runs import is_result
 from cloudless.core.labels import is_dns_label, is_label_key, is_label_value
 from cloudless.core.model import JoinToken, Node, NodeState, Replica, ReplicaPhase, Severity, Taint
 from cloudless.core.replacing import replace

@@ -8,26 +8,26 @@ from __future__ import annotations
 
 from typing import Final
 
+from cloudless.coordinator.access.core.quotas.limits import KIND as QUOTA
+from cloudless.coordinator.access.core.quotas.placement import Headroom
 from cloudless.coordinator.core import schemas, versions
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ApplyPlan, PlannedReplica
-from cloudless.coordinator.core.disruption_budgets import Allowance
 from cloudless.coordinator.core.outcome import ApplyResult
-from cloudless.coordinator.core.quotas.limits import KIND as QUOTA
-from cloudless.coordinator.core.quotas.placement import Headroom
-from cloudless.coordinator.core.rebalance import may_replace
 from cloudless.coordinator.core.state import WorkloadKey, spec_of_generation
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.core.volumes import fencing
-from cloudless.coordinator.core.volumes.attachments import attach, attach_obstacle
-from cloudless.coordinator.core.volumes.inventory import has_volumes
-from cloudless.coordinator.core.workloads import resources
-from cloudless.coordinator.core.workloads.port_sharing import can_share, may_share
-from cloudless.coordinator.core.workloads.priority import CAPACITY_REDUCED, PREEMPTED, PRIORITY_GAP
-from cloudless.coordinator.core.workloads.runs import RUN_TYPES, is_result
-from cloudless.coordinator.core.workloads.start_order import DEPENDENCY
 from cloudless.coordinator.fsm.apply.rollouts import record_progress, roll_back
 from cloudless.coordinator.fsm.apply.runs import check_stops, expire, may_place, take_runs
+from cloudless.coordinator.volumes.core import fencing
+from cloudless.coordinator.volumes.core.attachments import attach, attach_obstacle
+from cloudless.coordinator.volumes.core.inventory import has_volumes
+from cloudless.coordinator.workloads.core.disruption_budgets import Allowance
+from cloudless.coordinator.workloads.core.rebalance import may_replace
+from cloudless.coordinator.workloads.core.records import resources
+from cloudless.coordinator.workloads.core.records.port_sharing import can_share, may_share
+from cloudless.coordinator.workloads.core.records.priority import CAPACITY_REDUCED, PREEMPTED, PRIORITY_GAP
+from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES, is_result
+from cloudless.coordinator.workloads.core.records.start_order import DEPENDENCY
 from cloudless.core.labels import is_dns_label
 from cloudless.core.model import (
     FilterRejection,

@@ -9,7 +9,7 @@ from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ReportedReplica, ReportReplicas
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.core.workloads import resources, runs
+from cloudless.coordinator.workloads.core.records import resources, runs
 from cloudless.core.model import Replica, ReplicaPhase, ReplicaStatus, Severity
 from cloudless.core.replacing import replace
 from cloudless.errors import NotFound

@@ -13,9 +13,9 @@ from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ControlRollout
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.core.workloads import rollouts
 from cloudless.coordinator.fsm.apply.admission import check_admission
 from cloudless.coordinator.fsm.apply.workloads import revert_workload
+from cloudless.coordinator.workloads.core.records import rollouts
 from cloudless.core.model import (
     RolloutAction,
     RolloutPhase,

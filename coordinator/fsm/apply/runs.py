@@ -15,8 +15,8 @@ from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ApplyPlan, DeleteWorkload, PlannedReplica, StartRun
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.core.workloads import runs
 from cloudless.coordinator.fsm.apply.workloads import delete_workload
+from cloudless.coordinator.workloads.core.records import runs
 from cloudless.core.model import JobRun, Replica, ReplicaPhase, RunPhase, Severity, WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.spec import ConcurrencyPolicy, WorkloadType

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.coordinator.core import rbac as roles
+from cloudless.coordinator.access.core import rbac as roles
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import PutUser, RevokeUser
 from cloudless.coordinator.core.outcome import ApplyResult

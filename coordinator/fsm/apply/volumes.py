@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import Final
 
+from cloudless.coordinator.access.core.quotas.limits import storage_excess
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ReportVolumes, VolumeGrowth
 from cloudless.coordinator.core.outcome import ApplyResult
-from cloudless.coordinator.core.quotas.limits import storage_excess
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.core.volumes import found_copies, table
-from cloudless.coordinator.core.volumes.inventory import free_bytes, holders, holds_data, is_unfilled, volumes_on
-from cloudless.coordinator.core.volumes.reports import is_well_formed, may_record
-from cloudless.coordinator.core.volumes.table import TABLE
+from cloudless.coordinator.volumes.core import found_copies, table
+from cloudless.coordinator.volumes.core.inventory import free_bytes, holders, holds_data, is_unfilled, volumes_on
+from cloudless.coordinator.volumes.core.reports import is_well_formed, may_record
+from cloudless.coordinator.volumes.core.table import TABLE
 from cloudless.core.labels import is_dns_label, is_dns_name
 from cloudless.core.model import Node, Severity, VolumeObservation, VolumePresence
 from cloudless.core.replacing import replace

@@ -19,11 +19,11 @@ from cloudless.coordinator.core.commands import (
     RestartWorkload,
     ScaleWorkload,
 )
-from cloudless.coordinator.core.generations import announce_rollout, next_generation
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
-from cloudless.coordinator.core.workloads import resources, rollouts, runs
 from cloudless.coordinator.fsm.apply.admission import check_admission
+from cloudless.coordinator.workloads.core.generations import announce_rollout, next_generation
+from cloudless.coordinator.workloads.core.records import resources, rollouts, runs
 from cloudless.core import image_volumes
 from cloudless.core.labels import is_dns_label
 from cloudless.core.model import ReplicaPhase, Severity, WorkloadRecord, WorkloadRevision

@@ -14,10 +14,10 @@ from cryptography import x509
 from cloudless.api.v1 import control_pb2
 from cloudless.console.host import Api
 from cloudless.coordinator.rpc.access import API, DEFAULT_NAMESPACE
-from cloudless.coordinator.rpc.authentication import Authentication
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.gateway import inner_calls
 from cloudless.coordinator.rpc.gateway.context import HttpContext
+from cloudless.coordinator.rpc.interceptors.authentication import Authentication
 from cloudless.coordinator.rpc.pipeline import Pipeline
 from cloudless.coordinator.rpc.registry import METHODS
 from cloudless.coordinator.rpc.sources import peer_name

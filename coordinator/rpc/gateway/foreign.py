@@ -24,10 +24,11 @@ from aiohttp import web
 from google.protobuf.message import Message
 
 from cloudless import work_pool
+from cloudless.coordinator.core import subsystems
 from cloudless.coordinator.rpc.access import API
-from cloudless.coordinator.rpc.authentication import Authentication
 from cloudless.coordinator.rpc.gateway import bodies, inner_calls
 from cloudless.coordinator.rpc.gateway.context import HttpContext
+from cloudless.coordinator.rpc.interceptors.authentication import Authentication
 from cloudless.coordinator.rpc.pipeline import Pipeline
 from cloudless.coordinator.rpc.registry import METHODS
 from cloudless.core import bounded_json
@@ -38,8 +39,8 @@ from cloudless.transcoding.statuses import REFUSAL_HEADERS, status_of
 
 log = structlog.get_logger(__name__)
 
-# Each serves the paths below /NAME/, and has the module `coordinator.resources.NAME.routes` with an `API`.
-PACKAGES: Final[tuple[str, ...]] = ("airflow", "camunda")
+# The module that serves the paths below /NAME/, by that name.
+PACKAGES: Final = {module.split(".")[-2]: module for module in subsystems.module_names("routes")}
 JSON: Final = "application/json"
 _ANONYMOUS_BYTES_MAX: Final = 8192
 _STRICT: Final = json.JSONEncoder(ensure_ascii=False, allow_nan=False)
@@ -85,7 +86,7 @@ def api_at(path: str) -> ForeignApi | None:
 
 @cache
 def load(name: str) -> ForeignApi:
-    api: ForeignApi = importlib.import_module(f"cloudless.coordinator.resources.{name}.routes").API
+    api: ForeignApi = importlib.import_module(PACKAGES[name]).API
     return api
 
 

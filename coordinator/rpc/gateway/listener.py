@@ -25,13 +25,13 @@ from google.protobuf.message import Message
 from cloudless.console.server import Console
 from cloudless.coordinator.rpc import addresses
 from cloudless.coordinator.rpc.access import LOGIN
-from cloudless.coordinator.rpc.authentication import Authentication
 from cloudless.coordinator.rpc.call import Unread
 from cloudless.coordinator.rpc.gateway.bodies import LARGE_BYTES, WITHOUT_BODY, filled
 from cloudless.coordinator.rpc.gateway.context import HttpContext
 from cloudless.coordinator.rpc.gateway.foreign import ForeignGateway, api_at
 from cloudless.coordinator.rpc.gateway.manifests import YAML, warning_headers
 from cloudless.coordinator.rpc.gateway.routes import find
+from cloudless.coordinator.rpc.interceptors.authentication import Authentication
 from cloudless.coordinator.rpc.pipeline import Pipeline
 from cloudless.coordinator.rpc.probation import Probation
 from cloudless.coordinator.rpc.registry import METHODS

@@ -14,11 +14,11 @@ from typing import Any, Final
 import structlog
 
 from cloudless import work_pool
+from cloudless.coordinator.access.core.policy.admission import Denied, admitted
+from cloudless.coordinator.access.core.policy.messages import told
+from cloudless.coordinator.access.core.rbac import EVERYWHERE, highest
 from cloudless.coordinator.core.commands import RecordEvent
-from cloudless.coordinator.core.policy.admission import Denied, admitted
-from cloudless.coordinator.core.policy.messages import told
 from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
-from cloudless.coordinator.core.rbac import EVERYWHERE, highest
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.backend import Backend, write_id
 from cloudless.coordinator.rpc.call import Principal, current

@@ -11,9 +11,9 @@ import structlog
 
 from cloudless.api.v1 import audit_pb2
 from cloudless.api.v1.convert import to_proto
-from cloudless.coordinator.audit import queries
-from cloudless.coordinator.core.audit import RECORDS, ResetAudit
-from cloudless.coordinator.core.rbac import EVERYWHERE
+from cloudless.coordinator.access.audit import queries
+from cloudless.coordinator.access.core.audit import RECORDS, ResetAudit
+from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.rpc.access import (
     CERTIFIED_ADMIN,
     CLUSTER_ADMIN,

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from cloudless.api.v1 import auth_pb2
-from cloudless.coordinator.core.rbac import EVERYWHERE
+from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.rpc.access import ANY_USER, API, LOGIN, Rule, Scope, described, namespace_or_default
 from cloudless.coordinator.rpc.backend import refuse_violations, required
 from cloudless.coordinator.rpc.call import Principal, current

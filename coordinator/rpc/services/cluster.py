@@ -22,7 +22,6 @@ from cloudless.coordinator.backup.create import Backups
 from cloudless.coordinator.cluster.join import read_identity
 from cloudless.coordinator.core.commands import CreateToken, RecordEvent, RemoveCoordinator
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.views import workload_status
 from cloudless.coordinator.engine.interface import EngineStatus, MemberStatus
 from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.coordinator.rpc.access import CERTIFIED_ADMIN, CLUSTER_ADMIN, Rule
@@ -30,6 +29,7 @@ from cloudless.coordinator.rpc.backend import Backend, derived_id, refuse_violat
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import LOCAL, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.validation import coordinator_violations
+from cloudless.coordinator.workloads.core.views import workload_status
 from cloudless.core.model import Coordinator, JoinToken, NodeState, Severity
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
 from cloudless.identity.channel import CONSISTENCY_METADATA, STALE

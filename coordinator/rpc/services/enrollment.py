@@ -19,9 +19,9 @@ from cloudless.coordinator.fsm.apply.coordinators import admitting_coordinator_t
 from cloudless.coordinator.fsm.apply.nodes import admitting_token
 from cloudless.coordinator.fsm.apply.tokens import approving_token
 from cloudless.coordinator.rpc.access import OPEN
-from cloudless.coordinator.rpc.authentication import REFUSED
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import note_for_audit
+from cloudless.coordinator.rpc.interceptors.authentication import REFUSED
 from cloudless.coordinator.rpc.method import WRITE, Method, Servicer
 from cloudless.coordinator.rpc.services.authority import reissue
 from cloudless.coordinator.rpc.services.users import ISSUED

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.api.v1.convert import to_proto
-from cloudless.coordinator.core.rbac import EVERYWHERE
+from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import in_filter, namespace_or_default, view_visible
 from cloudless.coordinator.rpc.backend import Backend

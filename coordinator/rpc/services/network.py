@@ -10,9 +10,9 @@ from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2, session_pb2
 from cloudless.api.v1.convert import to_proto
-from cloudless.coordinator.core.network import ping_targets
-from cloudless.coordinator.core.network.ping_targets import Destination
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.network.core import ping_targets
+from cloudless.coordinator.network.core.ping_targets import Destination
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.backend import Backend, required

@@ -11,8 +11,6 @@ from cloudless.api.v1 import control_pb2
 from cloudless.api.v1.convert import fill, from_proto
 from cloudless.coordinator.core.commands import RemoveNode, UpdateNode
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.views import node_reserved
-from cloudless.coordinator.core.volumes import at_stake
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import CLUSTER_ADMIN, CLUSTER_VIEWER
 from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
@@ -22,6 +20,8 @@ from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.services.network import BetweenNodes, find_node
 from cloudless.coordinator.rpc.services.stakes import refuse_erasure, stakes_of
 from cloudless.coordinator.rpc.validation import node_violations
+from cloudless.coordinator.volumes.core import at_stake
+from cloudless.coordinator.workloads.core.views import node_reserved
 from cloudless.core.model import Node, Taint
 
 NOT_CONNECTED_MS = -1

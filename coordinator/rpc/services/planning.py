@@ -13,12 +13,7 @@ from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.core.commands import Command, PutWorkload
 from cloudless.coordinator.core.health.online_hours import likely_online
-from cloudless.coordinator.core.scheduler.plan import place
-from cloudless.coordinator.core.scheduler.score import Weights
-from cloudless.coordinator.core.scheduler.suggestions import would_fit_if
-from cloudless.coordinator.core.scheduler.weights import weights_of
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.volumes import at_stake
 from cloudless.coordinator.fsm.dry_run import Forecast, WhatIf
 from cloudless.coordinator.fsm.registry import COMMANDS
 from cloudless.coordinator.rpc import listing
@@ -38,6 +33,11 @@ from cloudless.coordinator.rpc.request_reading import read
 from cloudless.coordinator.rpc.services.admission import Admissions
 from cloudless.coordinator.rpc.services.stakes import forecast_stakes
 from cloudless.coordinator.rpc.services.workloads import BATCH_MAX, puts_of
+from cloudless.coordinator.volumes.core import at_stake
+from cloudless.coordinator.workloads.core.scheduler.plan import place
+from cloudless.coordinator.workloads.core.scheduler.score import Weights
+from cloudless.coordinator.workloads.core.scheduler.suggestions import would_fit_if
+from cloudless.coordinator.workloads.core.scheduler.weights import weights_of
 from cloudless.core import defaults
 from cloudless.core.model import Node, NodeState, NodeUsage, Replica, WorkloadRecord
 from cloudless.core.spec import Metadata

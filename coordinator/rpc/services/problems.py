@@ -11,7 +11,7 @@ from typing import Any, Final
 from google.protobuf.message_factory import GetMessageClass
 
 from cloudless.api.v1 import control_pb2, problem_pb2
-from cloudless.coordinator.core.rbac import EVERYWHERE
+from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.rpc.access import in_filter, namespace_or_default, view_visible
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current

@@ -14,11 +14,11 @@ import structlog
 
 from cloudless.api.v1 import session_pb2
 from cloudless.coordinator.core.commands import RenewCertificate
-from cloudless.coordinator.core.network import tunnel_access
+from cloudless.coordinator.network.core import tunnel_access
 from cloudless.coordinator.rpc.access import AGENT
-from cloudless.coordinator.rpc.authentication import is_superseded
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.rpc.interceptors.authentication import is_superseded
 from cloudless.coordinator.rpc.method import LOCAL, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.services.logs_exec import beside, raise_failure, received
 from cloudless.coordinator.rpc.services.port_forward_cp import carry_port, started

@@ -8,15 +8,15 @@ from typing import Any, Final
 
 from cloudless.api.v1 import session_pb2
 from cloudless.coordinator.core import commands
-from cloudless.coordinator.core.scheduler.weights import weights_of
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.volumes import at_stake
-from cloudless.coordinator.core.volumes.at_stake import Reports, Stake
-from cloudless.coordinator.core.workloads.resources import template_of
 from cloudless.coordinator.fsm.dry_run import Forecast, WhatIf
 from cloudless.coordinator.fsm.registry import TABLES
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.services.usage import ask_nodes
+from cloudless.coordinator.volumes.core import at_stake
+from cloudless.coordinator.volumes.core.at_stake import Reports, Stake
+from cloudless.coordinator.workloads.core.records.resources import template_of
+from cloudless.coordinator.workloads.core.scheduler.weights import weights_of
 from cloudless.core.model import Replica, RolloutAction
 from cloudless.errors import CloudlessError
 

@@ -13,22 +13,22 @@ from typing import Any, Final
 from cloudless.api.v1 import control_pb2, spec_pb2, types_pb2
 from cloudless.api.v1.convert import decode, encode, fill, from_proto, to_proto
 from cloudless.coordinator.core import schemas, versions
-from cloudless.coordinator.core.autoscaling.targets import with_autoscaled_count
 from cloudless.coordinator.core.commands import EXISTS, DeleteWorkload, PutWorkload, RestartWorkload, ScaleWorkload
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.core.views import workload_view
-from cloudless.coordinator.core.workloads.resources import template_of
-from cloudless.coordinator.core.workloads.start_order import waves
 from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import namespace_or_default
-from cloudless.coordinator.rpc.audit import record_refusal
 from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import WORKLOADS
+from cloudless.coordinator.rpc.interceptors.audit import record_refusal
 from cloudless.coordinator.rpc.request_reading import read
 from cloudless.coordinator.rpc.services.admission import Admissions
 from cloudless.coordinator.rpc.services.stakes import refuse_erasure
+from cloudless.coordinator.workloads.core.autoscaling.targets import with_autoscaled_count
+from cloudless.coordinator.workloads.core.records.resources import template_of
+from cloudless.coordinator.workloads.core.records.start_order import waves
+from cloudless.coordinator.workloads.core.views import workload_view
 from cloudless.core import defaults, image_volumes, stored_defaults, validation
 from cloudless.core.labels import COMPOSE_SERVICE, NAME_LENGTH_MAX, is_dns_label
 from cloudless.core.model import Workload, WorkloadRecord

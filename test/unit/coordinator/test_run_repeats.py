@@ -2,7 +2,7 @@
 
 import pytest
 
-from cloudless.coordinator.resources.runapi import repeats
+from cloudless.coordinator.workflows.api import repeats
 from cloudless.errors import FailedPrecondition
 
 

@@ -24,7 +24,7 @@ from cloudless.agent.images.simplesigning import (
 )
 from cloudless.agent.images.trust import Trust
 from cloudless.config import RegistriesConfig
-from cloudless.coordinator.core.policy.rules import policy_violations
+from cloudless.coordinator.access.core.policy.rules import policy_violations
 from cloudless.core.model import SignatureDemand
 from cloudless.core.policy import PolicyEffect, PolicyMatch, PolicyRule, PolicySpec, SignatureCondition
 from cloudless.core.signatures import BadKey, public_key

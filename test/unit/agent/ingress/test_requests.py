@@ -14,7 +14,7 @@ import aiohttp
 import grpc
 
 from cloudless.api.v1.ingress_table_pb2 import IngressCertificate, IngressChallenge, IngressUser, IngressUserList
-from cloudless.coordinator.resources.ingress.table import routes_message
+from cloudless.coordinator.network.ingress.table import routes_message
 from cloudless.core.service import SessionAffinity
 from cloudless.resources.ingress.model import IngressRule, IngressSpec
 from cloudless.testing.certificates import self_signed

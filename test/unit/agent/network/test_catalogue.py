@@ -10,7 +10,7 @@ import pytest
 from cloudless.agent.network import catalogue as copied
 from cloudless.agent.network.catalogue import CatalogueCopy
 from cloudless.api.v1 import session_pb2
-from cloudless.coordinator.resources.service.state import DeleteService, PutService
+from cloudless.coordinator.network.services.state import DeleteService, PutService
 from cloudless.coordinator.sessions import service_catalog as told
 from cloudless.core.service import Service, ServiceBackend, ServicePort, ServiceSpec
 from cloudless.core.service_rules import with_defaults

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from cloudless.agent.overlay.nat_discovery import Outside
-from cloudless.coordinator.relay import RelayPort
+from cloudless.coordinator.network.relay import RelayPort
 from cloudless.core.overlay import paths, relay, stun
 from cloudless.core.overlay.relay import Relay
 from cloudless.core.overlay.stun import Message

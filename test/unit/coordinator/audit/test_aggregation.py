@@ -7,8 +7,8 @@ from collections.abc import Callable
 
 import pytest
 
-from cloudless.coordinator.audit import aggregation
-from cloudless.coordinator.audit.aggregation import Failures, Repeats
+from cloudless.coordinator.access.audit import aggregation
+from cloudless.coordinator.access.audit.aggregation import Failures, Repeats
 from cloudless.core.audit import AuditRecord
 
 HOUR_MS = 3_600_000

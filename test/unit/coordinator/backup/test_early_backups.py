@@ -15,9 +15,9 @@ from cloudless.coordinator.backup.schedule import ScheduledBackups
 from cloudless.coordinator.cluster.join import read_identity
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.snapshot import state_hash
-from cloudless.coordinator.resources.configmap.state import PutConfigMap
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
+from cloudless.coordinator.workloads.config_maps.state import PutConfigMap
 from cloudless.core.spec import Metadata
 from cloudless.identity.ca import CertificateAuthority
 from cloudless.identity.tokens import TokenSigner

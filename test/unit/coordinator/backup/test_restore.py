@@ -20,6 +20,8 @@ from cloudless import backup, recovery
 from cloudless.backup import BackupInfo, BackupWriter
 from cloudless.clock import SystemClock
 from cloudless.config import CoordinatorConfig, IdentityConfig, StoreConfig
+from cloudless.coordinator.access.secrets import proposals
+from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.backup import create as backups
 from cloudless.coordinator.backup import restore
 from cloudless.coordinator.cluster.join import read_identity
@@ -27,8 +29,6 @@ from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.snapshot import state_hash
-from cloudless.coordinator.resources.secret import proposals
-from cloudless.coordinator.resources.secret.encryption import Envelope
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.inspect import fabric_inspector
 from cloudless.coordinator.wal.machine import FabricMachine

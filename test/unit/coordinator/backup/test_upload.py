@@ -24,7 +24,7 @@ from cloudless.coordinator.backup.directory import RESTORED_FILE
 from cloudless.coordinator.backup.restore import restore
 from cloudless.coordinator.backup.schedule import ScheduledBackups
 from cloudless.coordinator.cluster.join import read_identity
-from cloudless.coordinator.resources.repair.state import RequestMaintenance
+from cloudless.coordinator.storage.repair.state import RequestMaintenance
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.errors import CloudlessError, Corrupt, InvalidArgument

@@ -4,11 +4,11 @@ import dataclasses
 
 import pytest
 
-from cloudless.coordinator.core.assignments import assignments_for, nodes_to_tell
+from cloudless.coordinator.access.core.policy.signing import refusals
+from cloudless.coordinator.access.policies.state import PutPolicy
 from cloudless.coordinator.core.commands import ReportedReplica
 from cloudless.coordinator.core.outcome import Change
-from cloudless.coordinator.core.policy.signing import refusals
-from cloudless.coordinator.resources.policy.state import PutPolicy
+from cloudless.coordinator.workloads.core.assignments import assignments_for, nodes_to_tell
 from cloudless.core.model import ContainerStatus, ReplicaPhase, ReplicaStatus, SignatureDemand
 from cloudless.core.policy import (
     PolicyEffect,

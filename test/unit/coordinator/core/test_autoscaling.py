@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.autoscaling.behavior import History, rate_limited, stabilized
-from cloudless.coordinator.core.autoscaling.decision import Sample, decide, is_news
-from cloudless.coordinator.core.autoscaling.recommendation import Reading, recommend
-from cloudless.coordinator.core.autoscaling.targets import why_inactive, with_autoscaled_count
-from cloudless.coordinator.resources.autoscaler.state import PutAutoscaler
+from cloudless.coordinator.workloads.autoscalers.state import PutAutoscaler
+from cloudless.coordinator.workloads.core.autoscaling.behavior import History, rate_limited, stabilized
+from cloudless.coordinator.workloads.core.autoscaling.decision import Sample, decide, is_news
+from cloudless.coordinator.workloads.core.autoscaling.recommendation import Reading, recommend
+from cloudless.coordinator.workloads.core.autoscaling.targets import why_inactive, with_autoscaled_count
 from cloudless.core.spec import Metadata, ResourceAmounts, Rollout, WorkloadType
 from cloudless.resources.autoscaler.model import (
     Autoscaler,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cloudless.coordinator.core import rbac
+from cloudless.coordinator.access.core import rbac
 from cloudless.core.model import Role, RoleBinding, User
 
 VIEW, OPERATE, ADMIN = Role.VIEWER, Role.OPERATOR, Role.ADMIN

@@ -3,7 +3,7 @@
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.views import workload_view
+from cloudless.coordinator.workloads.core.views import workload_view
 from cloudless.core.model import ReplicaPhase, WorkloadPhase
 from cloudless.core.spec import Schedule
 from cloudless.testing.fakes.fabric_model import NAMESPACE

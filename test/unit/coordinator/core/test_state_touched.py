@@ -1,9 +1,9 @@
 """What a state says of what changed since an earlier one."""
 
 from cloudless.coordinator.core import state as states
-from cloudless.coordinator.core.scheduler.table import nodes_of
 from cloudless.coordinator.core.state import State, touched_since
 from cloudless.coordinator.fsm.snapshot_builder import StateBuilder
+from cloudless.coordinator.workloads.core.scheduler.table import nodes_of
 from cloudless.core.model import Node, Replica, ReplicaPhase, ReplicaStatus, WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata, ResourceAmounts

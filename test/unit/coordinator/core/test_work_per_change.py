@@ -4,19 +4,19 @@ import sys
 
 import pytest
 
+from cloudless.coordinator.access.core.quotas.usage import namespace_use
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.assignments import nodes_to_tell
-from cloudless.coordinator.core.quotas.usage import namespace_use
-from cloudless.coordinator.core.reconcile import plan_builder
-from cloudless.coordinator.core.reconcile.workload import reconcile
-from cloudless.coordinator.core.scheduler import Weights, columns, place, score
-from cloudless.coordinator.core.scheduler.explain import NODE_IDS_BRIEF
-from cloudless.coordinator.core.scheduler.table import Usages, table_of
 from cloudless.coordinator.core.schemas import SCHEMA
-from cloudless.coordinator.core.views import workload_status
 from cloudless.coordinator.fsm import machine
 from cloudless.coordinator.fsm.log_entry import Entry, encode
 from cloudless.coordinator.fsm.snapshot_builder import StateBuilder
+from cloudless.coordinator.workloads.core.assignments import nodes_to_tell
+from cloudless.coordinator.workloads.core.reconcile import plan_builder
+from cloudless.coordinator.workloads.core.reconcile.workload import reconcile
+from cloudless.coordinator.workloads.core.scheduler import Weights, columns, place, score
+from cloudless.coordinator.workloads.core.scheduler.explain import NODE_IDS_BRIEF
+from cloudless.coordinator.workloads.core.scheduler.table import Usages, table_of
+from cloudless.coordinator.workloads.core.views import workload_status
 from cloudless.core.model import Node, NodeReliability, NodeState, NodeUsage
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata, Placement, SpreadConstraint

@@ -3,9 +3,9 @@
 import pytest
 
 from cloudless.coordinator.core.commands import PutWorkload, UpdateNode
-from cloudless.coordinator.core.scheduler.score import Weights
 from cloudless.coordinator.fsm import dry_run
 from cloudless.coordinator.fsm.dry_run import Outlook, WhatIf
+from cloudless.coordinator.workloads.core.scheduler.score import Weights
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata, Placement, Rollout, RolloutStrategy, SpreadConstraint
 from cloudless.errors import NotFound, ResourceExhausted

@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from cloudless.coordinator.raft.name_resolution import Lookup
+from cloudless.coordinator.raft.network.name_resolution import Lookup
 
 FOUND = [(socket.AF_INET, socket.SOCK_STREAM, 6, "", ("192.0.2.1", 8444))] * 2
 

@@ -6,7 +6,6 @@ import pytest
 from hypothesis import given, settings
 
 from cloudless.api.v1 import raft_pb2 as pb
-from cloudless.coordinator.raft import wire
 from cloudless.coordinator.raft.core import messages as m
 from cloudless.coordinator.raft.link import (
     AnyMessage,
@@ -16,6 +15,7 @@ from cloudless.coordinator.raft.link import (
     Forwarded,
     ForwardResult,
 )
+from cloudless.coordinator.raft.network import wire
 from cloudless.coordinator.wal.record import LogEntry
 from cloudless.testing.missing import missing
 from cloudless.testing.raft.messages import any_message

@@ -6,7 +6,8 @@ from unittest import mock
 
 import pytest
 
-from cloudless.coordinator.rpc import failure_limit, probation
+from cloudless.coordinator.rpc import probation
+from cloudless.coordinator.rpc.interceptors import failure_limit
 from cloudless.errors import ResourceExhausted
 from cloudless.testing.coordinator import eventually
 

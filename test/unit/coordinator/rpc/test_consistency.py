@@ -10,8 +10,8 @@ import pytest
 
 from cloudless.coordinator.rpc.access import API
 from cloudless.coordinator.rpc.call import Call, Principal, Signature
-from cloudless.coordinator.rpc.consistency import Consistency
-from cloudless.coordinator.rpc.member_hints import Learning
+from cloudless.coordinator.rpc.interceptors.consistency import Consistency
+from cloudless.coordinator.rpc.interceptors.member_hints import Learning
 from cloudless.coordinator.rpc.method import READ
 from cloudless.coordinator.rpc.registry import METHODS
 from cloudless.errors import (

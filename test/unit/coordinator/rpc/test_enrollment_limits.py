@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from cloudless.coordinator.rpc.call import Call, Signature
-from cloudless.coordinator.rpc.enrollment_limits import Fairness
+from cloudless.coordinator.rpc.interceptors.enrollment_limits import Fairness
 from cloudless.coordinator.rpc.sources import source_of
 from cloudless.errors import Unavailable
 

@@ -18,10 +18,10 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from prometheus_client import REGISTRY
 
 from cloudless.api.v1 import control_pb2
-from cloudless.coordinator.rpc import observation
 from cloudless.coordinator.rpc.call import Call, Signature, current
-from cloudless.coordinator.rpc.deadlines import Deadlines
-from cloudless.coordinator.rpc.observation import Observation, valid_request_id
+from cloudless.coordinator.rpc.interceptors import observation
+from cloudless.coordinator.rpc.interceptors.deadlines import Deadlines
+from cloudless.coordinator.rpc.interceptors.observation import Observation, valid_request_id
 from cloudless.coordinator.rpc.pipeline import UNKNOWN_METHOD, Pipeline
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.errors import BY_CODE, Conflict, InvalidArgument, Unavailable

@@ -12,13 +12,13 @@ from cloudless.api.v1.types_pb2 import DeviceInfo as DeviceMessage
 from cloudless.api.v1.types_pb2 import NodeUsage as UsageMessage
 from cloudless.api.v1.types_pb2 import ReplicaStatus as StatusMessage
 from cloudless.config import SessionConfig
+from cloudless.coordinator.access.policies.state import DeletePolicy, PutPolicy
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.etcd.layout import APPEND_BYTES_MAX
 from cloudless.coordinator.fsm import log_entry
-from cloudless.coordinator.resources.networkpolicy.state import PutNetworkPolicy
-from cloudless.coordinator.resources.policy.state import DeletePolicy, PutPolicy
-from cloudless.coordinator.resources.service.state import PutService
+from cloudless.coordinator.network.policies.state import PutNetworkPolicy
+from cloudless.coordinator.network.services.state import PutService
 from cloudless.coordinator.sessions.egress_events import EVERY_MS
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.store.store import Store

@@ -6,7 +6,7 @@ import contextlib
 import pytest
 
 from cloudless.api.v1 import session_pb2 as pb
-from cloudless.coordinator.core.network import image_access
+from cloudless.coordinator.network.core import image_access
 from cloudless.coordinator.sessions import image_peers
 from cloudless.coordinator.sessions.image_peers import Neighbours
 from cloudless.core.model import NodeUsage

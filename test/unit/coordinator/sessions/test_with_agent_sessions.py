@@ -17,7 +17,7 @@ from cloudless.agent.state.status import ReportBook
 from cloudless.config import SessionConfig
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.health.heartbeat_interval import Cause, Load, fabric_interval, node_interval_ms
-from cloudless.coordinator.resources.service.state import DeleteService, PutService
+from cloudless.coordinator.network.services.state import DeleteService, PutService
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine

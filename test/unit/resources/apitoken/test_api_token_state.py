@@ -2,11 +2,12 @@ from itertools import combinations, product
 
 import pytest
 
-from cloudless.coordinator.core import rbac, schemas
+from cloudless.coordinator.access.api_tokens import state as tokens
+from cloudless.coordinator.access.api_tokens.state import ApiToken, CreateApiToken
+from cloudless.coordinator.access.core import rbac
+from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine
-from cloudless.coordinator.resources.apitoken import state as tokens
-from cloudless.coordinator.resources.apitoken.state import ApiToken, CreateApiToken
 from cloudless.core.model import Role, RoleBinding, User
 from cloudless.observe import log
 

@@ -20,11 +20,11 @@ from cloudless.api.v1 import (
     secret_pb2,
     secret_pb2_grpc,
 )
+from cloudless.coordinator.access.secrets import resealing
+from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.access.secrets.master_keys import keys_of
 from cloudless.coordinator.core.commands import RevokeUser, UpdateNode
-from cloudless.coordinator.resources.bucket import grants, keys, sealing
-from cloudless.coordinator.resources.secret import resealing
-from cloudless.coordinator.resources.secret.encryption import Envelope
-from cloudless.coordinator.resources.secret.master_keys import keys_of
+from cloudless.coordinator.storage.buckets import grants, keys, sealing
 from cloudless.core.bucket_access import GATEWAY_LABEL
 from cloudless.core.master_key import SealedKey
 from cloudless.core.model import Role

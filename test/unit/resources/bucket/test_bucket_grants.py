@@ -3,11 +3,11 @@
 import pytest
 
 from cloudless.api.v1.s3_gateway_pb2 import BucketAccess
+from cloudless.coordinator.access.api_tokens.state import ApiToken, CreateApiToken, RevokeApiToken
+from cloudless.coordinator.access.secrets.master_keys import BeginRotation
 from cloudless.coordinator.core.commands import DeleteWorkload, PutUser, RevokeUser, UpdateNode
-from cloudless.coordinator.resources.apitoken.state import ApiToken, CreateApiToken, RevokeApiToken
-from cloudless.coordinator.resources.bucket import grants, keys
-from cloudless.coordinator.resources.bucket.state import ConfigureBucket, DeleteBucket
-from cloudless.coordinator.resources.secret.master_keys import BeginRotation
+from cloudless.coordinator.storage.buckets import grants, keys
+from cloudless.coordinator.storage.buckets.state import ConfigureBucket, DeleteBucket
 from cloudless.core.master_key import SealedKey
 from cloudless.core.model import Feature, Role, RoleBinding, User
 from cloudless.core.replacing import replace

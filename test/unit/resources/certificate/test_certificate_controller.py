@@ -13,13 +13,13 @@ from cryptography.x509.verification import PolicyBuilder, Store
 from cloudless.api.v1 import authority_pb2, authority_pb2_grpc
 from cloudless.clock import SystemClock
 from cloudless.config.acme import AcmeConfig
+from cloudless.coordinator.access.secrets import proposals
+from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.access.secrets.state import DeleteSecret
 from cloudless.coordinator.core.commands import ReportNode, UpdateNode
-from cloudless.coordinator.resources.certificate import serving
-from cloudless.coordinator.resources.ingress.issuance.acme_client import AcmeClient, AcmeFailure
-from cloudless.coordinator.resources.ingress.state import DeleteIngress, PutIngress
-from cloudless.coordinator.resources.secret import proposals
-from cloudless.coordinator.resources.secret.encryption import Envelope
-from cloudless.coordinator.resources.secret.state import DeleteSecret
+from cloudless.coordinator.network.certificates import serving
+from cloudless.coordinator.network.ingress.issuance.acme_client import AcmeClient, AcmeFailure
+from cloudless.coordinator.network.ingress.state import DeleteIngress, PutIngress
 from cloudless.core.certificate import NAMESPACE, HostCertificate
 from cloudless.core.model import NodeState
 from cloudless.core.secret import TLS, SecretRecord

@@ -2,9 +2,9 @@
 
 import pytest
 
-from cloudless.coordinator.resources.ingress.issuance import decisions
-from cloudless.coordinator.resources.ingress.issuance.decisions import Action, Issuers, Wanted, next_step
-from cloudless.coordinator.resources.ingress.issuance.names import FabricNames
+from cloudless.coordinator.network.ingress.issuance import decisions
+from cloudless.coordinator.network.ingress.issuance.decisions import Action, Issuers, Wanted, next_step
+from cloudless.coordinator.network.ingress.issuance.names import FabricNames
 from cloudless.core.certificate import AcmeOrder, HostCertificate, StoredCertificate
 from cloudless.core.replacing import replace
 from cloudless.core.secret import Secret

@@ -6,7 +6,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from cloudless.coordinator.resources.ingress.issuance.key_pairs import validate
+from cloudless.coordinator.network.ingress.issuance.key_pairs import validate
 from cloudless.errors import InvalidArgument
 from cloudless.testing.certificates import self_signed
 

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.coordinator.resources.ingress.issuance.decisions import Action, Step, renewal_time
-from cloudless.coordinator.resources.ingress.issuance.pacing import OrderPacer
+from cloudless.coordinator.network.ingress.issuance.decisions import Action, Step, renewal_time
+from cloudless.coordinator.network.ingress.issuance.pacing import OrderPacer
 from cloudless.core.certificate import AcmeBackoff, AcmeOrder, HostCertificate, StoredCertificate
 
 HOUR, DAY = 3_600_000, 86_400_000

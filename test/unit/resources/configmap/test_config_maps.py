@@ -11,16 +11,16 @@ import pytest
 from cloudless.agent.state.config_maps import ReceivedConfigMaps
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.clock import SystemClock
+from cloudless.coordinator.access.secrets.state import PutSecret
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
-from cloudless.coordinator.core.assignments import assignments_for, may_have_data, nodes_to_tell
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.fsm.registry import schema_of
-from cloudless.coordinator.resources.configmap import state as stored
-from cloudless.coordinator.resources.configmap.state import DeleteConfigMap, PutConfigMap
-from cloudless.coordinator.resources.secret.state import PutSecret
 from cloudless.coordinator.sessions.config_map_transfer import PART_BYTES
+from cloudless.coordinator.workloads.config_maps import state as stored
+from cloudless.coordinator.workloads.config_maps.state import DeleteConfigMap, PutConfigMap
+from cloudless.coordinator.workloads.core.assignments import assignments_for, may_have_data, nodes_to_tell
 from cloudless.core import spec as s
 from cloudless.core.model import Assignment, ConfigMapData, Node, NodeState, Replica
 from cloudless.core.replacing import replace

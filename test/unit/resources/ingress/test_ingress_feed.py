@@ -9,9 +9,9 @@ import pytest
 from cloudless.api.v1 import ingress_pb2, ingress_pb2_grpc, session_pb2, session_pb2_grpc
 from cloudless.api.v1 import ingress_table_pb2 as pb
 from cloudless.coordinator.core.commands import RemoveNode, UpdateNode
-from cloudless.coordinator.resources.certificate import serving
-from cloudless.coordinator.resources.ingress import shares
-from cloudless.coordinator.resources.ingress import table as tables
+from cloudless.coordinator.network.certificates import serving
+from cloudless.coordinator.network.ingress import shares
+from cloudless.coordinator.network.ingress import table as tables
 from cloudless.ctl.resources.ingress import dns
 from cloudless.errors import Unavailable
 from cloudless.resources.ingress.model import INGRESS_LABEL

@@ -7,11 +7,11 @@ import subprocess
 import pytest
 
 from cloudless.api.v1 import ingress_table_pb2 as pb
-from cloudless.coordinator.core.policy.domains import Domains
-from cloudless.coordinator.resources.ingress.ownership import check_claim
-from cloudless.coordinator.resources.ingress.reports import report_of
-from cloudless.coordinator.resources.ingress.shares import check_shares
-from cloudless.coordinator.resources.ingress.table import parts_of, routes_message
+from cloudless.coordinator.access.core.policy.domains import Domains
+from cloudless.coordinator.network.ingress.ownership import check_claim
+from cloudless.coordinator.network.ingress.reports import report_of
+from cloudless.coordinator.network.ingress.shares import check_shares
+from cloudless.coordinator.network.ingress.table import parts_of, routes_message
 from cloudless.core.spec import Metadata
 from cloudless.ctl.resources.ingress import dns
 from cloudless.errors import AlreadyExists, ResourceExhausted

@@ -11,8 +11,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cloudless.clock import SystemClock
 from cloudless.config import CoordinatorConfig, from_environment
 from cloudless.config.oidc import OidcConfig, is_protected_url
-from cloudless.coordinator.resources.login import id_tokens, identity, limits, provider
-from cloudless.coordinator.resources.login.tickets import Tickets
+from cloudless.coordinator.access.login import id_tokens, identity, limits, provider
+from cloudless.coordinator.access.login.tickets import Tickets
 from cloudless.errors import CloudlessError, InvalidArgument, ResourceExhausted, Unauthenticated
 
 KEY, OTHER_KEY = (ec.generate_private_key(ec.SECP256R1()) for _ in range(2))

@@ -9,8 +9,8 @@ import pytest
 
 from cloudless.agent.network.catalogue import CatalogueCopy
 from cloudless.coordinator.core.commands import PutWorkload, ReportNetwork
-from cloudless.coordinator.core.network.policies import admits_process, is_restricted, members_touched, selected_by
-from cloudless.coordinator.resources.networkpolicy.state import DeleteNetworkPolicy, PutNetworkPolicy
+from cloudless.coordinator.network.core.policies import admits_process, is_restricted, members_touched, selected_by
+from cloudless.coordinator.network.policies.state import DeleteNetworkPolicy, PutNetworkPolicy
 from cloudless.coordinator.sessions.service_catalog import Catalogue
 from cloudless.core.spec import LabelSelector, Metadata, SecurityContext
 from cloudless.manifest import Source, parse

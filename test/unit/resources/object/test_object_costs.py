@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 
 from cloudless.api.v1 import object_pb2 as pb
-from cloudless.coordinator.resources.object import listing, reads, records, tables
+from cloudless.coordinator.storage.objects import listing, reads, records, tables
 from cloudless.coordinator.tables import statements
 from cloudless.coordinator.tables.view import View
 from cloudless.resources.bucket.model import Bucket

@@ -9,7 +9,7 @@ import pytest
 
 from cloudless.api.v1 import object_pb2 as pb
 from cloudless.api.v1.bucket_pb2 import BucketTag
-from cloudless.coordinator.resources.object.cleanup import TRASH_S, Cleanup
+from cloudless.coordinator.storage.objects.cleanup import TRASH_S, Cleanup
 from cloudless.errors import CloudlessError
 from cloudless.resources.bucket.model import BucketSpec
 from cloudless.testing.object_store import MIB, chunk_name, etag_of, on_virtual_time

@@ -5,11 +5,11 @@ import asyncio
 import pytest
 
 from cloudless.coordinator.core.fabric_time import Steadiness
-from cloudless.coordinator.resources.bucket.state import DeleteBucket
-from cloudless.coordinator.resources.object import cleanup, tables
-from cloudless.coordinator.resources.object.cleanup import TRASH_S, Cleanup
-from cloudless.coordinator.resources.object.expiry import PAGE_ROWS, Expiry
-from cloudless.coordinator.resources.object.expiry_rules import clock_doubt
+from cloudless.coordinator.storage.buckets.state import DeleteBucket
+from cloudless.coordinator.storage.objects import cleanup, tables
+from cloudless.coordinator.storage.objects.cleanup import TRASH_S, Cleanup
+from cloudless.coordinator.storage.objects.expiry import PAGE_ROWS, Expiry
+from cloudless.coordinator.storage.objects.expiry_rules import clock_doubt
 from cloudless.core.model import Node, NodeState
 from cloudless.errors import NotFound
 from cloudless.resources.bucket.model import BucketSpec, BucketTag, ExpiryRule

@@ -7,17 +7,17 @@ import pytest
 
 from cloudless.api.v1 import object_pb2 as pb
 from cloudless.api.v1.bucket_pb2 import BucketTag
-from cloudless.coordinator.core.object_store import horizon_of, ledger_of
-from cloudless.coordinator.core.quotas.usage import namespace_use
+from cloudless.coordinator.access.core.quotas.usage import namespace_use
+from cloudless.coordinator.access.quotas.state import PutQuota
 from cloudless.coordinator.etcd.layout import ENTRY_BYTES_MAX
 from cloudless.coordinator.fsm import log_entry
-from cloudless.coordinator.resources.bucket.state import DeleteBucket
-from cloudless.coordinator.resources.object import limits
-from cloudless.coordinator.resources.object.apply import WINDOW_ENTRIES
-from cloudless.coordinator.resources.object.cleanup import TRASH_S, Cleanup
-from cloudless.coordinator.resources.object.commands import ChangeObjects
-from cloudless.coordinator.resources.quota.state import PutQuota
-from cloudless.coordinator.resources.repair.state import BeginSweep
+from cloudless.coordinator.storage.buckets.state import DeleteBucket
+from cloudless.coordinator.storage.core.object_store import horizon_of, ledger_of
+from cloudless.coordinator.storage.objects import limits
+from cloudless.coordinator.storage.objects.apply import WINDOW_ENTRIES
+from cloudless.coordinator.storage.objects.cleanup import TRASH_S, Cleanup
+from cloudless.coordinator.storage.objects.commands import ChangeObjects
+from cloudless.coordinator.storage.repair.state import BeginSweep
 from cloudless.core.quick import replace
 from cloudless.core.spec import Metadata
 from cloudless.errors import CloudlessError

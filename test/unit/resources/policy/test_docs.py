@@ -4,7 +4,7 @@ import dataclasses
 import re
 from pathlib import Path
 
-from cloudless.coordinator.core.policy.defaults import default_policies
+from cloudless.coordinator.access.core.policy.defaults import default_policies
 from cloudless.core.policy import CONDITIONS, PolicyMatch, PolicyRule
 from cloudless.core.policy_rules import RULES_MAX
 from cloudless.core.security_rules import DANGEROUS_CAPABILITIES

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.coordinator.core.policy.evaluation import PolicySet
-from cloudless.coordinator.core.policy.rules import policy_violations
+from cloudless.coordinator.access.core.policy.evaluation import PolicySet
+from cloudless.coordinator.access.core.policy.rules import policy_violations
 from cloudless.core import defaults
 from cloudless.core.policy import Policy
 from cloudless.manifest import Source, parse
@@ -110,7 +110,7 @@ def test_every_example_is_in_the_table_above():
 
 
 def test_the_example_workloads_pass_the_policies_of_a_new_fabric():
-    from cloudless.coordinator.core.policy.defaults import default_policies
+    from cloudless.coordinator.access.core.policy.defaults import default_policies
 
     asked = PolicySet(default_policies())
     for path in sorted(EXAMPLES.glob("*.yaml")):

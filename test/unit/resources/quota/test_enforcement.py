@@ -2,12 +2,12 @@
 
 import pytest
 
+from cloudless.coordinator.access.core.quotas.usage import namespace_use
+from cloudless.coordinator.access.core.quotas.writes import affordable_replicas
+from cloudless.coordinator.access.quotas.state import DeleteQuota, PutQuota
+from cloudless.coordinator.access.service_accounts.state import PutServiceAccount
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.quotas.usage import namespace_use
-from cloudless.coordinator.core.quotas.writes import affordable_replicas
-from cloudless.coordinator.core.volumes.reports import QUOTA_USED_UP
-from cloudless.coordinator.resources.quota.state import DeleteQuota, PutQuota
-from cloudless.coordinator.resources.serviceaccount.state import PutServiceAccount
+from cloudless.coordinator.volumes.core.reports import QUOTA_USED_UP
 from cloudless.core.model import PlacementDecision, RolloutAction
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Completion, Metadata, ResourceAmounts, Resources, Rollout, RolloutStrategy, WorkloadType

@@ -4,11 +4,11 @@ import itertools
 
 import pytest
 
+from cloudless.coordinator.access.quotas.state import PutQuota
 from cloudless.coordinator.core.commands import AnnounceCoordinator
 from cloudless.coordinator.fsm.registry import COMMANDS
-from cloudless.coordinator.resources.bucket import state as buckets
-from cloudless.coordinator.resources.quota.state import PutQuota
-from cloudless.coordinator.resources.workflow import state as workflows
+from cloudless.coordinator.storage.buckets import state as buckets
+from cloudless.coordinator.workflows.definitions import state as workflows
 from cloudless.core.spec import Metadata
 from cloudless.resources.quota.model import QuotaSpec
 from cloudless.testing.buckets import put_bucket

@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cloudless.coordinator.resources.repair import planning
-from cloudless.coordinator.resources.repair.fleet import (
+from cloudless.coordinator.storage.repair import planning
+from cloudless.coordinator.storage.repair.fleet import (
     Fleet,
     Member,
     Redundancy,
@@ -13,7 +13,7 @@ from cloudless.coordinator.resources.repair.fleet import (
     usual_absence_ms,
     vanished_together,
 )
-from cloudless.coordinator.resources.repair.planning import Copy
+from cloudless.coordinator.storage.repair.planning import Copy
 from cloudless.core.chunk_placement import Holder
 from cloudless.core.model import NodePresence
 

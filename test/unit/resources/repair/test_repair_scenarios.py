@@ -12,9 +12,9 @@ from cloudless.config.repair import RepairConfig
 from cloudless.coordinator.backup.restore import REVISION_GAP
 from cloudless.coordinator.core.commands import UpdateNode
 from cloudless.coordinator.core.maintenance import maintenance_of
-from cloudless.coordinator.core.object_store import RESTORE_GAP
-from cloudless.coordinator.resources.repair.records import ChunkCopy, health_of
-from cloudless.coordinator.resources.repair.state import BeginSweep, CorrectCopies, DropCopies, RequestMaintenance
+from cloudless.coordinator.storage.core.object_store import RESTORE_GAP
+from cloudless.coordinator.storage.repair.records import ChunkCopy, health_of
+from cloudless.coordinator.storage.repair.state import BeginSweep, CorrectCopies, DropCopies, RequestMaintenance
 from cloudless.errors import Conflict, FailedPrecondition, InvalidArgument, Unavailable
 from cloudless.testing import simloop
 from cloudless.testing.fakes.chunk_store import MemoryChunkStore
@@ -96,7 +96,7 @@ async def test_an_idle_fabric_writes_no_log_entries_and_runs_no_queries(fabric, 
     await fabric.fill(3)
     await asyncio.sleep(HOUR)
     index = fabric.store.snapshot.index
-    monkeypatch.setattr("cloudless.coordinator.resources.repair.queries.page", pytest.fail)
+    monkeypatch.setattr("cloudless.coordinator.storage.repair.queries.page", pytest.fail)
     await asyncio.sleep(HOUR)
     assert fabric.store.snapshot.index == index
 

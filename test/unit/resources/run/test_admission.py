@@ -5,11 +5,11 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from cloudless.coordinator.resources.quota.state import PutQuota, put_quota
-from cloudless.coordinator.resources.run.admission import Tally
-from cloudless.coordinator.resources.run.records import LiveRun
-from cloudless.coordinator.resources.run.starts import StartRequest
-from cloudless.coordinator.resources.trigger import backfills, loop
+from cloudless.coordinator.access.quotas.state import PutQuota, put_quota
+from cloudless.coordinator.workflows.core.records import LiveRun
+from cloudless.coordinator.workflows.runs.admission import Tally
+from cloudless.coordinator.workflows.runs.starts import StartRequest
+from cloudless.coordinator.workflows.triggers import backfills, loop
 from cloudless.core.spec import Metadata
 from cloudless.core.workflow import events, limits
 from cloudless.core.workflow.graph import Each, Executor, Schedule, Work

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 import pytest
 
 from cloudless import work_pool
-from cloudless.coordinator.resources.run.starts import StartRequest
+from cloudless.coordinator.workflows.runs.starts import StartRequest
 from cloudless.core import allowance
 from cloudless.core.expressions.meter import Meter
 from cloudless.core.workflow import events

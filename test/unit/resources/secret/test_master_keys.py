@@ -7,14 +7,14 @@ from typing import Any
 
 import pytest
 
+from cloudless.coordinator.access.secrets import master_keys as m
+from cloudless.coordinator.access.secrets import proposals, resealing
+from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.access.secrets.state import DeleteSecret
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.commands import AnnounceCoordinator
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine, snapshot
-from cloudless.coordinator.resources.secret import master_keys as m
-from cloudless.coordinator.resources.secret import proposals, resealing
-from cloudless.coordinator.resources.secret.encryption import Envelope
-from cloudless.coordinator.resources.secret.state import DeleteSecret
 from cloudless.core.master_key import CoordinatorReport, ExternalKey
 from cloudless.core.secret import OPAQUE, SecretRecord, kept_versions
 from cloudless.core.spec import Metadata

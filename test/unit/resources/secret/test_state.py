@@ -10,16 +10,16 @@ from typing import Any
 
 import pytest
 
+from cloudless.coordinator.access.secrets import proposals
+from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.access.secrets.state import DeleteSecret, PutSecret
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
-from cloudless.coordinator.core.assignments import may_have_data, may_have_secrets
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.coordinator.fsm.snapshot import decode, encode
-from cloudless.coordinator.resources.secret import proposals
-from cloudless.coordinator.resources.secret.encryption import Envelope
-from cloudless.coordinator.resources.secret.state import DeleteSecret, PutSecret
+from cloudless.coordinator.workloads.core.assignments import may_have_data, may_have_secrets
 from cloudless.core.model import Node, NodeState, PlacementDecision, Replica, ReplicaPhase, ReplicaStatus
 from cloudless.core.secret import REGISTRY, SealedData, Secret, SecretRecord
 from cloudless.core.secret_rules import DATA_BYTES_MAX, validate_secret

@@ -8,13 +8,13 @@ from dataclasses import replace
 import pytest
 
 from cloudless.api.v1 import log_pb2
+from cloudless.coordinator.access.secrets import access_tokens, consumers, history, proposals
+from cloudless.coordinator.access.secrets.access_tokens import CreateAccessToken, UseAccessToken
+from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.access.secrets.state import DeleteSecret
 from cloudless.coordinator.core.commands import PutWorkload
 from cloudless.coordinator.fsm import snapshot
 from cloudless.coordinator.fsm.registry import schema_of
-from cloudless.coordinator.resources.secret import access_tokens, consumers, history, proposals
-from cloudless.coordinator.resources.secret.access_tokens import CreateAccessToken, UseAccessToken
-from cloudless.coordinator.resources.secret.encryption import Envelope
-from cloudless.coordinator.resources.secret.state import DeleteSecret
 from cloudless.core.model import Coordinator, Feature
 from cloudless.core.references import secret_names
 from cloudless.core.secret import OPAQUE, AccessToken, SecretRecord, SecretTokens, kept_versions

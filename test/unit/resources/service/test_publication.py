@@ -7,8 +7,8 @@ import pytest
 from cloudless.api.v1 import service_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.commands import ReportNode
-from cloudless.coordinator.core.network import port_reports
-from cloudless.coordinator.resources.service.state import PutService
+from cloudless.coordinator.network.core import port_reports
+from cloudless.coordinator.network.services.state import PutService
 from cloudless.core.model import Feature, NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.service import Service, ServicePort, ServiceSpec

@@ -16,10 +16,10 @@ from cloudless.coordinator.core.commands import (
     ReportNode,
     ReportReplicas,
 )
-from cloudless.coordinator.core.network.address_owners import nodes_touched, residents_of
-from cloudless.coordinator.core.network.endpoints import Selection, endpoints_of, entry_of, services_touched
 from cloudless.coordinator.fsm.machine import Applied
-from cloudless.coordinator.resources.service.state import DeleteService, PutService
+from cloudless.coordinator.network.core.address_owners import nodes_touched, residents_of
+from cloudless.coordinator.network.core.endpoints import Selection, endpoints_of, entry_of, services_touched
+from cloudless.coordinator.network.services.state import DeleteService, PutService
 from cloudless.core.model import NodeState, ReplicaPhase, ReplicaStatus
 from cloudless.core.service import Service, ServiceBackend, ServiceEndpoint, ServicePort, ServiceSpec
 from cloudless.core.service_rules import with_defaults

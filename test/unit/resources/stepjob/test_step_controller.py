@@ -10,9 +10,9 @@ import pytest
 from cloudless import contexts
 from cloudless.api.v1 import step_job_pb2, step_job_pb2_grpc
 from cloudless.client import AsyncClient
+from cloudless.coordinator.access.core.policy.admission import admitted
 from cloudless.coordinator.core.commands import DeleteWorkload, PutWorkload
-from cloudless.coordinator.core.policy.admission import admitted
-from cloudless.coordinator.resources.stepjob import controller
+from cloudless.coordinator.workflows.jobs import controller
 from cloudless.core.quick import replace
 from cloudless.core.spec import Metadata
 from cloudless.testing.coordinator import failure_of, running_coordinator

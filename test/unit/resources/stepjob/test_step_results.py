@@ -8,11 +8,11 @@ import pytest
 
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.schemas import SCHEMA
-from cloudless.coordinator.resources.bucket import grants
-from cloudless.coordinator.resources.stepjob.jobs import job_name
-from cloudless.coordinator.resources.stepjob.reports import logs_entry
-from cloudless.coordinator.resources.stepjob.results import StepResult, event_of
-from cloudless.coordinator.resources.stepjob.state import StepLog
+from cloudless.coordinator.storage.buckets import grants
+from cloudless.coordinator.workflows.jobs.jobs import job_name
+from cloudless.coordinator.workflows.jobs.reports import logs_entry
+from cloudless.coordinator.workflows.jobs.results import StepResult, event_of
+from cloudless.coordinator.workflows.jobs.state import StepLog
 from cloudless.core import step_jobs
 from cloudless.core.labels import is_dns_label
 from cloudless.core.model import ContainerStatus, Feature, NodeState, Replica, ReplicaPhase, ReplicaStatus, Taint

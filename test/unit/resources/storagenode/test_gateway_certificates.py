@@ -9,7 +9,7 @@ import pytest
 
 from cloudless.agent.storage.gateway_tls import GatewayTls
 from cloudless.api.v1 import storage_pb2 as pb
-from cloudless.coordinator.resources.storagenode.certificates import allowed_names
+from cloudless.coordinator.storage.holders.certificates import allowed_names
 from cloudless.errors import FailedPrecondition, Unauthenticated
 from cloudless.identity import tls
 from cloudless.identity.csr import make_csr, read_certificate

@@ -14,11 +14,11 @@ from cloudless.agent.storage.probing import Prober
 from cloudless.agent.storage.view import MapView
 from cloudless.api.v1 import storage_pb2 as pb
 from cloudless.coordinator.core import commands
-from cloudless.coordinator.core.storage_nodes import STARTING, holders, s3_endpoints, storage_node
-from cloudless.coordinator.resources.bucket.grants import GATEWAY_LABEL
-from cloudless.coordinator.resources.bucket.state import DeleteBucket
-from cloudless.coordinator.resources.storagenode import rules
-from cloudless.coordinator.resources.storagenode.sessions import StorageSessions
+from cloudless.coordinator.storage.buckets.grants import GATEWAY_LABEL
+from cloudless.coordinator.storage.buckets.state import DeleteBucket
+from cloudless.coordinator.storage.core.storage_nodes import STARTING, holders, s3_endpoints, storage_node
+from cloudless.coordinator.storage.holders import rules
+from cloudless.coordinator.storage.holders.sessions import StorageSessions
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.chunk_placement import wanted_copies

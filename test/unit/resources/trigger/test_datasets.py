@@ -7,9 +7,9 @@ import asyncio
 from msgspec.structs import replace
 from prometheus_client import REGISTRY
 
-from cloudless.coordinator.resources.run import previous
-from cloudless.coordinator.resources.trigger import loop
-from cloudless.coordinator.resources.trigger.lineage import Lineage
+from cloudless.coordinator.workflows.runs import previous
+from cloudless.coordinator.workflows.triggers import loop
+from cloudless.coordinator.workflows.triggers.lineage import Lineage
 from cloudless.core.workflow.graph import Check
 from cloudless.core.workflow.run import PREVIOUS, ROOT_TOKEN
 from cloudless.testing.triggers import Triggered, triggered

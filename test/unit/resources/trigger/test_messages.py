@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from cloudless.coordinator.resources.trigger import loop, messages
-from cloudless.coordinator.resources.trigger.messages import Message
+from cloudless.coordinator.workflows.triggers import loop, messages
+from cloudless.coordinator.workflows.triggers.messages import Message
 from cloudless.core.workflow import events, limits
 from cloudless.core.workflow.graph import Kind, Node, Publish, StartEvent, Wait
 from cloudless.core.workflow.run import INPUT, ROOT_TOKEN, STEP_OUTPUT

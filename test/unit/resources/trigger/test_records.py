@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.coordinator.resources.trigger import records
-from cloudless.coordinator.resources.trigger.records import BackfillState, Receiver, Reprocess, TimerState
+from cloudless.coordinator.workflows.triggers import records
+from cloudless.coordinator.workflows.triggers.records import BackfillState, Receiver, Reprocess, TimerState
 
 GOLDEN = Path(__file__).parents[3] / "golden" / "trigger-records-1.txt"
 SAMPLES = (

@@ -10,8 +10,8 @@ import pytest
 from msgspec.structs import replace
 
 from cloudless.coordinator.core import versions
-from cloudless.coordinator.resources.run.decoding import graph_of
-from cloudless.coordinator.resources.runapi import views
+from cloudless.coordinator.workflows.api import views
+from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.core.workflow.graph import Assignment, Definition, Executor, Schedule, Work
 from cloudless.testing.triggers import Triggered, triggered
 from cloudless.testing.workflows import NAMESPACE, cel, const, dag, task

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from cloudless.coordinator.resources.run.starts import StartRequest
-from cloudless.coordinator.resources.trigger import backfills, loop, schedules
-from cloudless.coordinator.resources.trigger.records import Backfill, Reprocess
+from cloudless.coordinator.workflows.runs.starts import StartRequest
+from cloudless.coordinator.workflows.triggers import backfills, loop, schedules
+from cloudless.coordinator.workflows.triggers.records import Backfill, Reprocess
 from cloudless.core.spec import Metadata
 from cloudless.core.workflow.graph import Definition, Kind, Schedule, StartEvent, Timer, Wait
 from cloudless.core.workflow.variables import timestamp

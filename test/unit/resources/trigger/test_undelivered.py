@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from cloudless.coordinator.resources.run.decoding import graph_of
-from cloudless.coordinator.resources.runapi import telemetry, views
+from cloudless.coordinator.workflows.api import telemetry, views
+from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.core.workflow.graph import Executor, Hook, Retry, Work
 from cloudless.ctl.resources.run import status
 from cloudless.testing.triggers import Triggered, triggered

@@ -15,11 +15,11 @@ from cloudless.agent.runtime_api import ReplicaVolume
 from cloudless.api.v1 import session_pb2
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.volumes import at_stake
-from cloudless.coordinator.resources.repair.records import HolderHealth, StorageHealth
-from cloudless.coordinator.resources.repair.state import RecordStorageHealth
 from cloudless.coordinator.rpc.services import stakes
 from cloudless.coordinator.rpc.services.usage import NodeAnswer
+from cloudless.coordinator.storage.repair.records import HolderHealth, StorageHealth
+from cloudless.coordinator.storage.repair.state import RecordStorageHealth
+from cloudless.coordinator.volumes.core import at_stake
 from cloudless.core import image_volumes
 from cloudless.core import spec as s
 from cloudless.core.labels import COMPOSE_SERVICE

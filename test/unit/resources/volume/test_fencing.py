@@ -3,8 +3,8 @@
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.assignments import assignments_for
-from cloudless.coordinator.core.replica_deletion import deletion_plan
+from cloudless.coordinator.workloads.core.assignments import assignments_for
+from cloudless.coordinator.workloads.core.replica_deletion import deletion_plan
 from cloudless.core.model import ContainerStatus, NodeState, PlacementDecision, ReplicaPhase, ReplicaStatus
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Completion, WorkloadType

@@ -3,9 +3,9 @@
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.volumes.inventory import assigned_volumes, volume_view
-from cloudless.coordinator.core.volumes.reports import UNCLAIMED_MAX, report_of
-from cloudless.coordinator.resources.volume.state import DeleteVolume
+from cloudless.coordinator.volumes.core.inventory import assigned_volumes, volume_view
+from cloudless.coordinator.volumes.core.reports import UNCLAIMED_MAX, report_of
+from cloudless.coordinator.volumes.persistent.state import DeleteVolume
 from cloudless.core.model import NodeState, VolumeObservation, VolumePresence
 from cloudless.core.replacing import replace
 from cloudless.resources.volume.model import VolumePhase

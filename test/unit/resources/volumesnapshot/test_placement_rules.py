@@ -5,10 +5,10 @@ import pytest
 from cloudless.api.v1 import workflow_pb2
 from cloudless.api.v1.convert import encode
 from cloudless.coordinator.core.commands import DeleteWorkload, RemoveNode, UpdateNode
-from cloudless.coordinator.core.volumes.tasks import assigned_tasks, jobs_of
-from cloudless.coordinator.resources.volumesnapshot.commands import DeleteVolumeSnapshot
-from cloudless.coordinator.resources.volumesnapshot.key_holders import require_trusted
-from cloudless.coordinator.resources.workflow.state import PutWorkflow
+from cloudless.coordinator.volumes.core.tasks import assigned_tasks, jobs_of
+from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot
+from cloudless.coordinator.volumes.snapshots.key_holders import require_trusted
+from cloudless.coordinator.workflows.definitions.state import PutWorkflow
 from cloudless.core import spec as s
 from cloudless.core.model import NodeState, Taint
 from cloudless.core.replacing import replace

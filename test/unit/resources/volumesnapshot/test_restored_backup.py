@@ -6,8 +6,8 @@ from cloudless.api.v1 import volume_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.commands import AnnounceCoordinator, RemoveNode, ReportNode, RestartWorkload
 from cloudless.coordinator.core.schemas import SCHEMA
-from cloudless.coordinator.resources.repair.state import RequestMaintenance
-from cloudless.coordinator.resources.volumesnapshot.commands import DeleteVolumeSnapshot
+from cloudless.coordinator.storage.repair.state import RequestMaintenance
+from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot
 from cloudless.core.model import NodeState
 from cloudless.problems.model import Facts
 from cloudless.problems.rules.volumes import problems

@@ -2,19 +2,15 @@
 
 import pytest
 
+from cloudless.coordinator.access.quotas.state import PutQuota
 from cloudless.coordinator.core.commands import DeleteWorkload, RemoveNode, RestartWorkload
-from cloudless.coordinator.core.volumes.inventory import assigned_volumes
-from cloudless.coordinator.core.volumes.tasks import assigned_tasks, bucket_grants
 from cloudless.coordinator.metrics.volume_snapshots import samples
-from cloudless.coordinator.resources.quota.state import PutQuota
-from cloudless.coordinator.resources.volume.state import DeleteVolume, PutVolume
-from cloudless.coordinator.resources.volumesnapshot import captures
-from cloudless.coordinator.resources.volumesnapshot.commands import (
-    DeleteVolumeSnapshot,
-    PutVolumeSnapshot,
-    RecordVolumeTask,
-)
-from cloudless.coordinator.resources.volumesnapshot.task_api import credentials_of, report_entry
+from cloudless.coordinator.volumes.core.inventory import assigned_volumes
+from cloudless.coordinator.volumes.core.tasks import assigned_tasks, bucket_grants
+from cloudless.coordinator.volumes.persistent.state import DeleteVolume, PutVolume
+from cloudless.coordinator.volumes.snapshots import captures
+from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot, PutVolumeSnapshot, RecordVolumeTask
+from cloudless.coordinator.volumes.snapshots.task_api import credentials_of, report_entry
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata

@@ -3,17 +3,13 @@
 import pytest
 
 from cloudless.agent.core.volumes import StoredVolume, next_action
-from cloudless.coordinator.core.assignments import assignments_for
 from cloudless.coordinator.core.commands import RemoveNode, ReportNode, UpdateNode
-from cloudless.coordinator.core.volumes.inventory import assigned_volumes
-from cloudless.coordinator.core.volumes.tasks import assigned_tasks
-from cloudless.coordinator.resources.disruptionbudget.state import DeleteDisruptionBudget, PutDisruptionBudget
-from cloudless.coordinator.resources.volume.state import DeleteVolume
-from cloudless.coordinator.resources.volumesnapshot.commands import (
-    AdvanceVolumeTransfer,
-    RecordVolumeTask,
-    TransferStep,
-)
+from cloudless.coordinator.volumes.core.inventory import assigned_volumes
+from cloudless.coordinator.volumes.core.tasks import assigned_tasks
+from cloudless.coordinator.volumes.persistent.state import DeleteVolume
+from cloudless.coordinator.volumes.snapshots.commands import AdvanceVolumeTransfer, RecordVolumeTask, TransferStep
+from cloudless.coordinator.workloads.budgets.state import DeleteDisruptionBudget, PutDisruptionBudget
+from cloudless.coordinator.workloads.core.assignments import assignments_for
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata, ResourceAmounts

@@ -8,8 +8,8 @@ import pytest
 
 from cloudless.api.v1 import convert, log_pb2, spec_pb2
 from cloudless.coordinator.fsm import log_entry
-from cloudless.coordinator.raft import wire
 from cloudless.coordinator.raft.core.messages import AppendEntries, AppendResponse
+from cloudless.coordinator.raft.network import wire
 from cloudless.coordinator.wal.record import LogEntry
 from cloudless.core.spec import Container, Metadata, WorkloadSpec
 from cloudless.testing import golden_log, sanitized

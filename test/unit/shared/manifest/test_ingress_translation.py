@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import yaml
 
-from cloudless.coordinator.resources.ingress.table import routes_message
+from cloudless.coordinator.network.ingress.table import routes_message
 from cloudless.manifest import Source, parse
 from cloudless.resources.ingress.hosts import tls_of
 from cloudless.resources.ingress.matching import match

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.coordinator.core.commands import Command
-from cloudless.coordinator.resources.note.state import DeleteNote, PutNote
+from cloudless.coordinator.workloads.notes.state import DeleteNote, PutNote
 from cloudless.core.spec import Metadata
 from cloudless.resources.note.model import NoteSpec
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from cloudless.coordinator.core.network import ping_targets
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.network.core import ping_targets
 from cloudless.core.model import Replica, ReplicaStatus, WorkloadRecord
 from cloudless.core.service import Service, ServicePort, ServiceSpec
 from cloudless.core.spec import Container, ContainerPort, Metadata, Protocol, WorkloadSpec

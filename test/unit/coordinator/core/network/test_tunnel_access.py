@@ -12,8 +12,8 @@ from cloudless.coordinator.core.commands import (
     ReportNetwork,
     ReportReplicas,
 )
-from cloudless.coordinator.core.network.tunnel_access import admit
-from cloudless.coordinator.resources.service.state import PutService
+from cloudless.coordinator.network.core.tunnel_access import admit
+from cloudless.coordinator.network.services.state import PutService
 from cloudless.core.model import ReplicaPhase, ReplicaStatus
 from cloudless.core.service import ServicePort, ServiceSpec
 from cloudless.core.service_rules import with_defaults

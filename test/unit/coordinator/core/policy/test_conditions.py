@@ -4,8 +4,8 @@ import dataclasses
 
 import pytest
 
-from cloudless.coordinator.core.policy.defaults import default_policies
-from cloudless.coordinator.core.policy.evaluation import PolicySet
+from cloudless.coordinator.access.core.policy.defaults import default_policies
+from cloudless.coordinator.access.core.policy.evaluation import PolicySet
 from cloudless.core import defaults
 from cloudless.core.policy import (
     CapabilityCondition,

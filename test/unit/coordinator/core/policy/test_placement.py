@@ -5,18 +5,18 @@ import dataclasses
 import pytest
 
 from cloudless.api.v1 import log_pb2
+from cloudless.coordinator.access.core.policy.admission import Denied, admitted
+from cloudless.coordinator.access.core.policy.evaluation import PolicySet
+from cloudless.coordinator.access.core.policy.placement import policies_of
+from cloudless.coordinator.access.policies.state import DeletePolicy, PutPolicy
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.outcome import Change
-from cloudless.coordinator.core.policy.admission import Denied, admitted
-from cloudless.coordinator.core.policy.evaluation import PolicySet
-from cloudless.coordinator.core.policy.placement import policies_of
-from cloudless.coordinator.core.reconcile import dirty_keys, reconcile
-from cloudless.coordinator.core.scheduler import Weights
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine, snapshot
 from cloudless.coordinator.fsm.registry import schema_of
-from cloudless.coordinator.resources.policy.state import DeletePolicy, PutPolicy
+from cloudless.coordinator.workloads.core.reconcile import dirty_keys, reconcile
+from cloudless.coordinator.workloads.core.scheduler import Weights
 from cloudless.core.model import NodeState, RolloutAction
 from cloudless.core.policy import ImageCondition, Policy, PolicyEffect, PolicyMatch, PolicyRule, PolicySpec
 from cloudless.core.spec import Metadata

@@ -5,7 +5,7 @@ import dataclasses
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.views import workload_status
+from cloudless.coordinator.workloads.core.views import workload_status
 from cloudless.core.model import (
     ContainerStatus,
     ReplicaPhase,

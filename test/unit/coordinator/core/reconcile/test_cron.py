@@ -7,10 +7,10 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.reconcile import reconcile
-from cloudless.coordinator.core.reconcile.cron import ON_TIME_MS
-from cloudless.coordinator.core.scheduler import Weights
-from cloudless.coordinator.core.workloads.runs import CLOCK_TOLERANCE_MS, UNFINISHED_MAX
+from cloudless.coordinator.workloads.core.reconcile import reconcile
+from cloudless.coordinator.workloads.core.reconcile.cron import ON_TIME_MS
+from cloudless.coordinator.workloads.core.records.runs import CLOCK_TOLERANCE_MS, UNFINISHED_MAX
+from cloudless.coordinator.workloads.core.scheduler import Weights
 from cloudless.core.model import JobRun, ReplicaPhase, RunPhase
 from cloudless.core.spec import ConcurrencyPolicy, MissedRuns, Schedule
 from cloudless.testing.fakes.fabric_model import NAMESPACE, refusal

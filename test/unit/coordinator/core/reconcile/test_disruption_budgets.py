@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.disruption_budgets import budget_status
-from cloudless.coordinator.resources.disruptionbudget.state import DeleteDisruptionBudget, PutDisruptionBudget
+from cloudless.coordinator.workloads.budgets.state import DeleteDisruptionBudget, PutDisruptionBudget
+from cloudless.coordinator.workloads.core.disruption_budgets import budget_status
 from cloudless.core.spec import LabelSelector, Metadata, Rollout, RolloutStrategy
 from cloudless.resources.disruptionbudget.model import (
     DisruptionBudget,

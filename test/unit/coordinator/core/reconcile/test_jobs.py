@@ -6,8 +6,8 @@ import itertools
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.reconcile.jobs import RESULTS_KEPT
 from cloudless.coordinator.fsm.apply.runs import number_in
+from cloudless.coordinator.workloads.core.reconcile.jobs import RESULTS_KEPT
 from cloudless.core.model import NodeState, OwnerTerms, ReplicaPhase, ReplicaStatus, RunPhase, Taint
 from cloudless.core.spec import Disruption, ReconnectRule, TaintEffect
 from cloudless.testing.fakes.fabric_model import NAMESPACE, device, refusal, service

@@ -3,10 +3,10 @@
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.assignments import assignments_for
-from cloudless.coordinator.core.replica_deletion import deletion_plan
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.collection import REPLICAS
+from cloudless.coordinator.workloads.core.assignments import assignments_for
+from cloudless.coordinator.workloads.core.replica_deletion import deletion_plan
 from cloudless.core.model import NodeState, PlacementDecision, RolloutAction, RolloutPhase
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Rollout, RolloutStrategy

@@ -7,13 +7,13 @@ import pytest
 
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
-from cloudless.coordinator.core.reconcile import dirty_keys, reconcile
-from cloudless.coordinator.core.reconcile.rebalance import LOOK_EVERY_MS, STAYS_MS
-from cloudless.coordinator.core.scheduler import Weights
-from cloudless.coordinator.core.scheduler.rebalance import MARGIN, better_place
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.dry_run import WhatIf
 from cloudless.coordinator.fsm.registry import schema_of
+from cloudless.coordinator.workloads.core.reconcile import dirty_keys, reconcile
+from cloudless.coordinator.workloads.core.reconcile.rebalance import LOOK_EVERY_MS, STAYS_MS
+from cloudless.coordinator.workloads.core.scheduler import Weights
+from cloudless.coordinator.workloads.core.scheduler.rebalance import MARGIN, better_place
 from cloudless.core.annotation_rules import REBALANCE
 from cloudless.core.model import (
     Coordinator,

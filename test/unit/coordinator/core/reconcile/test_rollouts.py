@@ -5,11 +5,11 @@ import dataclasses
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.reconcile import reconcile
-from cloudless.coordinator.core.reconcile.rollout import weighed
-from cloudless.coordinator.core.scheduler import Weights
-from cloudless.coordinator.core.views import workload_view
-from cloudless.coordinator.core.workloads import rollouts
+from cloudless.coordinator.workloads.core.reconcile import reconcile
+from cloudless.coordinator.workloads.core.reconcile.rollout import weighed
+from cloudless.coordinator.workloads.core.records import rollouts
+from cloudless.coordinator.workloads.core.scheduler import Weights
+from cloudless.coordinator.workloads.core.views import workload_view
 from cloudless.core.model import (
     Coordinator,
     NodeState,

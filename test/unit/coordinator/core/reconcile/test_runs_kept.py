@@ -9,9 +9,9 @@ import pytest
 
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import versions
-from cloudless.coordinator.core.reconcile import reconcile
-from cloudless.coordinator.core.scheduler import Weights
 from cloudless.coordinator.core.schemas import KEPT_RUNS_SCHEMA
+from cloudless.coordinator.workloads.core.reconcile import reconcile
+from cloudless.coordinator.workloads.core.scheduler import Weights
 from cloudless.core.model import NodeState, ReplicaPhase, ReplicaStatus, Taint
 from cloudless.core.spec import Placement, Schedule, TaintEffect, Toleration
 from cloudless.testing.fakes.fabric_model import NAMESPACE, device, service

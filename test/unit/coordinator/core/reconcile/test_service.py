@@ -6,11 +6,11 @@ import itertools
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.reconcile import reconcile
-from cloudless.coordinator.core.reconcile.plan_builder import ENTRIES_MAX
-from cloudless.coordinator.core.reconcile.replica_groups import next_attempt, retry_at_ms
-from cloudless.coordinator.core.reconcile.service import DRAIN_PATIENCE_MS, bounds
-from cloudless.coordinator.core.scheduler import Weights
+from cloudless.coordinator.workloads.core.reconcile import reconcile
+from cloudless.coordinator.workloads.core.reconcile.plan_builder import ENTRIES_MAX
+from cloudless.coordinator.workloads.core.reconcile.replica_groups import next_attempt, retry_at_ms
+from cloudless.coordinator.workloads.core.reconcile.service import DRAIN_PATIENCE_MS, bounds
+from cloudless.coordinator.workloads.core.scheduler import Weights
 from cloudless.core.model import NodeState, NodeUsage, Replica, ReplicaPhase, Taint, WorkloadRecord
 from cloudless.core.spec import (
     Backoff,

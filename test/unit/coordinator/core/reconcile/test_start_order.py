@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.views import workload_status
-from cloudless.coordinator.core.workloads.resources import NOTHING
-from cloudless.coordinator.core.workloads.start_order import waves
+from cloudless.coordinator.workloads.core.records.resources import NOTHING
+from cloudless.coordinator.workloads.core.records.start_order import waves
+from cloudless.coordinator.workloads.core.views import workload_status
 from cloudless.core.model import ContainerStatus, NodeState, ReplicaPhase, ReplicaStatus, RolloutPhase, WorkloadPhase
 from cloudless.core.spec import (
     Dependency,

@@ -6,8 +6,8 @@ import pytest
 
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.outcome import Change
-from cloudless.coordinator.core.reconcile import dirty_keys
-from cloudless.coordinator.core.views import node_reserved, workload_status, workload_view
+from cloudless.coordinator.workloads.core.reconcile import dirty_keys
+from cloudless.coordinator.workloads.core.views import node_reserved, workload_status, workload_view
 from cloudless.core.model import NodeState, OwnerTerms, ReplicaPhase, ReplicaStatus, Taint, WorkloadPhase
 from cloudless.core.spec import (
     Affinity,

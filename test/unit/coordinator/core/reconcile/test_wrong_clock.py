@@ -6,9 +6,9 @@ import pytest
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.fabric_time import Steadiness
-from cloudless.coordinator.core.reconcile.cron import SURE_MS
 from cloudless.coordinator.fsm import log_entry
 from cloudless.coordinator.fsm.registry import schema_of
+from cloudless.coordinator.workloads.core.reconcile.cron import SURE_MS
 from cloudless.core.model import Coordinator, NodeState, ReplicaPhase, ReplicaStatus, RolloutPhase, RunPhase
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Canary, CanaryStep, Disruption, MissedRuns, Rollout, RolloutStrategy, Schedule

@@ -5,8 +5,8 @@ import dataclasses
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.scheduler import Weights, place
-from cloudless.coordinator.core.scheduler.eligibility import eligible_nodes
+from cloudless.coordinator.workloads.core.scheduler import Weights, place
+from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_nodes
 from cloudless.core.model import FilterRejection, NodeUsage, OwnerTerms, WorkloadRecord
 from cloudless.core.spec import Affinity, AntiAffinity, Metadata, Placement, SpreadConstraint
 from cloudless.testing.fakes.fabric_model import NAMESPACE, START_MS, Fabric, device, service

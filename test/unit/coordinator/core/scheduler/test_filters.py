@@ -5,9 +5,9 @@ import dataclasses
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.scheduler import Weights, place
-from cloudless.coordinator.core.scheduler.explain import NODE_IDS_STORED, compact
-from cloudless.coordinator.core.scheduler.filters import tolerates
+from cloudless.coordinator.workloads.core.scheduler import Weights, place
+from cloudless.coordinator.workloads.core.scheduler.explain import NODE_IDS_STORED, compact
+from cloudless.coordinator.workloads.core.scheduler.filters import tolerates
 from cloudless.core.model import (
     Coordinator,
     Feature,

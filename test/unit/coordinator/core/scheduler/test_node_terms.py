@@ -7,10 +7,10 @@ import pytest
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.health.records import recordable
-from cloudless.coordinator.core.scheduler import Weights
-from cloudless.coordinator.core.scheduler.suggestions import would_fit_if
-from cloudless.coordinator.core.workloads.resources import fragment_of, host_ports_of
-from cloudless.coordinator.resources.networkpolicy.state import PutNetworkPolicy
+from cloudless.coordinator.network.policies.state import PutNetworkPolicy
+from cloudless.coordinator.workloads.core.records.resources import fragment_of, host_ports_of
+from cloudless.coordinator.workloads.core.scheduler import Weights
+from cloudless.coordinator.workloads.core.scheduler.suggestions import would_fit_if
 from cloudless.core.model import Coordinator, Feature, OwnerTerms
 from cloudless.core.spec import (
     Affinity,

@@ -5,8 +5,8 @@ import dataclasses
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.scheduler import Weights
 from cloudless.coordinator.fsm.dry_run import WhatIf
+from cloudless.coordinator.workloads.core.scheduler import Weights
 from cloudless.core.model import Feature, ReplicaPhase
 from cloudless.core.spec import (
     Affinity,
@@ -248,7 +248,7 @@ def test_nodes_that_cannot_help_keep_no_system_workload_from_making_room_elsewhe
 
 
 def test_nodes_that_are_too_small_keep_no_system_workload_off_the_others(monkeypatch):
-    monkeypatch.setattr("cloudless.coordinator.core.reconcile.system.ENTRIES_MAX", 3)
+    monkeypatch.setattr("cloudless.coordinator.workloads.core.reconcile.system.ENTRIES_MAX", 3)
     fabric = Fabric()
     for name in "abcdef":
         fabric.join(name, info=device(memory_bytes=(32 if name < "e" else 4096) * MIB))

@@ -5,9 +5,9 @@ import dataclasses
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.scheduler import Weights, place
-from cloudless.coordinator.core.scheduler.preemption import Preemption, room_to_come, victims
-from cloudless.coordinator.core.workloads import resources
+from cloudless.coordinator.workloads.core.records import resources
+from cloudless.coordinator.workloads.core.scheduler import Weights, place
+from cloudless.coordinator.workloads.core.scheduler.preemption import Preemption, room_to_come, victims
 from cloudless.core.model import Feature, WorkloadRecord, WorkloadRevision
 from cloudless.core.spec import ContainerPort, Metadata, Placement, Protocol, Rollout
 from cloudless.testing.fakes.fabric_model import NAMESPACE, START_MS, Fabric, device, service

@@ -5,7 +5,7 @@ import dataclasses
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.scheduler import Weights, place, score
+from cloudless.coordinator.workloads.core.scheduler import Weights, place, score
 from cloudless.core.model import (
     DeviceClass,
     Node,

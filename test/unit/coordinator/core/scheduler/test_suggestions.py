@@ -5,8 +5,8 @@ import dataclasses
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.scheduler import Weights
-from cloudless.coordinator.core.scheduler.suggestions import Fit, would_fit_if
+from cloudless.coordinator.workloads.core.scheduler import Weights
+from cloudless.coordinator.workloads.core.scheduler.suggestions import Fit, would_fit_if
 from cloudless.core.model import NodeState, NodeUsage, OwnerTerms, Taint, WorkloadRecord, WorkloadRevision
 from cloudless.core.spec import (
     Affinity,

@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 
 from cloudless.coordinator.core.persistent import Map
-from cloudless.coordinator.core.scheduler import Weights
-from cloudless.coordinator.core.scheduler.plan import Board
-from cloudless.coordinator.core.scheduler.preemption import victims
-from cloudless.coordinator.core.scheduler.suggestions import would_fit_if
-from cloudless.coordinator.resources.volume.state import TABLE
+from cloudless.coordinator.volumes.persistent.state import TABLE
+from cloudless.coordinator.workloads.core.scheduler import Weights
+from cloudless.coordinator.workloads.core.scheduler.plan import Board
+from cloudless.coordinator.workloads.core.scheduler.preemption import victims
+from cloudless.coordinator.workloads.core.scheduler.suggestions import would_fit_if
 from cloudless.core.model import DeviceClass, Feature, OwnerTerms, WorkloadRecord, WorkloadRevision
 from cloudless.core.spec import Metadata, PersistentVolumeSource, Placement, Volume, VolumeTemplate
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeStatus

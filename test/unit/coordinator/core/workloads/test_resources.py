@@ -1,6 +1,6 @@
 import pytest
 
-from cloudless.coordinator.core.workloads import resources
+from cloudless.coordinator.workloads.core.records import resources
 from cloudless.core.spec import (
     Container,
     ContainerPort,

@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 
 from cloudless.api.v1.session_pb2 import NodeEndpoints
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.network import subnets as places
 from cloudless.coordinator.fsm import snapshot
+from cloudless.coordinator.network.core import subnets as places
 from cloudless.core.model import Coordinator, JoinToken
 from cloudless.core.overlay import subnets
 from cloudless.testing.fakes.fabric_model import START_MS, Fabric, refusal

@@ -6,8 +6,8 @@ import pytest
 
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import lifecycle, schemas
-from cloudless.coordinator.core.assignments import assignments_for
 from cloudless.coordinator.fsm.registry import schema_of
+from cloudless.coordinator.workloads.core.assignments import assignments_for
 from cloudless.core.model import (
     ContainerStatus,
     Coordinator,

@@ -9,12 +9,12 @@ from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.bounded_log import BoundedLog
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.dedup_cache import Answers
-from cloudless.coordinator.core.generations import HISTORY_KEPT
 from cloudless.coordinator.core.state import State, spec_of_generation
 from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.fsm.apply.workloads import REPLICAS_MAX
 from cloudless.coordinator.fsm.registry import COMMANDS
 from cloudless.coordinator.fsm.snapshot import state_hash
+from cloudless.coordinator.workloads.core.generations import HISTORY_KEPT
 from cloudless.core.model import Role, RoleBinding, User
 from cloudless.core.spec import Container, Metadata, ResourceAmounts, Resources, Rollout, WorkloadSpec, WorkloadType
 from cloudless.errors import Conflict

@@ -1,0 +1,104 @@
+"""ApiTokenService."""
+
+# ruff: noqa: N802 (gRPC names the handlers)
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Iterator
+from typing import Any, Final
+
+from cloudless.api.v1 import auth_pb2
+from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.coordinator.access.api_tokens import issuing
+from cloudless.coordinator.access.api_tokens.state import TABLE, ApiToken, RevokeApiToken, find, is_usable, not_found
+from cloudless.coordinator.access.core.rbac import EVERYWHERE
+from cloudless.coordinator.rpc import listing
+from cloudless.coordinator.rpc.access import ANY_USER, CERTIFIED_USER
+from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
+from cloudless.coordinator.rpc.call import Principal, current
+from cloudless.coordinator.rpc.collection import Collection
+from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.coordinator.rpc.validation import ttl_violations, user_violations
+from cloudless.core.model import Role, RoleBinding, User
+from cloudless.core.replacing import replace
+from cloudless.core.violations import Violation
+
+TTL_MS: Final = 30 * 24 * 3_600_000
+DESCRIPTION_LENGTH_MAX: Final = 200
+_TOKENS: Final = Collection.of(TABLE)
+
+
+class ApiTokens:
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+
+    async def CreateApiToken(self, request: Any, context: Any) -> Any:
+        caller = current().caller
+        bindings = tuple(from_proto(binding, RoleBinding) for binding in request.bindings)
+        refuse_violations(_violations(request, User(caller.name, bindings)))
+        token, text = await issuing.issue(
+            self._backend,
+            owner=caller.actor,
+            bindings=bindings,
+            ttl_ms=request.ttl_ms or TTL_MS,
+            description=request.description,
+        )
+        return auth_pb2.CreateApiTokenResponse(token=_to_proto(token), bearer_token=text)
+
+    async def ListApiTokens(self, request: Any, context: Any) -> Any:
+        snapshot, caller, now_ms = self._backend.store.snapshot, current().caller, self._backend.clock.now_ms()
+        page = listing.page(
+            _TOKENS,
+            snapshot.state,
+            index=snapshot.index,
+            query=dataclasses.replace(
+                listing.unfiltered(),
+                where=lambda token: _manages(caller, token) and is_usable(snapshot.state, token, now_ms),
+            ),
+            page_size=request.page_size,
+            page_token=request.page_token,
+            render=_to_proto,
+        )
+        return auth_pb2.ListApiTokensResponse(tokens=page.items, next_page_token=page.next_page_token)
+
+    async def RevokeApiToken(self, request: Any, context: Any) -> Any:
+        token = find(self._backend.state, required(request.id, "id"))
+        if not self._backend.remembers() and (token is None or not _manages(current().caller, token)):
+            raise not_found()
+        if token is not None and _manages(current().caller, token):
+            await self._backend.write(RevokeApiToken(token.id))
+        return auth_pb2.RevokeApiTokenResponse()
+
+
+def _manages(caller: Principal, token: ApiToken) -> bool:
+    if caller.may(Role.ADMIN, EVERYWHERE):
+        return True
+    return token.id == caller.token_id if caller.token_id else token.owner == caller.actor
+
+
+def _violations(request: Any, holder: User) -> Iterator[Violation]:
+    yield from user_violations(holder, ttl_ms=0)
+    if not holder.bindings:
+        yield Violation("bindings", "a token needs at least one role", "add one, such as viewer in default")
+    yield from ttl_violations(request.ttl_ms, "a token")
+    if len(request.description) > DESCRIPTION_LENGTH_MAX or not request.description.isprintable():
+        yield Violation(
+            "description", f"it must be one line of at most {DESCRIPTION_LENGTH_MAX} characters", "shorten it"
+        )
+
+
+def _to_proto(token: ApiToken) -> Any:
+    return to_proto(replace(token, secret_sha256=""), auth_pb2.ApiToken)
+
+
+SERVICER: Final = Servicer(
+    auth_pb2.DESCRIPTOR.services_by_name["ApiTokenService"],
+    ApiTokens,
+    (
+        Method("CreateApiToken", CERTIFIED_USER, WRITE, "POST /v1/apitokens"),
+        Method("ListApiTokens", ANY_USER, READ, "GET /v1/apitokens"),
+        Method("RevokeApiToken", ANY_USER, WRITE, "DELETE /v1/apitokens/{id}"),
+    ),
+    verifier=issuing.verifier,
+)

@@ -1,0 +1,132 @@
+"""Signs checkpoints of the audit log, and prunes it."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import ssl
+from typing import Final
+
+import structlog
+
+from cloudless.config import AuditConfig
+from cloudless.coordinator.access.audit import queries
+from cloudless.coordinator.access.core.audit import CheckpointAudit
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.store.store import Store
+from cloudless.core.audit import CHECKPOINT_CONTEXT, AuditCheckpoint, chain_hash
+from cloudless.core.quick import replace
+from cloudless.errors import CloudlessError, Conflict, Corrupt
+from cloudless.identity.signing import Signer
+from cloudless.observe.gauges import LoopGauge
+
+BROKEN = LoopGauge("cloudless_audit_chain_broken", "1 if this coordinator last found its audit log altered, else 0.")
+RECORDS = LoopGauge("cloudless_audit_records", "Records that the audit log holds.")
+
+log = structlog.get_logger(__name__)
+
+PRUNE_MAX: Final = 50_000  # records that one checkpoint deletes
+
+
+class Checkpoints:
+    """The leader signs periodically. Any coordinator signs for an export. Event loop only."""
+
+    def __init__(self, store: Store[State], signer: Signer, config: AuditConfig, *, coordinator_id: str) -> None:
+        self._store = store
+        self._signer = signer
+        self._config = config
+        self._actor = f"coordinator/{coordinator_id}"
+        self._signing = asyncio.Lock()
+
+    async def run(self) -> None:
+        while True:
+            await asyncio.sleep(self._config.checkpoint_interval_ms / 1000)
+            try:
+                while self._store.leading and await self.sign(prune=True) == PRUNE_MAX:
+                    pass
+            except CloudlessError as error:
+                log.warning("audit.checkpoint_failed", reason=error.reason, cause=error.message)
+            state = self._store.snapshot.state
+            RECORDS.value = state.audit_sequence - state.audit_checkpoint.first_sequence + 1
+
+    async def sign(self, *, prune: bool = False) -> int:
+        """Commits a checkpoint of all records so far, unless the newest one is the same and has this signer. Returns
+        the number of pruned records. Raises Corrupt (AuditLogAltered), and what `Store.propose` raises."""
+        async with self._signing:
+            state = self._store.snapshot.state
+            old, last = state.audit_checkpoint, state.audit_sequence
+            if last < old.first_sequence:
+                return 0
+            _, head = await self._follow(old.sequence, old.hash, last)
+            new = replace(old, sequence=last, hash=head)
+            altered = None
+            if prune:
+                try:
+                    new = await self._pruned(new)
+                except Corrupt as error:  # the new records are signed all the same
+                    altered = error
+            signed = self._signed(new)
+            if new != old or signed.certificates != old.certificates:
+                try:
+                    await self._store.propose(CheckpointAudit(signed), actor=self._actor)
+                except Conflict:  # another coordinator was faster
+                    return 0
+            if altered is not None:
+                raise altered
+            BROKEN.value = 0
+            return new.first_sequence - old.first_sequence
+
+    async def damaged(self) -> bool:
+        """Whether an altered record prevents the next checkpoint, or the next pruning."""
+        try:
+            await self.sign(prune=True)
+        except Corrupt:
+            return True
+        return False
+
+    async def _pruned(self, checkpoint: AuditCheckpoint) -> AuditCheckpoint:
+        """The last record always stays, because the next hash derives from it."""
+        start = checkpoint.first_sequence - 1
+        most = min(start + PRUNE_MAX, checkpoint.sequence - 1)
+        excess = min(most, checkpoint.sequence - self._config.max_records)
+        cutoff_ms = self._store.now_ms() - self._config.retention_ms
+        last, previous_hash = await self._follow(start, checkpoint.previous_hash, max(start, excess))
+        # One record first: mostly none has expired, and a whole batch would be read in vain.
+        for limit in (min(last + 1, most), most):
+            last, previous_hash = await self._follow(last, previous_hash, limit, before_ms=cutoff_ms)
+            if last < limit:
+                break
+        return replace(checkpoint, first_sequence=last + 1, previous_hash=previous_hash)
+
+    async def _follow(self, sequence: int, digest: str, last: int, *, before_ms: int | None = None) -> tuple[int, str]:
+        """Follows the stored chain from a signed record to `last`, or as far as records are older than `before_ms`.
+        Returns the sequence and hash that it reached. The file is not trusted: signing or pruning altered records would
+        destroy the evidence."""
+        async for batch in queries.rows(self._store, sequence + 1, last):
+            for row in batch:
+                if row[0] != sequence + 1 or row[-1] != chain_hash(digest, row[:-1]):
+                    raise _altered(sequence + 1)
+                if before_ms is not None and row[1] >= before_ms:
+                    return sequence, digest
+                sequence, digest = row[0], row[-1]
+        if sequence < last:
+            raise _altered(sequence + 1)
+        return sequence, digest
+
+    def _signed(self, checkpoint: AuditCheckpoint) -> AuditCheckpoint:
+        checkpoint = replace(checkpoint, time_ms=self._signer.moment(self._store.now_ms()))
+        made = self._signer.sign(CHECKPOINT_CONTEXT, checkpoint.signed)
+        return replace(
+            checkpoint,
+            signature=base64.b64encode(made.signature).decode(),
+            certificates="".join(map(ssl.DER_cert_to_PEM_cert, made.certificates)),
+        )
+
+
+def _altered(sequence: int) -> Corrupt:
+    BROKEN.value = 1
+    return Corrupt(
+        f"audit record {sequence} is missing or altered in this coordinator's table file",
+        reason="AuditLogAltered",
+        remedy="run `cloudlessctl audit verify`",
+    )

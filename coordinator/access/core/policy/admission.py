@@ -1,0 +1,76 @@
+"""Admission control: checks a command against the policies in a state, before the command is proposed."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeVar
+
+from cloudless.coordinator.access.core.policy.messages import Denied, denied
+from cloudless.coordinator.access.core.policy.placement import policies_of
+from cloudless.coordinator.core.commands import ControlRollout, PutWorkload, RestartWorkload, ScaleWorkload
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workloads.core.records import rollouts
+from cloudless.core.model import RolloutAction, WorkloadRecord
+from cloudless.core.policy import Admission, Policy
+from cloudless.core.quick import replace
+from cloudless.core.spec import WorkloadSpec
+
+__all__ = ["Denied", "admitted"]
+
+C = TypeVar("C")
+
+
+def admitted(state: State, command: C, actor: str, role: Callable[[], str], now_ms: Callable[[], int]) -> C:
+    """The command as it may be proposed: with what it was let through on. Commands that policies say nothing of, and
+    those that would be refused for another reason, are returned as they are. `role`: the highest that the actor has in
+    the workload's namespace.
+
+    Raises Denied (reason PolicyDenied), which names policies, rules and fields.
+    """
+    policies_revision = state.epoch(Policy)
+    if not policies_revision:
+        return command
+    record = None
+    match command:
+        case PutWorkload():
+            metadata, spec, revision = command.metadata, command.spec, 0
+        case ScaleWorkload():
+            record = state.workloads.get((command.namespace, command.name))
+            if record is None or command.replicas <= record.spec.replicas:
+                return command
+            spec = replace(record.spec, replicas=command.replicas)
+        case RestartWorkload():
+            record = state.workloads.get((command.namespace, command.name))
+            if record is None:
+                return command
+            spec = record.spec
+        case ControlRollout() if command.action is RolloutAction.UNDO:
+            record = state.workloads.get((command.namespace, command.name))
+            found = None if record is None else _undone(state, record, command.to_generation, now_ms())
+            if record is None:
+                return command
+            if found is None:  # with what was looked at, or the refusal would speak of policies
+                return replace(command, admission=Admission(policies_revision, record.revision))
+            generation, spec = found
+            command = replace(command, to_generation=generation)  # that one, and none that is found when it is applied
+        case _:
+            return command
+    if record is not None:
+        metadata, revision = record.metadata, record.revision
+    policies = policies_of(state)
+    decision = policies.of_spec(metadata.namespace, spec)
+    if decision is None:
+        decision = policies.evaluate(metadata, spec, actor=actor, role=role())
+    if decision.denials:
+        raise denied(metadata.namespace, metadata.name, decision.denials)
+    return replace(command, admission=Admission(policies_revision, revision, decision.audits))
+
+
+def _undone(state: State, record: WorkloadRecord, to_generation: int, now_ms: int) -> tuple[int, WorkloadSpec] | None:
+    """The generation that an undo goes back to, and what the spec would be; None where there is none."""
+    if to_generation:
+        target = rollouts.revision_of(record, to_generation)
+    else:
+        held = state.replicas_of(record.metadata.namespace, record.metadata.name)
+        target = rollouts.undo_target(record, rollouts.progress_of(record, held, now_ms=now_ms))
+    return None if target is None else (target.generation, rollouts.spec_as_of(record, target))

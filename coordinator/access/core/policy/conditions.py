@@ -1,0 +1,316 @@
+"""Evaluates rule conditions: whether they select an item of a workload, and which requirements the item violates.
+
+A rule is compiled once to a `Check`. `judge(item)` returns None if the item is not selected. Otherwise it returns the
+violations as (path, message) pairs, which are empty if all requirements are met.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import lru_cache
+from typing import Any, Final, TypeAlias
+
+from cloudless.coordinator.access.core.policy import cel
+from cloudless.coordinator.access.core.policy.destinations import Destinations
+from cloudless.coordinator.access.core.policy.domains import Domains
+from cloudless.coordinator.access.core.policy.facts import HOST_FILES, Item, volume_kind
+from cloudless.coordinator.access.core.policy.patterns import Patterns, Ranges
+from cloudless.coordinator.access.core.policy.resources import resources
+from cloudless.coordinator.access.core.policy.security_context import security_context
+from cloudless.core.policy import (
+    CapabilityCondition,
+    EgressCondition,
+    HostAccessCondition,
+    HostNamespaceCondition,
+    HostPortCondition,
+    ImageCondition,
+    IngressHostCondition,
+    NodeSelectorCondition,
+    PolicyRule,
+    PrivilegedCondition,
+    RegistryCondition,
+    SignatureCondition,
+    SourceCondition,
+    VolumeCondition,
+    conditions_of,
+)
+from cloudless.core.quantity import format_bytes
+from cloudless.core.signatures import public_key
+from cloudless.core.spec import EgressRule
+
+Fault: TypeAlias = tuple[str, str]  # path, what is wrong
+Judge: TypeAlias = Callable[[Item], Sequence[Fault] | None]
+_MET: Final[tuple[Fault, ...]] = ()
+_SHARED_MAX: Final = 4096  # checks
+
+
+class NotEvaluable(ValueError):
+    """The rule says something that this version cannot decide; the text says what."""
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Check:
+    """Rules with equal conditions share one, so that it is asked once for all of them.
+
+    `kind` is the rule type, `items` the attribute of the facts that it looks at. `demands`: it has requirements.
+    `tell` describes an item that was hit without any."""
+
+    kind: str
+    items: str
+    judge: Judge
+    demands: bool
+    tell: Callable[[Any], str]
+    writes_only: bool = False  # it looks at the actor
+
+
+def check_of(rule: PolicyRule, *, accepts: bool) -> Check:
+    """The rule's condition; `accepts` for the effect allow. Raises NotEvaluable."""
+    names = conditions_of(rule)
+    if len(names) != 1:
+        found = " and ".join(names) if names else "none that this version knows"
+        raise NotEvaluable(f"a rule has exactly one condition, this one has {found}")
+    (name,) = names
+    condition = getattr(rule, name)
+    made = _made if name == "node_selector" else _shared  # it has a mapping, which is no key
+    try:
+        return made(name, condition, accepts)
+    except ValueError as error:
+        raise NotEvaluable(str(error)) from None
+
+
+def _made(name: str, condition: Any, accepts: bool) -> Check:
+    if name in _BY_EFFECT:
+        return _BY_EFFECT[name](condition, accepts=accepts)
+    return _BY_NAME[name](condition)
+
+
+_shared: Final = lru_cache(maxsize=_SHARED_MAX)(_made)
+
+
+def _images(condition: ImageCondition) -> Check:
+    references, registries = Patterns(condition.references), Patterns(condition.registries)
+    repositories, tags, digests = map(Patterns, (condition.repositories, condition.tags, condition.digests))
+    pinned = condition.require_digest
+
+    def judge(item: Item) -> Sequence[Fault] | None:
+        image = item.value
+        selected = (
+            registries.match(image.registry)
+            and repositories.match(image.repository)
+            and tags.match(image.tag)
+            and digests.match(image.digest)
+            and (references.every or references.match(str(image)))
+        )
+        if not selected:
+            return None
+        return ((item.path, f"image {image} is not pinned by a digest"),) if pinned and not image.digest else _MET
+
+    return Check("images", "images", judge, pinned, lambda image: f"image {image}")
+
+
+def _registries(condition: RegistryCondition) -> Check:
+    hosts = Patterns(word.lower() for word in condition.hosts)
+
+    def judge(item: Item) -> Sequence[Fault] | None:
+        return _MET if hosts.match(item.value.registry) else None
+
+    return Check("registries", "images", judge, False, lambda i: f"registry {i.registry or 'of the device itself'}")
+
+
+def _signatures(condition: SignatureCondition) -> Check:
+    """Met as far as the name tells: the node verifies the rest (`policy.signing`)."""
+    references = Patterns(condition.references)
+    for key in condition.keys:
+        public_key(key)
+
+    def judge(item: Item) -> Sequence[Fault] | None:
+        if not references.match(str(item.value)):
+            return None
+        return _MET if condition.keys else ((item.path, f"{item.value} has to be signed, and no key is given"),)
+
+    return Check("signatures", "images", judge, True, str)
+
+
+def _capabilities(condition: CapabilityCondition, *, accepts: bool) -> Check:
+    add = Patterns(word.upper().removeprefix("CAP_") for word in condition.add)
+    needed = tuple(word.upper().removeprefix("CAP_") for word in condition.require_drop)
+
+    def missing(dropped: frozenset[str]) -> list[str]:
+        return [] if "ALL" in dropped else [name for name in needed if name not in dropped]
+
+    def of_added(item: Item) -> Sequence[Fault] | None:
+        name, dropped = item.value
+        if not add.match(name):
+            return None
+        return tuple((item.path, f"{name} is added and {each} is not dropped") for each in missing(dropped))
+
+    def of_container(item: Item) -> Sequence[Fault] | None:
+        asked = item.value.context.capabilities
+        dropped = frozenset(name.upper().removeprefix("CAP_") for name in asked.drop) if asked else frozenset[str]()
+        path = item.value.at("capabilities", "capabilities") + ".drop"
+        return tuple((path, f"capability {each} is not dropped") for each in missing(dropped))
+
+    if condition.add or accepts or not needed:
+        return Check("capabilities", "capabilities", of_added, bool(needed), lambda v: f"capability {v[0]} is added")
+    return Check("capabilities", "security_context", of_container, True, str)
+
+
+def _privileged(condition: PrivilegedCondition) -> Check:
+    containers = Patterns(condition.containers)
+
+    def judge(item: Item) -> Sequence[Fault] | None:
+        return _MET if containers.match(item.value) else None
+
+    return Check("privileged", "privileged", judge, False, lambda name: f"container {name} is privileged")
+
+
+def _host_namespaces(condition: HostNamespaceCondition) -> Check:
+    stated = {name for name in ("network", "pid", "ipc") if getattr(condition, name)}
+
+    def judge(item: Item) -> Sequence[Fault] | None:
+        return _MET if not stated or item.value in stated else None
+
+    def tell(name: str) -> str:
+        if name == HOST_FILES:
+            return "a host path or device, which this rule covers unless it names network, pid or ipc"
+        return f"the host's {name} namespace"
+
+    return Check("hostNamespaces", "host_namespaces", judge, False, tell)
+
+
+def _host_access(condition: HostAccessCondition) -> Check:
+    stated = {"host path": condition.paths, "device": condition.devices}
+    patterns = {kind: Patterns(words) for kind, words in stated.items() if words or not any(stated.values())}
+
+    def judge(item: Item) -> Sequence[Fault] | None:
+        kind, name, is_writable = item.value
+        if kind not in patterns or not patterns[kind].match(name):
+            return None
+        return ((item.path, f"{kind} {name} is writable"),) if condition.require_read_only and is_writable else _MET
+
+    return Check("hostAccess", "host_access", judge, condition.require_read_only, lambda v: f"{v[0]} {v[1]}")
+
+
+def _host_ports(condition: HostPortCondition) -> Check:
+    ports, protocols = Ranges(condition.ports), Patterns(condition.protocols)
+
+    def judge(item: Item) -> Sequence[Fault] | None:
+        selected = ports.match(item.value.host_port) and protocols.match(str(item.value.protocol or "TCP"))
+        return _MET if selected else None
+
+    return Check("hostPorts", "host_ports", judge, False, lambda p: f"host port {p.host_port}/{p.protocol or 'TCP'}")
+
+
+def _volumes(condition: VolumeCondition) -> Check:
+    kinds, most = Patterns(condition.kinds), condition.max_size_bytes
+
+    def judge(item: Item) -> Sequence[Fault] | None:
+        volume = item.value
+        if not kinds.match(volume_kind(volume)):
+            return None
+        size = volume.ephemeral.size_limit_bytes if volume.ephemeral else 0
+        if not most or volume.ephemeral is None or 0 < size <= most:
+            return _MET  # the others bring their size along
+        what = f"{format_bytes(size)} is more than {format_bytes(most)}" if size else "the volume has no size limit"
+        return ((f"{item.path}.{volume_kind(volume)}.sizeLimit", what),)
+
+    return Check("volumes", "volumes", judge, most > 0, lambda v: f"a volume of kind {volume_kind(v) or 'unknown'}")
+
+
+def _node_selector(condition: NodeSelectorCondition) -> Check:
+    required = {key: Patterns((value,) if value else ("*",)) for key, value in condition.required.items()}
+    forbidden = Patterns(condition.forbidden) if condition.forbidden else None
+
+    def judge(item: Item) -> Sequence[Fault] | None:
+        selector: Mapping[str, str] = item.value
+        faults: list[Fault] = []
+        for key in sorted(required):
+            if key not in selector:
+                faults.append((f"{item.path}.{key}", f"the label {key} is not asked for; it has to be {required[key]}"))
+            elif not required[key].match(selector[key]):
+                faults.append((f"{item.path}.{key}", f"{selector[key]!r} is none of {required[key]}"))
+        if forbidden is not None:
+            faults += [(f"{item.path}.{key}", f"the label {key}") for key in sorted(selector) if forbidden.match(key)]
+        return faults
+
+    return Check("nodeSelector", "node_selector", judge, True, str)
+
+
+def _egress(condition: EgressCondition, *, accepts: bool) -> Check:
+    """What is allowed has to be all that a rule of the workload opens; what is denied, any of it."""
+    destinations = Destinations(condition)
+    selects = destinations.cover if accepts else destinations.meet
+
+    def judge(item: Item) -> Sequence[Fault] | None:
+        return _MET if selects(item.value) else None
+
+    def tell(rule: EgressRule | None) -> str:
+        return "it may connect anywhere" if rule is None else f"it may connect to {rule.cidr or rule.host}"
+
+    return Check("egress", "egress", judge, False, tell)
+
+
+def _sources(condition: SourceCondition) -> Check:
+    kinds, programs = Patterns(condition.kinds), Patterns(condition.programs)
+
+    def judge(item: Item) -> Sequence[Fault] | None:
+        kind, program = item.value
+        return _MET if kinds.match(kind) and programs.match(program) else None
+
+    return Check("sources", "sources", judge, False, lambda v: f"a container made of {v[0]} {v[1]}".rstrip())
+
+
+def _cel(text: str) -> Check:
+    expression = cel.compiled(text)
+
+    def judge(item: Item) -> Sequence[Fault] | None:
+        return _MET if expression.holds(item.value) else None
+
+    return Check("cel", "cel", judge, False, lambda _: f"`{_short(text)}` is true", writes_only=expression.uses_actor)
+
+
+def _short(text: str) -> str:
+    line = " ".join(text.split())
+    return line if len(line) <= 120 else line[:117] + "..."
+
+
+def _ingress_hosts(condition: IngressHostCondition, *, accepts: bool) -> Check:
+    """A wildcard is accepted only as a whole, and denied for any name that it matches."""
+    domains = Domains(condition.domains)
+    selects = domains.contain if accepts else domains.overlap
+
+    def judge(item: Item) -> Sequence[Fault] | None:
+        return _MET if selects(item.value) else None
+
+    return Check("ingressHosts", "ingress_hosts", judge, False, lambda h: f"host {h}" if h else "a route for all hosts")
+
+
+def _security_context(condition: Any) -> Check:
+    return Check("securityContext", "security_context", security_context(condition), True, str)
+
+
+def _resources(condition: Any) -> Check:
+    return Check("resources", "resources", resources(condition), True, str)
+
+
+_BY_EFFECT: Final[Mapping[str, Callable[..., Check]]] = {
+    "capabilities": _capabilities,
+    "egress": _egress,
+    "ingress_hosts": _ingress_hosts,
+}
+_BY_NAME: Final[Mapping[str, Callable[[Any], Check]]] = {
+    "images": _images,
+    "registries": _registries,
+    "signatures": _signatures,
+    "privileged": _privileged,
+    "host_namespaces": _host_namespaces,
+    "host_ports": _host_ports,
+    "host_access": _host_access,
+    "volumes": _volumes,
+    "resources": _resources,
+    "node_selector": _node_selector,
+    "security_context": _security_context,
+    "sources": _sources,
+    "cel": _cel,
+}

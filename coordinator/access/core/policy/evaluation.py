@@ -1,0 +1,347 @@
+"""Combines the rules of all policies into one decision.
+
+- A denial always wins: no rule overrides another rule's denial.
+- If an `allow` rule of some type applies to a workload, every item of that type that no such rule accepts is denied.
+  Fabric-wide rules and the rules of the workload's namespace are evaluated separately, and both must accept. A
+  namespace can therefore narrow what the fabric allows, but never widen it.
+- An `audit` rule is reported and does not deny.
+- A rule that cannot be evaluated (no condition, several conditions, a failing expression) denies. If its effect is
+  readable and is `audit`, it is reported instead.
+- The order of policies and rules does not affect the decision. Findings are sorted by policy priority, highest first,
+  then by namespace, name and rule position.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any, Final, TypeAlias
+
+from cloudless.coordinator.access.core.policy import cel
+from cloudless.coordinator.access.core.policy.conditions import Check, NotEvaluable, check_of
+from cloudless.coordinator.access.core.policy.defaults import accepts_unlimited
+from cloudless.coordinator.access.core.policy.facts import Facts, Item
+from cloudless.coordinator.access.core.policy.patterns import Patterns
+from cloudless.core.policy import Policy, PolicyEffect, PolicyFinding, PolicyMatch, PolicyRule
+from cloudless.core.remembered import remembered
+from cloudless.core.spec import Metadata, WorkloadSpec
+
+FINDINGS_MAX: Final = 50  # of denials and of audits each
+_MESSAGE_MAX: Final = 400
+
+PolicyKey = tuple[str, str]  # namespace (empty: of the whole fabric), name
+
+
+@dataclass(frozen=True, slots=True)
+class Decision:
+    """What the policies say of a workload; the first denial is the one to tell first."""
+
+    denials: tuple[PolicyFinding, ...] = ()
+    audits: tuple[PolicyFinding, ...] = ()
+
+    @property
+    def allowed(self) -> bool:
+        return not self.denials
+
+
+ALLOWED: Final = Decision()
+
+
+@dataclass(frozen=True, slots=True)
+class _Rule:
+    rule: PolicyRule
+    effect: PolicyEffect
+    check: Check | None  # None: it cannot be evaluated
+    why_not: str = ""
+
+
+class _Compiled:
+    """One policy, ready to be asked. `order` is its place in what is told."""
+
+    __slots__ = (
+        "_exclude",
+        "_labels",
+        "_match",
+        "_namespaces",
+        "_roles",
+        "_types",
+        "actors",
+        "applies_always",
+        "order",
+        "policy",
+        "rules",
+        "signs",
+    )
+
+    def __init__(self, policy: Policy) -> None:
+        match: PolicyMatch = policy.spec.match
+        self.policy = policy
+        self.order = (-policy.spec.priority, policy.metadata.namespace, policy.metadata.name)
+        self._namespaces, self._exclude = Patterns(match.namespaces), match.exclude_namespaces
+        self._match = Patterns(match.exclude_namespaces)
+        self._labels = {key: Patterns((value,) if value else ("*",)) for key, value in match.labels.items()}
+        self._types = frozenset(match.types)
+        self.actors = Patterns(match.actors) if match.actors else None
+        self._roles = Patterns(match.roles) if match.roles else None
+        self.applies_always = match == PolicyMatch()
+        self.rules = tuple(_compiled_rule(rule, accepts_unlimited(policy, rule)) for rule in policy.spec.rules)
+        self.signs = any(rule.signatures is not None for rule in policy.spec.rules)
+
+    def applies(self, facts: Facts) -> bool:
+        namespace = facts.metadata.namespace
+        if not self._namespaces.match(namespace) or (self._exclude and self._match.match(namespace)):
+            return False
+        if self._types and facts.spec.type not in self._types:
+            return False
+        labels = facts.metadata.labels
+        if self._labels and not all(key in labels and p.match(labels[key]) for key, p in self._labels.items()):
+            return False
+        if self.actors is None and self._roles is None:
+            return True
+        if facts.actor is None:
+            return False
+        return (self.actors is None or self.actors.match(facts.actor)) and (
+            self._roles is None or self._roles.match(facts.role)
+        )
+
+
+_Asking: TypeAlias = tuple[_Compiled, int, _Rule, Check]
+_Place: TypeAlias = tuple[_Compiled, int, _Rule]
+
+
+class _Plan:
+    """The policies of one scope, laid out by what their rules look at: a kind of which a workload has nothing costs
+    nothing, however many rules are about it. `matching` are those that have to be asked first whether they apply."""
+
+    def __init__(self, compiled: Iterable[_Compiled]) -> None:
+        self.matching: list[_Compiled] = []
+        self.broken: list[_Place] = []
+        self.allows: dict[str, list[_Asking]] = {}  # by rule type
+        self.hits: dict[str, dict[Check, list[_Place]]] = {}  # by what they look at; rules of equal conditions together
+        for each in compiled:
+            if each.applies_always:
+                self.add(each)
+            else:
+                self.matching.append(each)
+
+    def add(self, compiled: _Compiled, *, for_ingress: bool = False) -> None:
+        for place, rule in enumerate(compiled.rules):
+            if for_ingress and rule.rule.ingress_hosts is None:
+                continue
+            if rule.check is None:
+                self.broken.append((compiled, place, rule))
+            elif rule.effect is PolicyEffect.ALLOW:
+                self.allows.setdefault(rule.check.kind, []).append((compiled, place, rule, rule.check))
+            else:
+                self.hits.setdefault(rule.check.items, {}).setdefault(rule.check, []).append((compiled, place, rule))
+
+    @property
+    def asks_spec_alone(self) -> bool:
+        """Whether all workloads of one spec get the same answer, whoever writes them: only expressions, and policies
+        that are not for all, look at anything else."""
+        return not self.matching and "cel" not in self.hits and "cel" not in self.allows
+
+
+class PolicySet:
+    """All policies of one revision. The one before, where it is known, saves compiling what did not change."""
+
+    def __init__(self, policies: Iterable[Policy], *, before: PolicySet | None = None) -> None:
+        known: Mapping[PolicyKey, _Compiled] = {} if before is None else before._by_key
+        self._by_key: dict[PolicyKey, _Compiled] = {}
+        for policy in policies:
+            key = (policy.metadata.namespace, policy.metadata.name)
+            kept = known.get(key)
+            self._by_key[key] = kept if kept is not None and kept.policy is policy else _Compiled(policy)
+        by_namespace: dict[str, list[_Compiled]] = {}
+        for compiled in sorted(self._by_key.values(), key=lambda each: each.order):
+            by_namespace.setdefault(compiled.policy.metadata.namespace, []).append(compiled)
+        self._plans = {namespace: _Plan(compiled) for namespace, compiled in by_namespace.items()}
+        self._of_spec: dict[str, Callable[[WorkloadSpec], Decision | None]] = {}  # by namespace; "": of all others
+        for namespace in ("", *self._plans):
+            plans = self._asked(namespace)
+            alone = all(plan.asks_spec_alone for plan in plans)
+            self._of_spec[namespace] = remembered(partial(_decided_alone, plans)) if alone else _undecided
+        signing = {n: tuple(c for c in compiled if c.signs) for n, compiled in by_namespace.items()}
+        self._signing = {namespace: compiled for namespace, compiled in signing.items() if compiled}
+        self._about_hosts = [c for c in by_namespace.get("", ()) if any(r.rule.ingress_hosts for r in c.rules)]
+
+    def __len__(self) -> int:
+        return len(self._by_key)
+
+    def signature_rules(self, metadata: Metadata, spec: WorkloadSpec) -> list[list[tuple[Policy, PolicyRule, Check]]]:
+        """The rules about signatures that apply to a placement of the workload, by scope: those of the whole fabric and
+        those of its namespace, each in the order in which they are told."""
+        if not self._signing:
+            return []
+        facts = Facts(metadata, spec, actor=None, role="")
+        return [
+            [
+                (compiled.policy, rule.rule, rule.check)
+                for compiled in self._signing.get(scope, ())
+                if compiled.applies(facts)
+                for rule in compiled.rules
+                if rule.check is not None and rule.rule.signatures is not None
+            ]
+            for scope in dict.fromkeys(("", metadata.namespace))
+        ]
+
+    def evaluate(self, metadata: Metadata, spec: WorkloadSpec, *, actor: str | None, role: str = "") -> Decision:
+        """What is decided of the workload, whose defaults are filled in.
+
+        `actor` (`user/alice`) and the highest role that it has in the workload's namespace are of who writes; an actor
+        of None asks for a placement: policies and expressions that are about the actor are left out then.
+        """
+        decision = self.of_spec(metadata.namespace, spec)
+        if decision is not None:
+            return decision
+        return _decided(self._asked(metadata.namespace), Facts(metadata, spec, actor=actor, role=role))
+
+    def evaluate_hosts(self, metadata: Metadata, hosts: Mapping[str, str], *, actor: str | None, role: str) -> Decision:
+        """As `evaluate`, for an ingress. `hosts`: the field that names each."""
+        if not self._about_hosts:
+            return ALLOWED
+        facts, plan = Facts(metadata, WorkloadSpec(), actor=actor, role=role), _Plan(())
+        facts.ingress_hosts = tuple(Item(field, host) for host, field in hosts.items())
+        for compiled in self._about_hosts:
+            if compiled.applies(facts):
+                plan.add(compiled, for_ingress=True)
+        return _decided([plan], facts)
+
+    def of_spec(self, namespace: str, spec: WorkloadSpec) -> Decision | None:
+        """What is decided of every workload of this spec, whoever asks; None where it depends on more than that."""
+        return self._of_spec.get(namespace, self._of_spec[""])(spec)
+
+    def _asked(self, namespace: str) -> list[_Plan]:
+        """Those of the whole fabric, and those of the namespace."""
+        return [plan for scope in dict.fromkeys(("", namespace)) if (plan := self._plans.get(scope)) is not None]
+
+
+def _decided(plans: Iterable[_Plan], facts: Facts) -> Decision:
+    asked = _Asked(facts)
+    for plan in plans:
+        asked.ask(plan)
+    return asked.decision()
+
+
+def _undecided(spec: WorkloadSpec) -> None:
+    return None
+
+
+def _decided_alone(plans: Iterable[_Plan], spec: WorkloadSpec) -> Decision:
+    return _decided(plans, Facts(Metadata(""), spec, actor=None, role=""))
+
+
+class _Asked:
+    """One workload on its way through the policies."""
+
+    def __init__(self, facts: Facts) -> None:
+        self.facts = facts
+        self._denials: list[tuple[Any, PolicyFinding]] = []
+        self._audits: list[tuple[Any, PolicyFinding]] = []
+        self._scope: Any = None
+
+    def ask(self, plan: _Plan) -> None:
+        facts, allows = self.facts, plan.allows
+        applying = [compiled for compiled in plan.matching if compiled.applies(facts)]
+        self._hit_all(plan)
+        if applying:
+            more = _Plan(())
+            for compiled in applying:
+                more.add(compiled)
+            self._hit_all(more)
+            kinds = [*allows, *(kind for kind in more.allows if kind not in allows)]
+            allows = {kind: [*allows.get(kind, ()), *more.allows.get(kind, ())] for kind in kinds}
+        for rules in allows.values():
+            if facts.actor is None:
+                rules = [asking for asking in rules if not asking[3].writes_only]
+            if rules:
+                self._accept(rules)
+
+    def _hit_all(self, plan: _Plan) -> None:
+        for compiled, place, rule in plan.broken:
+            self._add(compiled, place, rule, "", f"this rule cannot be evaluated: {rule.why_not}")
+        for name, checks in plan.hits.items():
+            for item in self._items(name):
+                for check, rules in checks.items():
+                    try:
+                        faults = check.judge(item)
+                    except ValueError as error:
+                        if not (check.writes_only and self.facts.actor is None):
+                            for compiled, place, rule in rules:
+                                self._add(compiled, place, rule, item.path, f"this rule cannot be evaluated: {error}")
+                        continue
+                    if faults is not None and (faults or not check.demands):
+                        for compiled, place, rule in rules:
+                            self._hit(compiled, place, rule, check, item, faults)
+
+    def decision(self) -> Decision:
+        if not self._denials and not self._audits:
+            return ALLOWED
+        return Decision(_told(self._denials), _told(self._audits))
+
+    def _items(self, name: str) -> tuple[Item, ...]:
+        if name != "cel":
+            items: tuple[Item, ...] = getattr(self.facts, name)
+            return items
+        if self._scope is None:
+            self._scope = (Item("", cel.scope_of(self.facts.variables)),)
+        scope: tuple[Item, ...] = self._scope
+        return scope
+
+    def _hit(
+        self, compiled: _Compiled, place: int, rule: _Rule, check: Check, item: Item, faults: Sequence[tuple[str, str]]
+    ) -> None:
+        if check.writes_only and self.facts.actor is None:
+            return
+        if check.demands:
+            for path, what in faults:
+                self._add(compiled, place, rule, path, what)
+        else:
+            self._add(compiled, place, rule, item.path, check.tell(item.value))
+
+    def _accept(self, rules: list[_Asking]) -> None:
+        """Denies what none of the allow rules of one type accepts."""
+        for item in self._items(rules[0][3].items):  # the same for all of one type
+            accepted = False
+            faults: list[tuple[str, str]] = []
+            for compiled, at, each, check in rules:
+                try:
+                    found = check.judge(item)
+                except ValueError as error:
+                    self._add(compiled, at, each, item.path, f"this rule cannot be evaluated: {error}")
+                    continue
+                if found is not None and not found:
+                    accepted = True
+                    if check.kind != "cel":  # only expressions can fail, and one that does denies
+                        break
+                faults += found or ()
+            if accepted:
+                continue
+            first, place, rule, of = min(rules, key=lambda each: (each[0].order, each[1]))
+            path, why = faults[0] if faults else (item.path, "")
+            what = of.tell(item.value) if not of.demands and of.kind != "cel" else "this"
+            told = f"{what} is accepted by no allow rule of {of.kind}" + (f": {why}" if why else "")
+            self._add(first, place, rule, path, told)
+
+    def _add(self, compiled: _Compiled, place: int, rule: _Rule, path: str, what: str) -> None:
+        said = rule.rule.message
+        message = (f"{said} ({what})" if said else what)[:_MESSAGE_MAX]
+        name = compiled.policy.metadata
+        finding = PolicyFinding(name.namespace, name.name, rule.rule.name, path, message)
+        kept = self._audits if rule.effect is PolicyEffect.AUDIT else self._denials
+        kept.append(((compiled.order, place, len(kept)), finding))
+
+
+def _compiled_rule(rule: PolicyRule, skips_unlimited: bool) -> _Rule:
+    if rule.effect is None:
+        return _Rule(rule, PolicyEffect.DENY, None, "its effect is none that this version knows")
+    try:
+        check = check_of(rule, accepts=rule.effect is PolicyEffect.ALLOW)
+        return _Rule(rule, rule.effect, replace(check, items="limited_resources") if skips_unlimited else check)
+    except NotEvaluable as error:
+        return _Rule(rule, rule.effect, None, str(error))
+
+
+def _told(findings: list[tuple[Any, PolicyFinding]]) -> tuple[PolicyFinding, ...]:
+    return tuple(finding for _, finding in sorted(findings, key=lambda each: each[0])[:FINDINGS_MAX])

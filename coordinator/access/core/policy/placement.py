@@ -1,0 +1,54 @@
+"""Checks for each plan whether the policies allow new replicas of a workload. Running replicas are not affected.
+
+Admission happens when a workload is written, and policies can change later. A workload that they now deny keeps its
+replicas, but gets no new ones until it or the policies change.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from cloudless.coordinator.access.core.policy.evaluation import PolicySet
+from cloudless.coordinator.access.core.policy.messages import told
+from cloudless.coordinator.core.state import State
+from cloudless.core.model import WorkloadRecord
+from cloudless.core.policy import Policy
+from cloudless.core.spec import Metadata, WorkloadSpec
+
+_SETS_KEPT: Final = 4
+_ANSWERS_KEPT: Final = 2048
+
+# The last few, newest first, by the identity of the map that they were made from: a state shares it with all that have
+# the same policies. What is kept follows from its key, so that nobody can tell it from what is made anew.
+_sets: list[tuple[Any, PolicySet]] = []
+_answers: dict[tuple[int, int], tuple[PolicySet, Metadata, WorkloadSpec, str]] = {}
+
+
+def policies_of(state: State) -> PolicySet:
+    """The state's policies, compiled once for each revision of theirs."""
+    stored = state.table(Policy)
+    for policies, made in _sets:
+        if policies is stored:
+            return made
+    before = _sets[0][1] if _sets else None
+    made = PolicySet(stored.values(), before=before)
+    _sets.insert(0, (stored, made))
+    del _sets[_SETS_KEPT:]
+    return made
+
+
+def why_not_placed(state: State, record: WorkloadRecord) -> str:
+    """Why no more replicas of the record's present spec may be placed; empty where they may."""
+    if not state.table(Policy):
+        return ""
+    policies, metadata, spec = policies_of(state), record.metadata, record.spec
+    key = (id(metadata), id(spec))
+    known = _answers.get(key)
+    if known is not None and known[0] is policies and known[1] is metadata and known[2] is spec:
+        return known[3]
+    decision = policies.evaluate(metadata, spec, actor=None)
+    answer = "" if decision.allowed else f"denied by {told(decision.denials[0])}"
+    if len(_answers) >= _ANSWERS_KEPT:
+        _answers.clear()
+    _answers[key] = (policies, metadata, spec, answer)
+    return answer

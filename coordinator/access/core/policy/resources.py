@@ -1,0 +1,102 @@
+"""The resources condition: checks container requests and limits, and the replica count."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final
+
+from cloudless.coordinator.access.core.policy.facts import Item
+from cloudless.coordinator.access.core.policy.patterns import Patterns
+from cloudless.core.policy import ResourceCondition
+from cloudless.core.quantity import format_bitrate, format_bytes, format_cpu
+from cloudless.core.spec import ResourceAmounts, Resources, WorkloadSpec
+
+AMOUNTS: Final[Mapping[str, tuple[str, Callable[[int], str]]]] = {
+    "cpu": ("cpu_millis", format_cpu),
+    "memory": ("memory_bytes", format_bytes),
+    "storage": ("storage_bytes", format_bytes),
+    "egress": ("egress_bps", format_bitrate),
+    "pids": ("pids", str),
+}
+_NONE: Final = ResourceAmounts()
+
+_Fault = tuple[str, str]
+
+
+def resources(condition: ResourceCondition) -> Callable[[Item], Sequence[_Fault] | None]:
+    """Judges (name, resources) of containers and, in the end, the workload itself. Raises ValueError for a name that
+    is no resource."""
+    containers = Patterns(condition.containers)
+    needed = tuple(
+        (side, name, AMOUNTS[_known(name)][0])
+        for side, names in (("requests", condition.require_requests), ("limits", condition.require_limits))
+        for name in names
+    )
+    bounds = tuple(
+        (side, name, attribute, write, getattr(low, attribute), getattr(high, attribute))
+        for side, low, high in (
+            ("requests", condition.min_requests, condition.max_requests),
+            ("limits", condition.min_limits, condition.max_limits),
+        )
+        if low != _NONE or high != _NONE
+        for name, (attribute, write) in AMOUNTS.items()
+        if getattr(low, attribute) or getattr(high, attribute)
+    )
+    percent, replicas_max = condition.max_limit_percent_of_request, condition.max_replicas
+
+    def judge(item: Item) -> Sequence[_Fault] | None:
+        if isinstance(item.value, WorkloadSpec):
+            return _replicas(item, replicas_max)
+        name, stated = item.value
+        if not containers.match(name):
+            return None
+        faults: list[_Fault] = []
+        for side, key, attribute in needed:
+            if not getattr(getattr(stated, side), attribute):
+                faults.append((f"{item.path}.{side}.{key}", f"the container has no {key} {side[:-1]}"))
+        for side, key, attribute, write, low, high in bounds:
+            amount = getattr(getattr(stated, side), attribute)
+            if amount < low and not (side == "limits" and key in _unbounded(stated)):
+                told = f"{write(amount) if amount else 'nothing'} is less than {write(low)}"
+                faults.append((f"{item.path}.{side}.{key}", told))
+            elif high and not 0 < amount <= high:
+                told = f"{write(amount)} is more than {write(high)}" if amount else f"without a bound; {write(high)} is"
+                faults.append((f"{item.path}.{side}.{key}", told if amount else f"{told} the most"))
+        if percent:
+            faults += _ratio(item.path, stated.requests, stated.limits, percent)
+            if "memory" in _unbounded(stated):
+                faults.append((f"{item.path}.limits.memory", f"no limit is more than {percent} % of the request"))
+        return faults
+
+    return judge
+
+
+def _unbounded(stated: Resources) -> tuple[str, ...]:
+    """The limits that a container has turned off, and that are therefore above every amount."""
+    amounts = {"memory": stated.limits.memory_bytes, "pids": stated.limits.pids}
+    return tuple(key for key, amount in amounts.items() if stated.unlimited and not amount)
+
+
+def _known(name: str) -> str:
+    if name not in AMOUNTS:
+        raise ValueError(f"{name[:40]!r} is no resource; there are {', '.join(AMOUNTS)}")
+    return name
+
+
+def _replicas(item: Item, most: int) -> Sequence[_Fault]:
+    spec: WorkloadSpec = item.value
+    count, path = spec.replicas, item.path
+    if spec.completion is not None and spec.completion.parallelism > count:
+        count, path = spec.completion.parallelism, "spec.completion.parallelism"
+    return ((path, f"{count} replicas are more than {most}"),) if most and count > most else ()
+
+
+def _ratio(path: str, requests: ResourceAmounts, limits: ResourceAmounts, percent: int) -> list[_Fault]:
+    """Of what has both; whether a limit has to be there is a requirement of its own."""
+    faults = []
+    for key, (attribute, write) in AMOUNTS.items():
+        request, limit = getattr(requests, attribute), getattr(limits, attribute)
+        if request and limit * 100 > request * percent:
+            told = f"{write(limit)} is more than {percent} % of the request {write(request)}"
+            faults.append((f"{path}.limits.{key}", told))
+    return faults

@@ -1,0 +1,158 @@
+"""The security context condition: checks each field of a container's security context."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from cloudless.coordinator.access.core.policy.facts import InContext, Item
+from cloudless.coordinator.access.core.policy.patterns import Patterns, Ranges
+from cloudless.core.policy import SecurityContextCondition, SELinuxCondition
+from cloudless.core.spec import SecurityProfile
+
+_DEFAULT_PROFILE: Final = "RuntimeDefault"
+_CLASS_OF: Final = {"image": "runc", "module": "wasm", "process": "process"}
+
+_Fault = tuple[str, str]
+_Part = Callable[[InContext], "_Fault | None"]
+
+
+def security_context(condition: SecurityContextCondition) -> Callable[[Item], Sequence[_Fault] | None]:
+    """Judges containers in their contexts. Raises ValueError for ranges that are none."""
+    containers = Patterns(condition.containers)
+    parts = list(_parts(condition))
+
+    def judge(item: Item) -> Sequence[_Fault] | None:
+        container: InContext = item.value
+        if not containers.match(container.name):
+            return None
+        return [fault for part in parts if (fault := part(container)) is not None]
+
+    return judge
+
+
+def _parts(condition: SecurityContextCondition) -> list[_Part]:
+    """One for each field that is stated."""
+    parts: list[_Part] = []
+    if condition.run_as_non_root is not None:
+        parts.append(_non_root(condition.run_as_non_root))
+    for field, key, ranges in (
+        ("run_as_user", "runAsUser", condition.run_as_user),
+        ("run_as_group", "runAsGroup", condition.run_as_group),
+    ):
+        if ranges:
+            parts.append(_number(field, key, Ranges(ranges)))
+    if condition.run_as_group:
+        parts.append(_additional_groups(Ranges(condition.run_as_group)))
+    if condition.read_only_root_filesystem is not None:
+        parts.append(_read_only(condition.read_only_root_filesystem))
+    for field, key, words in (
+        ("seccomp_profile", "seccompProfile", condition.seccomp_types),
+        ("app_armor_profile", "appArmorProfile", condition.app_armor_types),
+    ):
+        if words:
+            parts.append(_profile(field, key, Patterns(words)))
+    if condition.se_linux is not None:
+        parts += _label(condition.se_linux)
+    if condition.runtime_classes:
+        parts.append(_runtime_class(Patterns(condition.runtime_classes)))
+    if condition.sysctls or condition.forbidden_sysctls:
+        parts.append(_sysctls(condition))
+    return parts
+
+
+def _non_root(wanted: bool) -> _Part:
+    def part(container: InContext) -> _Fault | None:
+        context = container.context
+        is_so = context.run_as_user != 0 and bool(context.run_as_non_root or context.run_as_user)
+        if is_so is wanted:
+            return None
+        what = "nothing keeps the container from running as root" if wanted else "the container cannot run as root"
+        return container.at("run_as_non_root", "runAsNonRoot"), what
+
+    return part
+
+
+def _number(field: str, key: str, ranges: Ranges) -> _Part:
+    def part(container: InContext) -> _Fault | None:
+        value = getattr(container.context, field)
+        if value is not None and ranges.match(value):
+            return None
+        what = f"{key} is not stated" if value is None else f"{value} does not lie in"
+        return container.at(field, key), f"{what}; it has to be in {ranges}" if value is None else f"{what} {ranges}"
+
+    return part
+
+
+def _additional_groups(ranges: Ranges) -> _Part:
+    """They grant what the primary group does. Only the node knows the number of a name, so a name lies in no range."""
+
+    def part(container: InContext) -> _Fault | None:
+        context = container.context
+        for group in context.supplemental_groups:
+            if not (group.isdecimal() and ranges.match(int(group))):
+                return container.at("supplemental_groups", "supplementalGroups"), f"{group} does not lie in {ranges}"
+        if context.fs_group is not None and not ranges.match(context.fs_group):
+            return container.at("fs_group", "fsGroup"), f"{context.fs_group} does not lie in {ranges}"
+        return None
+
+    return part
+
+
+def _read_only(wanted: bool) -> _Part:
+    def part(container: InContext) -> _Fault | None:
+        if bool(container.context.read_only_root_filesystem) is wanted:
+            return None
+        what = "the root file system is writable" if wanted else "the root file system is read-only"
+        return container.at("read_only_root_filesystem", "readOnlyRootFilesystem"), what
+
+    return part
+
+
+def _profile(field: str, key: str, words: Patterns) -> _Part:
+    def part(container: InContext) -> _Fault | None:
+        profile: SecurityProfile | None = getattr(container.context, field)
+        kind = (profile.type if profile else "") or _DEFAULT_PROFILE
+        return None if words.match(kind) else (f"{container.at(field, key)}.type", f"{kind} is none of {words}")
+
+    return part
+
+
+def _label(condition: SELinuxCondition) -> list[_Part]:
+    def of(key: str, words: Patterns) -> _Part:
+        def part(container: InContext) -> _Fault | None:
+            options = container.context.se_linux_options
+            value = getattr(options, key) if options else ""
+            path = f"{container.at('se_linux_options', 'seLinuxOptions')}.{key}"
+            if not value:
+                return path, f"the label's {key} is not stated; it has to be {words}"
+            return None if words.match(value) else (path, f"{value} is none of {words}")
+
+        return part
+
+    stated = {"user": condition.users, "role": condition.roles, "type": condition.types, "level": condition.levels}
+    return [of(key, Patterns(words)) for key, words in stated.items() if words]
+
+
+def _runtime_class(words: Patterns) -> _Part:
+    def part(container: InContext) -> _Fault | None:
+        name = container.context.runtime_class_name or _CLASS_OF[container.kind]
+        if words.match(name):
+            return None
+        return container.at("runtime_class_name", "runtimeClassName"), f"{name} is none of {words}"
+
+    return part
+
+
+def _sysctls(condition: SecurityContextCondition) -> _Part:
+    allowed = Patterns(condition.sysctls)
+    forbidden = Patterns(condition.forbidden_sysctls) if condition.forbidden_sysctls else None
+
+    def part(container: InContext) -> _Fault | None:
+        for sysctl in container.context.sysctls:
+            name = sysctl.name.replace("/", ".")  # the kernel knows both
+            if not allowed.match(name) or (forbidden is not None and forbidden.match(name)):
+                return container.at("sysctls", "sysctls"), f"{name} may not be set"
+        return None
+
+    return part

@@ -1,0 +1,209 @@
+"""LoginService."""
+
+# ruff: noqa: N802 (gRPC names the handlers)
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import re
+import secrets
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any, Final
+from urllib.parse import urlencode
+
+from cloudless.api.v1 import auth_pb2, login_pb2
+from cloudless.api.v1.convert import to_proto
+from cloudless.config.oidc import is_protected_url
+from cloudless.coordinator.access.api_tokens import issuing
+from cloudless.coordinator.access.login import id_tokens, identity, tickets
+from cloudless.coordinator.access.login.limits import LoginLimit
+from cloudless.coordinator.access.login.provider import Provider, misconfigured, quoted
+from cloudless.coordinator.rpc.access import LOGIN
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.call import note_for_audit
+from cloudless.coordinator.rpc.method import LOCAL, READ, Audit, Method, Servicer
+from cloudless.coordinator.rpc.sources import source_of
+from cloudless.core.replacing import replace
+from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, Unauthenticated
+
+LOGIN_MS: Final = 15 * 60_000  # to complete a login, at most
+_DEVICE: Final = "device code"
+_BROWSER: Final = "browser"
+_DEVICE_GRANT: Final = "urn:ietf:params:oauth:grant-type:device_code"
+_LOOPBACK_REDIRECT: Final = re.compile(r"http://127\.0\.0\.1:[0-9]{1,5}/callback")  # RFC 8252, section 7.3
+_CODE_LENGTH_MAX: Final = 4096
+
+
+class Logins:
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self._config = backend.config.oidc
+        self._scope = " ".join(dict.fromkeys(("openid", *self._config.scopes)))
+        self._provider = Provider(self._config, backend.clock) if self._config.issuer else None
+        self._limit = LoginLimit(backend.clock)
+
+    async def StartDeviceLogin(self, request: Any, context: Any) -> Any:
+        with self._limited(context) as provider:
+            answer = await provider.post("device_authorization_endpoint", {"scope": self._scope})
+            if "error" in answer:
+                raise _refusal(answer)
+        answer.setdefault("verification_uri", answer.get("verification_url"))  # Google's name for it
+        links = {name: answer.get(name) or "" for name in ("verification_uri", "verification_uri_complete")}
+        if not (
+            all(_is_code(answer.get(name)) for name in ("device_code", "user_code"))
+            and links["verification_uri"]
+            and all(is_protected_url(link, issuer=self._config.issuer) for link in links.values() if link)
+        ):
+            raise misconfigured("its device authorization lacks a code or an HTTPS link")
+        expires_in_ms = _duration_ms(answer.get("expires_in"), default_ms=LOGIN_MS)
+        return login_pb2.StartDeviceLoginResponse(
+            login=self._seal(_DEVICE, {"device_code": answer["device_code"]}, expires_in_ms),
+            user_code=answer["user_code"],
+            interval_ms=_duration_ms(answer.get("interval"), default_ms=5_000),
+            expires_in_ms=expires_in_ms,
+            **links,
+        )
+
+    async def PollDeviceLogin(self, request: Any, context: Any) -> Any:
+        with self._limited(context) as provider:
+            login = self._open(_DEVICE, request.login)
+            answer = await provider.post("token_endpoint", {"grant_type": _DEVICE_GRANT, **login})
+            if answer.get("error") in ("authorization_pending", "slow_down"):
+                return login_pb2.PollDeviceLoginResponse(slow_down=answer["error"] == "slow_down")
+            return login_pb2.PollDeviceLoginResponse(result=await self._complete(provider, answer, _DEVICE, nonce=""))
+
+    async def StartBrowserLogin(self, request: Any, context: Any) -> Any:
+        with self._limited(context) as provider:
+            redirect_uri = request.redirect_uri
+            if redirect_uri not in self._config.redirect_uris and not _LOOPBACK_REDIRECT.fullmatch(redirect_uri):
+                raise InvalidArgument(
+                    "the redirect URI is not allowed",
+                    reason="RedirectNotAllowed",
+                    remedy="use one that oidc.redirect_uris lists, or http://127.0.0.1:PORT/callback",
+                )
+            endpoint = await provider.endpoint("authorization_endpoint")
+        state, nonce, verifier = (secrets.token_urlsafe(32) for _ in range(3))
+        shared = {"state": state, "nonce": nonce, "redirect_uri": redirect_uri}
+        query = {
+            "response_type": "code",
+            "client_id": self._config.client_id,
+            "scope": self._scope,
+            "code_challenge": base64.urlsafe_b64encode(hashlib.sha256(verifier.encode()).digest()).rstrip(b"="),
+            "code_challenge_method": "S256",
+            **shared,
+        }
+        return login_pb2.StartBrowserLoginResponse(
+            login=self._seal(_BROWSER, {**shared, "code_verifier": verifier}, LOGIN_MS),
+            authorization_url=endpoint + ("&" if "?" in endpoint else "?") + urlencode(query),
+            state=state,
+            expires_in_ms=LOGIN_MS,
+        )
+
+    async def FinishBrowserLogin(self, request: Any, context: Any) -> Any:
+        with self._limited(context) as provider:
+            login = self._open(_BROWSER, request.login)
+            state, nonce = login.pop("state"), login.pop("nonce")
+            foreign = request.iss not in ("", self._config.issuer)
+            if foreign or not id_tokens.is_same(request.state, state) or not _is_code(request.code):
+                raise Unauthenticated(
+                    "the redirect does not have a code, or the state and issuer of this login",
+                    reason="RedirectMismatch",
+                    remedy=tickets.LOG_IN_AGAIN,
+                )
+            form = {"grant_type": "authorization_code", "code": request.code, **login}
+            result = await self._complete(provider, await provider.post("token_endpoint", form), _BROWSER, nonce=nonce)
+            return login_pb2.FinishBrowserLoginResponse(result=result)
+
+    @contextmanager
+    def _limited(self, context: Any) -> Iterator[Provider]:
+        if self._provider is None:
+            raise FailedPrecondition(
+                "this coordinator has no identity provider",
+                reason="LoginNotConfigured",
+                remedy="ask an administrator for a context or an API token, or to set oidc.issuer",
+            )
+        with self._limit.call(source_of(context.peer())):
+            yield self._provider
+
+    def _tickets(self) -> tickets.Tickets:
+        return tickets.Tickets(self._backend.signer.derive("cloudless login tickets"))
+
+    def _seal(self, flow: str, values: Mapping[str, str], ttl_ms: int) -> str:
+        return self._tickets().seal(flow, values, expires_at_ms=self._backend.clock.now_ms() + ttl_ms)
+
+    def _open(self, flow: str, ticket: str) -> dict[str, str]:
+        return self._tickets().open(flow, ticket, now_ms=self._backend.clock.now_ms())
+
+    async def _complete(self, provider: Provider, answer: Mapping[str, Any], flow: str, *, nonce: str) -> Any:
+        """Exchanges the token endpoint's answer for an API token. The provider's own tokens are discarded."""
+        if "error" in answer:
+            raise _refusal(answer)
+        backend, config, description = self._backend, self._config, f"login by {flow}"
+        claims = await self._claims(provider, answer.get("id_token"), nonce)
+        actor = identity.actor_of(claims, config)
+        note_for_audit(actor=actor, detail=description)
+        bindings = identity.bindings_of(claims, config, actor=actor)
+        token, text = await issuing.issue(
+            backend,
+            owner=actor,
+            bindings=bindings,
+            ttl_ms=config.token_ttl_ms,
+            description=description,
+            groups=identity.groups_of(claims, config),
+        )
+        return login_pb2.LoginResult(
+            token=to_proto(replace(token, secret_sha256=""), auth_pb2.ApiToken),
+            bearer_token=text,
+            coordinators=backend.api_addresses,
+            trust_bundle_pem=backend.authority.trust_bundle_pem.decode(),
+        )
+
+    async def _claims(self, provider: Provider, token: object, nonce: str) -> dict[str, Any]:
+        def validated(keys: list[dict[str, Any]]) -> dict[str, Any]:
+            config, now_ms = self._config, self._backend.clock.now_ms()
+            return id_tokens.validate(
+                token, keys, issuer=config.issuer, client_id=config.client_id, nonce=nonce, now_ms=now_ms
+            )
+
+        keys = await provider.keys()
+        try:
+            return validated(keys)
+        except Unauthenticated as error:
+            if error.reason != id_tokens.UNKNOWN_KEY:
+                raise
+        return validated(await provider.keys(instead_of=keys))
+
+
+def _refusal(answer: Mapping[str, Any]) -> CloudlessError:
+    """For an error of RFC 6749, section 5.2, or RFC 8628, section 3.5."""
+    error, again = answer["error"], tickets.LOG_IN_AGAIN
+    if error == "expired_token":
+        return tickets.expired()
+    if error == "access_denied":
+        return Unauthenticated("the login was declined at the identity provider", reason="LoginDeclined", remedy=again)
+    if error == "invalid_grant":
+        return Unauthenticated("the code is wrong, expired or already used", reason="CodeRefused", remedy=again)
+    return misconfigured(f"it answered {quoted(error)}: {quoted(answer.get('error_description', ''))}")
+
+
+def _is_code(value: object) -> bool:
+    return isinstance(value, str) and 0 < len(value) <= _CODE_LENGTH_MAX and value.isprintable()
+
+
+def _duration_ms(seconds: object, *, default_ms: int) -> int:
+    return min(seconds * 1000, LOGIN_MS) if isinstance(seconds, int) and seconds > 0 else default_ms
+
+
+SERVICER: Final = Servicer(
+    login_pb2.DESCRIPTOR.services_by_name["LoginService"],
+    Logins,
+    (
+        Method("StartDeviceLogin", LOGIN, LOCAL, "POST /v1/login/device"),
+        Method("StartBrowserLogin", LOGIN, LOCAL, "POST /v1/login/browser"),
+        # READ: a code can be used once, so it is not spent while there is no leader to store the token.
+        Method("PollDeviceLogin", LOGIN, READ, "POST /v1/login/device:poll", audit=Audit.CALLS),
+        Method("FinishBrowserLogin", LOGIN, READ, "POST /v1/login/browser:finish", audit=Audit.CALLS),
+    ),
+)

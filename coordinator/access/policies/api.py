@@ -1,0 +1,252 @@
+"""PolicyService: writes and reads policies, and tests workloads against them."""
+
+# ruff: noqa: N802 (gRPC names the handlers)
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from functools import partial
+from typing import Any, Final
+
+from google.protobuf.unknown_fields import UnknownFieldSet
+
+from cloudless import work_pool
+from cloudless.api.v1 import policy_pb2, types_pb2
+from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.coordinator.access.core.policy.evaluation import PolicySet
+from cloudless.coordinator.access.core.policy.placement import policies_of
+from cloudless.coordinator.access.core.policy.rules import policy_violations
+from cloudless.coordinator.access.core.policy.signing import signatures_of
+from cloudless.coordinator.access.core.rbac import EVERYWHERE, highest
+from cloudless.coordinator.access.policies.state import TABLE, DeletePolicy, PutPolicy
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.rpc import listing
+from cloudless.coordinator.rpc.access import (
+    administer,
+    in_filter,
+    in_workloads,
+    namespace_or_default,
+    view,
+    view_visible,
+)
+from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
+from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.rpc.collection import Collection
+from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.coordinator.rpc.request_reading import check_parts, read
+from cloudless.coordinator.rpc.services.admission import role_in
+from cloudless.core import defaults, selectors
+from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label
+from cloudless.core.model import Role
+from cloudless.core.policy import Policy, PolicySpec
+from cloudless.core.spec import Metadata, WorkloadSpec
+from cloudless.core.validation import validate
+from cloudless.core.violations import Violation
+from cloudless.errors import InvalidArgument, NotFound, PermissionDenied
+
+POLICY_BYTES_MAX: Final = 64 * 2**10
+TESTED_MAX: Final = 100  # workloads, and policies, of one test
+_POLICIES: Final = Collection.of(TABLE)
+
+
+class Policies:
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+
+    async def PutPolicy(self, request: Any, context: Any) -> Any:
+        metadata, spec = await read(request, _policy)
+        key = (metadata.namespace, metadata.name)
+        expected = request.expected_revision if request.HasField("expected_revision") else None
+        if request.dry_run:
+            before = self._backend.state.table(Policy).get(key)
+            same = before is not None and (before.metadata, before.spec) == (metadata, spec)
+            changed = "created" if before is None else "unchanged" if same else "updated"
+            shown = before if before is not None and same else Policy(metadata, spec)
+            return policy_pb2.PutPolicyResponse(policy=_to_proto(shown), changed=changed)
+        result = await self._backend.write(PutPolicy(metadata, spec, expected))
+        stored = self._backend.state.table(Policy).get(key) or Policy(metadata, spec, revision=result.revision)
+        return policy_pb2.PutPolicyResponse(policy=_to_proto(stored), changed=result.changed)
+
+    async def GetPolicy(self, request: Any, context: Any) -> Any:
+        policy = _find(self._backend.state, request.namespace, required(request.name, "name"))
+        return policy_pb2.GetPolicyResponse(policy=_to_proto(policy))
+
+    async def ListPolicies(self, request: Any, context: Any) -> Any:
+        snapshot, call = self._backend.store.snapshot, current()
+        namespace, every = namespace_or_default(request.namespace), bool(request.all_namespaces)
+
+        def visible(of: str) -> bool:
+            return not of or (call.caller.may(Role.VIEWER, of) if every else of == namespace)
+
+        query = listing.Query(
+            selector=selectors.parse(request.label_selector),
+            visible=visible,
+            where=listing.everything,
+            digest=f"{every or namespace}/{request.label_selector}"[:200],
+        )
+        page = listing.page(
+            _POLICIES,
+            snapshot.state,
+            index=snapshot.index,
+            query=query,
+            page_size=request.page_size,
+            page_token=request.page_token,
+            render=_to_proto,
+        )
+        return policy_pb2.ListPoliciesResponse(
+            policies=page.items, next_page_token=page.next_page_token, revision=page.revision
+        )
+
+    async def DeletePolicy(self, request: Any, context: Any) -> Any:
+        if not self._backend.remembers():  # else it is gone by this very call
+            _find(self._backend.state, request.namespace, required(request.name, "name"))
+        expected = request.expected_revision if request.HasField("expected_revision") else None
+        await self._backend.write(DeletePolicy(request.namespace, request.name, expected))
+        return policy_pb2.DeletePolicyResponse()
+
+    async def TestPolicies(self, request: Any, context: Any) -> Any:
+        for what, items in (("workloads", request.workloads), ("policies", request.policies)):
+            if len(items) > TESTED_MAX:
+                raise InvalidArgument(f"{len(items)} {what} in one test; at most {TESTED_MAX}", reason="BatchTooLarge")
+        state, caller = self._backend.state, current().caller
+        in_turn = partial(work_pool.run, caller.share, size_bytes=request.ByteSize())
+        await in_turn(check_parts, request)
+        given: dict[tuple[str, str], Policy] = {}
+        for number, message in enumerate(request.policies):
+            metadata, spec = await read(message, _policy, f"policies[{number}].")
+            if not caller.may(Role.ADMIN, metadata.namespace or EVERYWHERE):
+                raise _not_an_admin(caller.actor, metadata)
+            given[metadata.namespace, metadata.name] = Policy(metadata, spec)
+            await asyncio.sleep(0)
+        asked = policies_of(state)
+        if given or request.only_given:
+            stored = {} if request.only_given else dict(state.table(Policy))
+            asked = await in_turn(PolicySet, (stored | given).values())
+        workloads = [await read(message, _workload, f"workloads[{n}].") for n, message in enumerate(request.workloads)]
+        asking = [(metadata, spec, *self._actor(request.actor, metadata)) for metadata, spec in workloads]
+        verdicts = await in_turn(_verdicts, asked, asking)
+        return policy_pb2.TestPoliciesResponse(verdicts=verdicts, policies=len(asked))
+
+    def _actor(self, asked: str, metadata: Metadata) -> tuple[str, str]:
+        """The actor that the workload is tested for, and its role there. Raises PermissionDenied for another one than
+        the caller, unless an administrator of the fabric asks."""
+        caller = current().caller
+        if asked in ("", caller.actor):
+            return caller.actor, role_in(caller, metadata.namespace)
+        if not caller.may(Role.ADMIN, EVERYWHERE):
+            raise PermissionDenied(
+                f"{caller.actor} cannot test on behalf of another actor",
+                reason="RoleRequired",
+                remedy="ask an administrator, or leave the actor out",
+            )
+        user = self._backend.state.users.get(asked.removeprefix("user/"))
+        role = None if user is None or user.revoked else highest(user.bindings, metadata.namespace)
+        return asked[:200], "" if role is None else str(role)
+
+
+def _verdicts(policies: PolicySet, asking: list[tuple[Metadata, WorkloadSpec, str, str]]) -> list[Any]:
+    verdicts = []
+    for metadata, spec, actor, role in asking:
+        decision = policies.evaluate(metadata, spec, actor=actor, role=role)
+        verdicts.append(
+            policy_pb2.PolicyVerdict(
+                namespace=metadata.namespace,
+                name=metadata.name,
+                allowed=decision.allowed,
+                denials=[to_proto(finding, policy_pb2.PolicyFinding) for finding in decision.denials],
+                audits=[to_proto(finding, policy_pb2.PolicyFinding) for finding in decision.audits],
+                signatures=[
+                    to_proto(demand, types_pb2.SignatureDemand) for demand in signatures_of(policies, metadata, spec)
+                ],
+            )
+        )
+    return verdicts
+
+
+def _policy(message: Any, path: str = "") -> tuple[Metadata, PolicySpec]:
+    """A policy as it may be stored. Raises InvalidArgument that lists every violation."""
+    metadata, spec = from_proto(message.metadata, Metadata), from_proto(message.spec, PolicySpec)
+    violations = list(policy_violations(metadata, spec))
+    size_bytes = message.metadata.ByteSize() + message.spec.ByteSize()
+    if size_bytes > POLICY_BYTES_MAX:
+        remedy = f"use at most {POLICY_BYTES_MAX}; split the policy"
+        violations.insert(0, Violation("spec", f"the policy has {size_bytes} bytes", remedy))
+    # What a newer client says and this version would drop must not be dropped: it might be what denies.
+    if _says_more(message.spec):
+        remedy = "upgrade the coordinators, or remove the unsupported fields"
+        violations.append(Violation("spec", "the policy has fields that this version does not support", remedy))
+    refuse_violations(Violation(f"{path}{v.path}", v.message, v.remedy) for v in violations)
+    return metadata, spec
+
+
+def _says_more(message: Any) -> bool:
+    """Whether the message, or one in it, has a field that this version does not know."""
+    if len(UnknownFieldSet(message)):
+        return True
+    for field, value in message.ListFields():
+        if field.message_type is None or field.message_type.GetOptions().map_entry:
+            continue
+        if any(map(_says_more, value)) if field.is_repeated else _says_more(value):
+            return True
+    return False
+
+
+def _workload(message: Any, path: str) -> tuple[Metadata, WorkloadSpec]:
+    """A workload with its defaults. What validation has against it does not matter here: only its name must be one."""
+    metadata, spec = defaults.apply(from_proto(message.metadata, Metadata), from_proto(message.spec, WorkloadSpec))
+    found = (v for v in validate(metadata, spec) if v.path.startswith("metadata."))
+    refuse_violations(Violation(f"{path}{v.path}", v.message, v.remedy) for v in found)
+    return metadata, spec
+
+
+def _find(state: State, namespace: str, name: str) -> Policy:
+    found = None
+    if is_dns_label(name) and (not namespace or is_dns_label(namespace)):
+        found = state.table(Policy).get((namespace, name))
+    if found is None:
+        where = f"in namespace {namespace[:NAME_LENGTH_MAX]}" if namespace else "among those of the whole fabric"
+        raise NotFound(f"policy {name[:NAME_LENGTH_MAX]!r} was not found {where}", reason="PolicyNotFound")
+    return found
+
+
+def _not_an_admin(actor: str, metadata: Metadata) -> PermissionDenied:
+    where = f"namespace {metadata.namespace}" if metadata.namespace else "every namespace (*)"
+    return PermissionDenied(
+        f"{actor} needs role admin in {where} to test policy {metadata.name}",
+        reason="RoleRequired",
+        remedy="ask an administrator for the role",
+    )
+
+
+def _to_proto(policy: Policy) -> Any:
+    return to_proto(policy, policy_pb2.Policy)
+
+
+def _written(request: Any) -> Iterable[str]:
+    """A policy without a namespace is fabric-wide, so writing it needs the role in every namespace."""
+    return (request.metadata.namespace or EVERYWHERE,)
+
+
+def _deleted(request: Any) -> Iterable[str]:
+    return (request.namespace or EVERYWHERE,)
+
+
+def _read(request: Any) -> Iterable[str]:
+    """Every user may read a fabric-wide policy, because it may deny their workloads."""
+    return (request.namespace,) if request.namespace else ()
+
+
+SERVICERS: Final = (
+    Servicer(
+        policy_pb2.DESCRIPTOR.services_by_name["PolicyService"],
+        Policies,
+        (
+            Method("PutPolicy", administer(_written), WRITE, "PUT /v1/policies/{name}"),
+            Method("DeletePolicy", administer(_deleted), WRITE, "DELETE /v1/policies/{name}"),
+            Method("GetPolicy", view(_read), READ, "GET /v1/policies/{name}"),
+            Method("ListPolicies", view_visible(in_filter), READ, "GET /v1/policies"),
+            Method("TestPolicies", view(in_workloads), READ, "POST /v1/policies:test"),
+        ),
+    ),
+)

@@ -1,0 +1,270 @@
+"""The RPCs of SecretService that manage secrets. Their requests carry values; their responses never do."""
+
+# ruff: noqa: N802 (gRPC names the handlers)
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, Final
+
+from cloudless.api.v1 import secret_pb2
+from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.coordinator.access.secrets import audit_api, delivery, key_api, master_keys, proposals, token_api
+from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.access.secrets.state import DeleteSecret, PutSecret
+from cloudless.coordinator.access.secrets.table import TABLE
+from cloudless.coordinator.core.commands import NoOp
+from cloudless.coordinator.core.outcome import ApplyResult
+from cloudless.coordinator.core.preconditions import DECIDED_BEFORE, expect_revision
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.rpc import listing
+from cloudless.coordinator.rpc.access import (
+    in_filter,
+    in_metadata,
+    in_namespace,
+    namespace_or_default,
+    operate,
+    operate_visible,
+)
+from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required, write_id
+from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.rpc.collection import Collection
+from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.coordinator.rpc.request_reading import check_parts
+from cloudless.core import selectors
+from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label, is_dns_name
+from cloudless.core.model import Role
+from cloudless.core.replacing import replace
+from cloudless.core.secret import OPAQUE, Secret, SecretRecord, kept_versions
+from cloudless.core.secret_rules import EXPIRY_MS_MAX, audience_violations, validate_secret
+from cloudless.core.spec import Metadata
+from cloudless.core.validation import validate_metadata
+from cloudless.core.violations import Violation
+from cloudless.errors import Conflict, NotFound
+
+_PARTS_MAX: Final = 5000  # of a request, which is validated on the event loop
+_ATTEMPTS: Final = 5
+_SECRETS: Final = Collection.of(TABLE)
+
+
+class Secrets:
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self._envelope = Envelope.of(backend.keyring)
+
+    async def PutSecret(self, request: Any, context: Any) -> Any:
+        check_parts(request, _PARTS_MAX)
+        wanted, data = _wanted(request, request.type), dict(request.data)
+        metadata = wanted.metadata
+        # A secret is read without its values, so writing it back must not erase them.
+        before = self._backend.state.table(SecretRecord).get((metadata.namespace, metadata.name))
+        if not data and before is not None and before.secret.entries:
+            what = f"there is no data, and secret {metadata.name} has some"
+            refuse_violations((Violation("data", what, "to empty it, delete it first"),))
+        refuse_violations(self._violations(wanted, data, before))
+        if request.dry_run:
+            result, state = self._backend.dry_run(_put(self._backend.state, self._envelope, wanted, data))
+        else:
+            result = await self._write(lambda state, envelope: _put(state, envelope, wanted, data))
+            state = self._backend.state
+        return secret_pb2.PutSecretResponse(
+            secret=_shown(state, wanted, result),
+            changed=result.changed,
+            removed_audiences=sorted(set(before.secret.audiences) - set(wanted.audiences)) if before else (),
+        )
+
+    async def CreateSecret(self, request: Any, context: Any) -> Any:
+        check_parts(request, _PARTS_MAX)
+        wanted, data = _wanted(request, request.type or OPAQUE), dict(request.data)
+        refuse_violations(self._violations(wanted, data, None))
+        if (wanted.metadata.namespace, wanted.metadata.name) in self._backend.state.table(SecretRecord):
+            await self._backend.store.read_barrier()  # it may just have been deleted
+        result = await self._write(lambda state, envelope: proposals.create_secret(state, envelope, wanted, data))
+        return secret_pb2.CreateSecretResponse(secret=_shown(self._backend.state, wanted, result))
+
+    async def UpdateSecret(self, request: Any, context: Any) -> Any:
+        check_parts(request, _PARTS_MAX)
+        name, data = required(request.name, "name"), dict(request.data)
+        expected = request.expected_revision if request.HasField("expected_revision") else None
+
+        def update(state: State, envelope: Envelope) -> PutSecret:
+            before = self._find(request.namespace, name)
+            expect_revision(before.secret, expected, resource=f"secret {before.secret.metadata.namespace}/{name}")
+            wanted = _updated(before.secret, request)
+            refuse_violations(self._violations(wanted, data or None, before))
+            if data:
+                return replace(_put(state, envelope, wanted, data), based_on=before.secret.revision)
+            return proposals.update_settings(before.secret, wanted, now_ms=self._backend.clock.now_ms())
+
+        await self._backend.store.read_barrier()
+        result = await self._write(update)
+        secret = _to_proto(self._find(request.namespace, name).secret)
+        return secret_pb2.UpdateSecretResponse(secret=secret, changed=result.changed)
+
+    async def RollbackSecret(self, request: Any, context: Any) -> Any:
+        name = required(request.name, "name")
+
+        def roll_back(state: State, envelope: Envelope) -> PutSecret:
+            record, now_ms = self._find(request.namespace, name), self._backend.clock.now_ms()
+            return proposals.roll_back(state, envelope, record, request.version, now_ms=now_ms)
+
+        await self._backend.store.read_barrier()
+        await self._write(roll_back)
+        return secret_pb2.RollbackSecretResponse(secret=_to_proto(self._find(request.namespace, name).secret))
+
+    async def ListSecretVersions(self, request: Any, context: Any) -> Any:
+        record = self._find(request.namespace, required(request.name, "name"))
+        return secret_pb2.ListSecretVersionsResponse(versions=[_to_proto(v.secret) for v in kept_versions(record)])
+
+    async def GetSecret(self, request: Any, context: Any) -> Any:
+        record = self._find(request.namespace, required(request.name, "name"))
+        return secret_pb2.GetSecretResponse(secret=_to_proto(record.secret))
+
+    async def ListSecrets(self, request: Any, context: Any) -> Any:
+        snapshot, caller = self._backend.store.snapshot, current().caller
+        namespace, every = namespace_or_default(request.namespace), bool(request.all_namespaces)
+        query = listing.Query(
+            selector=selectors.parse(request.label_selector),
+            visible=lambda of: caller.may(Role.OPERATOR, of) if every else of == namespace,
+            where=listing.everything,
+            digest=f"{every or namespace}/{request.label_selector}"[:200],
+        )
+        page = listing.page(
+            _SECRETS,
+            snapshot.state,
+            index=snapshot.index,
+            query=query,
+            page_size=request.page_size,
+            page_token=request.page_token,
+            render=lambda record: _to_proto(record.secret),
+        )
+        return secret_pb2.ListSecretsResponse(
+            secrets=page.items, next_page_token=page.next_page_token, revision=page.revision
+        )
+
+    async def DeleteSecret(self, request: Any, context: Any) -> Any:
+        namespace, name = namespace_or_default(request.namespace), required(request.name, "name")
+        if not (is_dns_label(namespace) and is_dns_name(name)):
+            raise _missing(namespace, name)
+        # Whether it is there is for the log to say: a repeat of the call gets the first answer.
+        await self._backend.write(DeleteSecret(namespace, name))
+        return secret_pb2.DeleteSecretResponse()
+
+    async def _write(self, seal: Callable[[State, Envelope], Any]) -> Any:
+        """Proposes the command that `seal` makes of the present state; where that has changed meanwhile, again."""
+        if master_keys.keys_of(self._backend.state).candidate is not None:
+            # A migration may have begun. Even a rejected entry would leave values under the former key in the log.
+            await self._backend.store.read_barrier()
+        for attempt in range(_ATTEMPTS):
+            state, suffix = self._backend.state, f"#{attempt}" if attempt else ""
+            # A retry gets its first answer, and must not be judged by the state that it produced.
+            answered = write_id(current(), suffix) in state.results
+            try:
+                return await self._backend.write(NoOp() if answered else seal(state, self._envelope), suffix=suffix)
+            except Conflict as error:
+                if error.reason != DECIDED_BEFORE or attempt == _ATTEMPTS - 1:
+                    raise
+        raise AssertionError("unreachable")
+
+    def _violations(
+        self, wanted: Secret, data: Mapping[str, bytes] | None, before: SecretRecord | None
+    ) -> Iterator[Violation]:
+        """`data` None: the values stay."""
+        if data is None:
+            yield from validate_metadata(wanted.metadata, dotted=True)
+        else:
+            yield from validate_secret(wanted.metadata, wanted.type, data, may_be_empty=True)
+        yield from audience_violations(wanted.audiences)
+        unchanged = before is not None and before.secret.expires_at_ms == wanted.expires_at_ms
+        if wanted.expires_at_ms and not unchanged:
+            if wanted.expires_at_ms <= self._backend.clock.now_ms():
+                yield Violation("expiresAt", "the time is in the past", "give a later time, or none")
+            elif wanted.expires_at_ms > EXPIRY_MS_MAX:
+                yield Violation("expiresAt", "the time is after the year 9999", "give an earlier time, or none")
+
+    def _find(self, namespace: str, name: str) -> SecretRecord:
+        namespace = namespace_or_default(namespace)
+        found = self._backend.state.table(SecretRecord).get((namespace, name))
+        if found is None:
+            raise _missing(namespace, name)
+        return found
+
+
+def _wanted(request: Any, type: str) -> Secret:
+    metadata = from_proto(request.metadata, Metadata)
+    return Secret(
+        replace(metadata, namespace=namespace_or_default(metadata.namespace)),
+        type,
+        audiences=tuple(request.audiences),
+        immutable=request.immutable,
+        expires_at_ms=request.expires_at_ms,
+    )
+
+
+def _updated(secret: Secret, request: Any) -> Secret:
+    # A misspelt audience must not leave the caller believing that it is gone.
+    if unknown := sorted(set(request.remove_audiences) - set(secret.audiences)):
+        what, has = f"the secret has no audience {unknown[0][:80]!r}", ", ".join(secret.audiences) or "none"
+        refuse_violations((Violation("removeAudiences", what, f"it has {has}"),))
+    removed = set(request.remove_labels)
+    labels = {key: value for key, value in secret.metadata.labels.items() if key not in removed}
+    return replace(
+        secret,
+        metadata=replace(secret.metadata, labels=labels | dict(request.set_labels)),
+        audiences=tuple(sorted({*secret.audiences, *request.add_audiences} - set(request.remove_audiences))),
+        immutable=secret.immutable or request.immutable,
+        expires_at_ms=request.expires_at_ms if request.HasField("expires_at_ms") else secret.expires_at_ms,
+    )
+
+
+def _put(state: State, envelope: Envelope, wanted: Secret, data: Mapping[str, bytes]) -> PutSecret:
+    return proposals.put_secret(
+        state,
+        envelope,
+        wanted.metadata,
+        wanted.type,
+        data,
+        audiences=wanted.audiences,
+        immutable=wanted.immutable,
+        expires_at_ms=wanted.expires_at_ms,
+    )
+
+
+def _shown(state: State, wanted: Secret, result: ApplyResult) -> Any:
+    """The secret after a write; it may have been deleted since."""
+    stored = state.table(SecretRecord).get((wanted.metadata.namespace, wanted.metadata.name))
+    return _to_proto(replace(wanted, revision=result.revision) if stored is None else stored.secret)
+
+
+def _to_proto(secret: Secret) -> Any:
+    return to_proto(secret, secret_pb2.Secret)
+
+
+def _missing(namespace: str, name: str) -> NotFound:
+    return NotFound(
+        f"secret {name[:NAME_LENGTH_MAX]!r} was not found in namespace {namespace[:NAME_LENGTH_MAX]}",
+        reason="SecretMissing",
+    )
+
+
+SERVICERS: Final = (
+    Servicer(
+        secret_pb2.DESCRIPTOR.services_by_name["SecretService"],
+        Secrets,
+        (
+            # Key names and sizes reveal something about the values, so reading needs the role that writing needs.
+            Method("PutSecret", operate(in_metadata), WRITE, "PUT /v1/secrets/{name}"),
+            Method("CreateSecret", operate(in_metadata), WRITE, "POST /v1/secrets"),
+            Method("UpdateSecret", operate(in_namespace), WRITE, "PATCH /v1/secrets/{name}"),
+            Method("RollbackSecret", operate(in_namespace), WRITE, "POST /v1/secrets/{name}:rollback"),
+            Method("ListSecretVersions", operate(in_namespace), READ, "GET /v1/secrets/{name}/versions"),
+            Method("GetSecret", operate(in_namespace), READ, "GET /v1/secrets/{name}"),
+            Method("ListSecrets", operate_visible(in_filter), READ, "GET /v1/secrets"),
+            Method("DeleteSecret", operate(in_namespace), WRITE, "DELETE /v1/secrets/{name}"),
+        ),
+    ),
+    audit_api.SERVICER,
+    delivery.SERVICER,
+    key_api.SERVICER,
+    token_api.SERVICER,
+)

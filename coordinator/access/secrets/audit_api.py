@@ -1,0 +1,35 @@
+"""The RPC of SecretService that lists the audit records of one secret."""
+
+# ruff: noqa: N802 (gRPC names the handlers)
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from cloudless.api.v1 import audit_pb2, secret_pb2
+from cloudless.coordinator.access.audit.queries import Filter
+from cloudless.coordinator.rpc.access import administer, in_namespace, namespace_or_default
+from cloudless.coordinator.rpc.backend import Backend, required
+from cloudless.coordinator.rpc.method import READ, Method, Servicer
+from cloudless.coordinator.rpc.services.audit import page
+
+
+class SecretAuditLog:
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+
+    async def GetSecretAuditLog(self, request: Any, context: Any) -> Any:
+        wanted = Filter(
+            (namespace_or_default(request.namespace),),
+            since_ms=request.since_ms,
+            until_ms=request.until_ms,
+            resource=f"secret/{required(request.name, 'name')}",
+        )
+        return audit_pb2.GetSecretAuditLogResponse(**await page(self._backend, wanted, request))
+
+
+SERVICER: Final = Servicer(
+    secret_pb2.DESCRIPTOR.services_by_name["SecretService"],
+    SecretAuditLog,
+    (Method("GetSecretAuditLog", administer(in_namespace), READ, "GET /v1/secrets/{name}/audit"),),
+)

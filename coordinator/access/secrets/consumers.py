@@ -1,0 +1,53 @@
+"""The workloads that use a secret: which may have it, and which restart when it changes. Pure.
+
+A workload's audience is its name. Names are unique in a namespace, so no workload can claim the audience of another.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.workloads.core.generations import announce_rollout, next_generation
+from cloudless.core.references import secret_names
+from cloudless.core.replacing import replace
+from cloudless.core.secret import Secret
+from cloudless.core.spec import WorkloadSpec
+
+
+def admits(secret: Secret, workload: str) -> bool:
+    return not secret.audiences or workload in secret.audiences
+
+
+def pull_secret_names(spec: WorkloadSpec) -> set[str]:
+    return {reference.name for reference in spec.image_pull_secrets}
+
+
+def outsiders(state: State, node_id: str, secret: Secret, named: Callable[[WorkloadSpec], Iterable[str]]) -> list[str]:
+    """The workloads with a replica on the node that names the secret and may not have it, sorted."""
+    if not secret.audiences:
+        return []
+    return sorted(
+        {
+            replica.workload
+            for replica in state.replicas_on(node_id)
+            if replica.namespace == secret.metadata.namespace
+            and not admits(secret, replica.workload)
+            and secret.metadata.name in named(state.spec_of(replica) or WorkloadSpec())
+        }
+    )
+
+
+def restart(t: Transition, secret: Secret) -> None:
+    """Starts a rollout of each workload that asks for one. It is part of the entry that writes the version, so it
+    happens exactly once, whichever coordinator leads."""
+    namespace, name = secret.metadata.namespace, secret.metadata.name
+    asking = (key for key, record in t.state.workloads.items() if record.spec.rollout.restart_on_secret_change)
+    for key in sorted(key for key in asking if key[0] == namespace):
+        record = t.state.workloads[key]
+        # Outside the audiences, new replicas could not start.
+        if not record.deleting and name in secret_names(record.spec) and admits(secret, key[1]):
+            cause = f"secret {name} has version {secret.version}"
+            t.put_workload(next_generation(t, replace(record, updated_at_ms=t.now_ms), record.spec, cause=cause))
+            announce_rollout(t, record.metadata, record.generation + 1)

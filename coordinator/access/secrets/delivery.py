@@ -1,0 +1,129 @@
+"""The RPCs of SessionService that deliver secret values to the nodes whose replicas use them."""
+
+# ruff: noqa: N802 (gRPC names the handlers)
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+import structlog
+from prometheus_client import Counter
+
+from cloudless.api.v1 import session_pb2
+from cloudless.coordinator.access.secrets import consumers
+from cloudless.coordinator.access.secrets.access_tokens import refuse_expired
+from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.rpc.access import AGENT
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.call import current, note_for_audit
+from cloudless.coordinator.rpc.method import LOCAL, Audit, Method, Servicer
+from cloudless.coordinator.workloads.core.assignments import may_have_data, may_have_secrets
+from cloudless.core import registry_credentials
+from cloudless.core.references import secret_names
+from cloudless.core.secret import REGISTRY, Secret, SecretRecord
+from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
+
+GIVEN = Counter("cloudless_secrets_given_total", "Requests of nodes for secrets of their workloads.", ["result"])
+
+log = structlog.get_logger(__name__)
+
+
+class Delivery:
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self._envelope = Envelope.of(backend.keyring)
+
+    async def GetPullCredentials(self, request: Any, context: Any) -> Any:
+        """Serves only secrets that a replica assigned to the calling node lists in `imagePullSecrets`. Raises
+        PermissionDenied (SecretNotAssigned, SecretWrongAudience), NotFound (SecretMissing), FailedPrecondition
+        (SecretExpired), Corrupt (SecretUnreadable)."""
+        backend, node = self._backend, current().caller.name
+        state, namespace, names = backend.state, request.namespace, tuple(request.secrets)
+        if not may_have_secrets(state, node, namespace=namespace, names=names):
+            GIVEN.labels("denied").inc()
+            raise PermissionDenied(f"no replica assigned to node {node} uses these secrets", reason="SecretNotAssigned")
+        answer = session_pb2.GetPullCredentialsResponse()
+        for name in names:
+            record = state.table(SecretRecord).get((namespace, name))
+            if record is None:
+                GIVEN.labels("missing").inc()
+                raise NotFound(
+                    f"the registry requires credentials, and secret {namespace}/{name} of imagePullSecrets "
+                    "does not exist",
+                    reason="SecretMissing",
+                    remedy=f"cloudlessctl secret create registry {name} -n {namespace}",
+                )
+            if record.secret.type != REGISTRY:
+                GIVEN.labels("missing").inc()
+                raise FailedPrecondition(
+                    f"the registry requires credentials, and secret {namespace}/{name} has none: its type is "
+                    f"{record.secret.type}",
+                    reason="BadCredentials",
+                    remedy=f"cloudlessctl secret create registry {name} -n {namespace}",
+                )
+            # A node shares pulls and credentials between its replicas.
+            self._check(record.secret, consumers.outsiders(state, node, record.secret, consumers.pull_secret_names))
+            for registry, found in (registry_credentials.of_secret(self._envelope.open(record)) or {}).items():
+                answer.credentials.add(
+                    registry=registry,
+                    username=found.username,
+                    password=found.password,
+                    identity_token=found.identity_token,
+                )
+        GIVEN.labels("given").inc()
+        log.info("security.secrets_given", node=node, namespace=namespace, secrets=names)
+        return answer
+
+    async def GetSecretData(self, request: Any, context: Any) -> Any:
+        """Serves only a secret that a replica assigned to the calling node uses as a volume or in its environment.
+        Raises as `GetPullCredentials` does."""
+        backend, node = self._backend, current().caller.name
+        state, namespace, name = backend.state, request.namespace, request.name
+        if not may_have_data(state, node, namespace=namespace, name=name, replica_id=request.replica_id):
+            GIVEN.labels("denied").inc()
+            raise PermissionDenied(f"no replica assigned to node {node} uses this secret", reason="SecretNotAssigned")
+        record = state.table(SecretRecord).get((namespace, name))
+        if record is None:
+            GIVEN.labels("missing").inc()
+            raise NotFound(
+                f"secret {namespace}/{name} does not exist",
+                reason="SecretMissing",
+                remedy=f"cloudlessctl secret create generic {name} -n {namespace}",
+            )
+        if not request.replica_id:  # an older agent, which may ask for any of its replicas
+            self._check(record.secret, consumers.outsiders(state, node, record.secret, secret_names))
+        else:
+            workload = state.replicas[request.replica_id].workload
+            note_for_audit(detail=f"version {record.secret.version} for workload {workload}")
+            self._check(record.secret, [] if consumers.admits(record.secret, workload) else [workload])
+        answer = session_pb2.GetSecretDataResponse(data=self._envelope.open(record), version=record.secret.version)
+        GIVEN.labels("given").inc()
+        log.info("security.secrets_given", node=node, namespace=namespace, secrets=(name,))
+        return answer
+
+    def _check(self, secret: Secret, outsiders: Sequence[str]) -> None:
+        """`outsiders`: the workloads that would get the values, and are not among the audiences."""
+        if outsiders:
+            GIVEN.labels("denied").inc()
+            raise PermissionDenied(
+                f"workload {outsiders[0]} is not an audience of secret {secret.metadata.namespace}/"
+                f"{secret.metadata.name}",
+                reason="SecretWrongAudience",
+                remedy=f"write the secret again, with --audience {outsiders[0]} too",
+            )
+        try:
+            refuse_expired(secret, now_ms=self._backend.clock.now_ms())
+        except FailedPrecondition:
+            GIVEN.labels("denied").inc()
+            raise
+
+
+SERVICER: Final = Servicer(
+    session_pb2.DESCRIPTOR.services_by_name["SessionService"],
+    Delivery,
+    (
+        Method("GetPullCredentials", AGENT, LOCAL, None, audit=Audit.SECRET),
+        Method("GetSecretData", AGENT, LOCAL, None, audit=Audit.SECRET),
+    ),
+)

@@ -1,0 +1,137 @@
+"""Builds secret commands from the current state. Values are encrypted here, so the log, snapshots and backups never
+contain plaintext.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+import structlog
+
+from cloudless.coordinator.access.secrets.access_tokens import refuse_expired
+from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.access.secrets.history import ALLOWANCE_BYTES, HISTORY_MAX
+from cloudless.coordinator.access.secrets.rotation import RewrappedKey, RotateMasterKey
+from cloudless.coordinator.access.secrets.state import PutSecret
+from cloudless.coordinator.access.secrets.table import master_key_of
+from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.state import State
+from cloudless.core.replacing import replace
+from cloudless.core.secret import Secret, SecretEntry, SecretRecord, is_expired, kept_versions
+from cloudless.core.spec import Metadata
+from cloudless.errors import AlreadyExists, Corrupt, FailedPrecondition, NotFound
+
+log = structlog.get_logger(__name__)
+
+
+def put_secret(
+    state: State,
+    envelope: Envelope,
+    metadata: Metadata,
+    type: str,
+    data: Mapping[str, bytes],
+    *,
+    audiences: Iterable[str] = (),
+    immutable: bool = False,
+    expires_at_ms: int = 0,
+) -> PutSecret:
+    """The next version; or the stored one with these settings, if its values are the same. Comparing the decrypted
+    values avoids storing a hash of them."""
+    before = state.table(SecretRecord).get((metadata.namespace, metadata.name))
+    wanted = Secret(metadata, type, audiences=_sorted(audiences), immutable=immutable, expires_at_ms=expires_at_ms)
+    keeps_history = versions.schema_of_all(state) >= 15
+    if before is not None and before.secret.type == type and _holds(envelope, before, data):
+        same = replace(
+            before.secret,
+            metadata=metadata,
+            audiences=wanted.audiences,
+            immutable=immutable,
+            expires_at_ms=expires_at_ms,
+        )
+        return PutSecret(same, based_on=same.revision) if keeps_history else PutSecret(same, before.sealed)
+    command = _next_version(state, envelope, before, wanted, data)
+    if keeps_history or len(command.sealed.data) > ALLOWANCE_BYTES:
+        return command
+    return replace(command, history_max=0)  # which the older coordinators of an unfinished upgrade understand
+
+
+def create_secret(state: State, envelope: Envelope, wanted: Secret, data: Mapping[str, bytes]) -> PutSecret:
+    """Raises AlreadyExists."""
+    metadata = wanted.metadata
+    if (metadata.namespace, metadata.name) in state.table(SecretRecord):
+        raise AlreadyExists(
+            f"secret {metadata.namespace}/{metadata.name} exists",
+            reason="SecretExists",
+            remedy="use another name, or replace it with PutSecret",
+        )
+    command = _next_version(state, envelope, None, replace(wanted, audiences=_sorted(wanted.audiences)), data)
+    return replace(command, based_on=0)
+
+
+def update_settings(before: Secret, wanted: Secret, *, now_ms: int) -> PutSecret:
+    """Keeps the values. The caller has not shown that it knows them, so nobody may gain access: raises
+    FailedPrecondition (ValuesRequired, SecretExpired)."""
+    if not set(wanted.audiences) <= set(before.audiences) or (before.audiences and not wanted.audiences):
+        raise FailedPrecondition(
+            "adding an audience, or removing the last one, gives more readers access and requires the secret's values",
+            reason="ValuesRequired",
+            remedy="write the secret again, with its values and all its audiences",
+        )
+    if wanted.expires_at_ms != before.expires_at_ms:
+        refuse_expired(before, now_ms=now_ms)
+    return PutSecret(wanted, based_on=before.revision)
+
+
+def roll_back(state: State, envelope: Envelope, record: SecretRecord, version: int, *, now_ms: int) -> PutSecret:
+    """A new version with the values of an earlier one (0: the previous one). It gets that version's audiences and
+    expiry too: with the current audiences, a writer could add one to dummy values and then read the earlier ones.
+    Raises NotFound (VersionNotKept), FailedPrecondition (SecretExpired)."""
+    metadata, earlier = record.secret.metadata, kept_versions(record)[:-1]
+    source = next((each for each in reversed(earlier) if version in (0, each.secret.version)), None)
+    if source is None:
+        kept = ", ".join(str(each.secret.version) for each in earlier) or "none"
+        raise NotFound(
+            f"secret {metadata.namespace}/{metadata.name} has no earlier version{f' {version}' if version else ''}",
+            reason="VersionNotKept",
+            remedy=f"its current version is {record.secret.version}; earlier ones: {kept}",
+        )
+    if is_expired(source.secret, now_ms=now_ms):
+        raise FailedPrecondition(
+            f"version {source.secret.version} of secret {metadata.namespace}/{metadata.name} has expired",
+            reason="SecretExpired",
+            remedy="choose another version, or write the values again",
+        )
+    wanted = replace(source.secret, metadata=metadata, restored_version=source.secret.version)
+    command = _next_version(state, envelope, record, wanted, envelope.open(source))
+    return replace(command, based_on=record.secret.revision)
+
+
+def _next_version(
+    state: State, envelope: Envelope, before: SecretRecord | None, wanted: Secret, data: Mapping[str, bytes]
+) -> PutSecret:
+    entries = tuple(SecretEntry(key, len(data[key])) for key in sorted(data))
+    secret = replace(wanted, version=1 if before is None else before.secret.version + 1, entries=entries)
+    return PutSecret(secret, envelope.seal(secret, data, master_key=master_key_of(state)), HISTORY_MAX)
+
+
+def _sorted(audiences: Iterable[str]) -> tuple[str, ...]:
+    return tuple(sorted(set(audiences)))
+
+
+def rotate_master_key(state: State, envelope: Envelope) -> RotateMasterKey:
+    """The next master key, and every data key under it. Raises Corrupt (SecretUnreadable): a secret that nobody can
+    read any more has to be deleted or written first."""
+    number = master_key_of(state) + 1
+    keys = []
+    for (namespace, name), record in sorted(state.table(SecretRecord).items()):
+        data_key = envelope.rewrapped(record, master_key=number)
+        keys.append(RewrappedKey(namespace, name, record.secret.revision, data_key))
+    return RotateMasterKey(number, tuple(keys))
+
+
+def _holds(envelope: Envelope, record: SecretRecord, data: Mapping[str, bytes]) -> bool:
+    try:
+        return envelope.open(record) == data
+    except Corrupt as error:
+        log.error("secret.unreadable", cause=error.message)
+        return False

@@ -1,0 +1,61 @@
+"""The command that rotates the master key in one entry, before log schema 15 (see `master_keys`). Pure."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.coordinator.access.secrets.table import TABLE, master_key_of, sealed_before
+from cloudless.coordinator.core.command_type import CommandType
+from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.core.outcome import ApplyResult
+from cloudless.coordinator.core.transition import Transition
+from cloudless.core.model import Severity
+from cloudless.core.quick import quick_frozen
+from cloudless.core.replacing import replace
+from cloudless.core.secret import SecretRecord
+
+
+@quick_frozen
+class RewrappedKey:
+    """The data key of a secret under the next master key; `revision` is that of the secret when it was made."""
+
+    namespace: str = ""
+    name: str = ""
+    revision: int = 0
+    data_key: bytes = b""
+
+
+@quick_frozen
+class RotateMasterKey(Command):
+    """The master key of this number, one above the one in use, and the data keys of all secrets under it."""
+
+    master_key: int = 0
+    data_keys: tuple[RewrappedKey, ...] = ()
+
+
+def rotate_master_key(t: Transition, command: RotateMasterKey) -> ApplyResult:
+    """All data keys at once, or none: no secret ever needs a master key that is not in use."""
+    given = {(each.namespace, each.name): each for each in command.data_keys}
+    known = {key: record.secret.revision for key, record in t.state.table(SecretRecord).items()}
+    if (
+        command.master_key != master_key_of(t.state) + 1
+        or {key: each.revision for key, each in given.items()} != known
+        or not all(each.data_key for each in command.data_keys)
+    ):
+        raise sealed_before("a secret or the master key")
+    secrets = t.state.table(SecretRecord).mutate()
+    for key, record in t.state.table(SecretRecord).items():
+        sealed = replace(record.sealed, data_key=given[key].data_key, master_key=command.master_key)
+        secrets[key] = replace(record, sealed=sealed)
+    t.rewrite(TABLE, secrets.finish())
+    t.set_epoch(TABLE, command.master_key)
+    t.emit(
+        "security.master_key_rotated",
+        "cluster",
+        f"master key {command.master_key} wraps the data keys of {len(given)} secrets",
+        severity=Severity.WARNING,
+    )
+    return t.accepted("updated")
+
+
+COMMANDS: Final = (CommandType(RotateMasterKey, rotate_master_key, since=5),)

@@ -1,0 +1,33 @@
+"""Keeps decrypted values for a few seconds, so that frequent reads need no decryption."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from typing import Final
+
+from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.core.secret import SecretRecord
+
+LIFETIME_S: Final = 5.0  # plaintext must not linger in memory, least of all that of a deleted secret
+SECRETS_MAX: Final = 256
+SECRET_BYTES_MAX: Final = 16 * 2**10
+
+
+class ValueCache:
+    """An entry holds for one record object, so every write of the secret outdates it. It makes no access decision."""
+
+    def __init__(self, envelope: Envelope) -> None:
+        self._envelope = envelope
+        self._opened: dict[int, tuple[SecretRecord, Mapping[str, bytes]]] = {}  # by the id of the record, held here
+
+    def open(self, record: SecretRecord) -> Mapping[str, bytes]:
+        """As `Envelope.open`. Needs a running event loop."""
+        if (cached := self._opened.get(id(record))) is not None:
+            return cached[1]
+        data = self._envelope.open(record)
+        if len(self._opened) < SECRETS_MAX and len(record.sealed.data) <= SECRET_BYTES_MAX:
+            if not self._opened:
+                asyncio.get_running_loop().call_later(LIFETIME_S, self._opened.clear)
+            self._opened[id(record)] = record, data
+        return data

@@ -1,0 +1,270 @@
+"""Computes service endpoints: the ready replicas that a service selects.
+
+The result depends only on the state. Workloads are looked up by one of the selector's labels, so that a thousand
+services and a thousand workloads do not take a million comparisons.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Final, TypeAlias
+
+from cloudless.coordinator.core.outcome import Change
+from cloudless.coordinator.core.state import State, Touched, WorkloadKey, touched_since
+from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.core.topology import value_of
+from cloudless.coordinator.network.core.address_owners import has_address
+from cloudless.core.label_matching import replica_labels
+from cloudless.core.model import NodeState, Replica, ReplicaPhase, WorkloadRecord
+from cloudless.core.ordinals import ORDINAL_LABELS, ordinal_labels, replica_name
+from cloudless.core.replacing import replace
+from cloudless.core.service import (
+    UNREADY_PHASES,
+    CatalogueService,
+    Service,
+    ServiceBackend,
+    ServiceEndpoint,
+    ServicePort,
+    is_reachable,
+)
+from cloudless.core.spec import Protocol, WorkloadSpec, running_containers
+
+_Labels: TypeAlias = frozenset[tuple[str, str]]
+_ANY_ORDINAL: Final = (ORDINAL_LABELS[0], "*")  # in the index, stands for the labels that differ by replica
+
+
+class Selection:
+    """Finds the workloads that services select, in the state that it followed last. The index is made when a selector
+    first needs it, and kept up by what changed since."""
+
+    def __init__(self, state: State) -> None:
+        self._state = state
+        self._labels: dict[WorkloadKey, _Labels] = {}
+        self._by_label: dict[tuple[str, str, str], set[WorkloadKey]] = {}
+        self._followed: Touched | None = None
+
+    def follow(self, state: State) -> None:
+        self._state = state
+
+    def workloads_of(self, service: Service) -> tuple[WorkloadKey, ...]:
+        """The keys of those that may have replicas which the service selects."""
+        namespace = service.metadata.namespace
+        return tuple({key: None for part in service.spec.parts for key in self._workloads_of(namespace, part)})
+
+    def _workloads_of(self, namespace: str, backend: ServiceBackend) -> tuple[WorkloadKey, ...]:
+        if backend.workload:
+            key = (namespace, backend.workload)
+            return (key,) if key in self._state.workloads else ()
+        if not backend.selector:
+            return ()
+        self._catch_up()
+        wanted = _of_workloads(backend.selector)
+        found = self._by_label.get((namespace, *min(wanted)), ())
+        return tuple(sorted(key for key in found if wanted <= self._labels[key]))
+
+    def _catch_up(self) -> None:
+        newest = self._state.touched_workloads
+        if newest is self._followed and newest is not None:
+            return
+        changed = touched_since(newest, self._followed)
+        if changed is None:
+            self._labels, self._by_label = {}, {}
+            changed = list(self._state.workloads)
+        for key in set(changed):
+            for pair in self._labels.pop(key, ()):
+                self._by_label[key[0], *pair].discard(key)
+            record = self._state.workloads.get(key)
+            if record is not None:
+                self._labels[key] = _possible_labels(record)
+                for pair in self._labels[key]:
+                    self._by_label.setdefault((key[0], *pair), set()).add(key)
+        self._followed = newest
+
+
+def _possible_labels(record: WorkloadRecord) -> _Labels:
+    """Every label that a replica of one of the workload's generations can have."""
+    specs = (record.spec, *(revision.spec for revision in record.history))
+    found = {pair for spec in specs for pair in replica_labels(record.metadata, spec).items()}
+    found.update([_ANY_ORDINAL for label, _ in found if label in ORDINAL_LABELS])
+    return frozenset(found | {_ANY_ORDINAL} if any(spec.ordinals is not None for spec in specs) else found)
+
+
+def _of_workloads(selector: Mapping[str, str]) -> _Labels:
+    """What a workload needs among its `_possible_labels` for the selector to match one of its replicas."""
+    return frozenset(_ANY_ORDINAL if pair[0] in ORDINAL_LABELS else pair for pair in selector.items())
+
+
+def labels_of(state: State, replica: Replica) -> Mapping[str, str]:
+    """The labels by which services and network policies select a replica: those of the generation that it runs."""
+    record = state.workloads.get((replica.namespace, replica.workload))
+    if record is None:
+        return {}
+    labels = replica_labels(record.metadata, state.spec_of(replica) or record.spec)
+    return labels if replica.ordinal is None else {**labels, **ordinal_labels(replica)}
+
+
+def selects(selector: Mapping[str, str], labels: Mapping[str, str]) -> bool:
+    return all(labels.get(label) == value for label, value in selector.items())
+
+
+def endpoints_of(state: State, service: Service, selection: Selection | None = None) -> tuple[ServiceEndpoint, ...]:
+    """The replicas that get new connections, by id, and the addresses that the service names.
+
+    A node that is out of reach of the coordinators may well be in reach of its peers: its replicas serve where there
+    are no others. A replica without an address of its own (`has_address`) is left out.
+    """
+    near: list[ServiceEndpoint] = []
+    far: list[ServiceEndpoint] = []
+    for key in (selection or Selection(state)).workloads_of(service):
+        for replica in state.replicas_of(*key):
+            node = state.nodes.get(replica.node_id)
+            if node is None or not _serves(replica, service.spec.publish_not_ready) or not has_address(node, replica):
+                continue
+            backend = _backend_of(state, service, replica)
+            if backend is None:
+                continue
+            spec = state.spec_of(replica)
+            endpoint = ServiceEndpoint(
+                replica_id=replica.id,
+                node_id=node.id,
+                zone=node.zone,
+                address=replica.status.address,
+                ports=tuple(_target(port, spec) for port in service.spec.ports),
+                backend=backend,
+                hostname=_hostname(service, replica, spec),
+                not_ready=replica.status.phase is not ReplicaPhase.READY,
+            )
+            (near if node.state is NodeState.READY else far).append(endpoint)
+    outside = (
+        ServiceEndpoint(address=address, ports=tuple(_target(port, None) for port in service.spec.ports), backend=at)
+        for at, backend in enumerate(service.spec.parts)
+        for address in backend.addresses
+    )
+    return (*outside, *sorted(near or far, key=lambda endpoint: endpoint.replica_id))
+
+
+def _serves(replica: Replica, not_ready: bool) -> bool:
+    phase = replica.status.phase
+    return (phase is ReplicaPhase.READY or (not_ready and phase in UNREADY_PHASES)) and not replica.stopping
+
+
+def _backend_of(state: State, service: Service, replica: Replica) -> int | None:
+    """The first backend that selects the replica."""
+    for at, backend in enumerate(service.spec.parts):
+        if backend.workload == replica.workload:
+            return at
+        if backend.selector and selects(backend.selector, labels_of(state, replica)):
+            return at
+    return None
+
+
+def _hostname(service: Service, replica: Replica, spec: WorkloadSpec | None) -> str:
+    if spec is not None and spec.hostname and spec.subdomain == service.metadata.name:
+        return spec.hostname.lower()
+    return "" if replica.ordinal is None else replica_name(replica)
+
+
+def _target(port: ServicePort, spec: WorkloadSpec | None) -> int:
+    """The port of a replica; 0: its generation has none of that name."""
+    text = port.target_port
+    if text.isascii() and text.isdigit():
+        return int(text)
+    for container in running_containers(spec) if spec is not None else ():
+        for candidate in container.ports:
+            same = (candidate.protocol or Protocol.TCP) is (port.protocol or Protocol.TCP)
+            if candidate.name == text and same:
+                return candidate.container_port
+    return 0
+
+
+def entrances_of(state: State, service: Service) -> tuple[str, ...]:
+    """The nodes that its selector chooses for the node ports; empty without one, which means all."""
+    wanted = service.spec.node_selector.items()
+    chosen = (id_ for id_, node in state.nodes.items() if all(value_of(node, key) == value for key, value in wanted))
+    return tuple(sorted(chosen)) if wanted else ()
+
+
+def entry_of(state: State, service: Service, selection: Selection | None = None) -> CatalogueService:
+    """What nodes are told of the service."""
+    ports, entrances = service.ports, entrances_of(state, service)
+    if service.spec.node_selector and not entrances:
+        ports = tuple(replace(port, node_port=0) for port in ports)
+    bound = tuple(port.node_port if port.node_address else 0 for port in ports)
+    return CatalogueService(
+        namespace=service.metadata.namespace,
+        name=service.metadata.name,
+        virtual_ip=service.virtual_ip,
+        ports=tuple(replace(port, node_port=0) if port.node_address else port for port in ports),
+        session_affinity=service.spec.session_affinity,
+        endpoints=endpoints_of(state, service, selection),
+        allow_from=service.spec.allow_from,
+        prefer_close=service.spec.prefer_close,
+        ip_families=service.spec.ip_families,
+        entrances=entrances,
+        weights=tuple(backend.weight or 0 for backend in service.spec.backends),
+        aliases=tuple(dict.fromkeys(alias.lower() for alias in service.spec.aliases)),
+        all_ports=service.spec.all_ports,
+        publish_not_ready=service.spec.publish_not_ready,
+        external_name=service.spec.external_name.lower().removesuffix("."),
+        bound_node_ports=bound if any(bound) else (),
+    )
+
+
+def services_touched(before: State, after: State, changes: Iterable[Change]) -> frozenset[Key]:
+    """The services whose entries may differ between two states, those that are gone included."""
+    if not before.table(Service) and not after.table(Service):
+        return frozenset()
+    touched: set[Key] = set()
+    workloads: set[WorkloadKey] = set()
+    for change in changes:
+        if change.kind == "service":
+            touched.add((change.namespace, change.key))
+        elif change.kind == "workload":
+            workloads.add((change.namespace, change.key))
+        elif change.kind == "replica" and _said(before, change.key) != _said(after, change.key):
+            workloads.add((change.namespace, change.workload))
+        elif change.kind == "node" and _reach(before, change.key) != _reach(after, change.key):
+            for state in (before, after):
+                ids = state.replicas_by_node.get(change.key, ())
+                workloads.update((state.replicas[i].namespace, state.replicas[i].workload) for i in ids)
+        if change.kind == "node" and _describes(before, change.key) != _describes(after, change.key):
+            touched.update(key for key, service in after.table(Service).items() if service.spec.node_selector)
+    if workloads and after.table(Service):
+        touched.update(_selecting(before, after, workloads))
+    return frozenset(touched)
+
+
+def _said(state: State, replica_id: str) -> tuple[object, ...] | None:
+    """What endpoints show of a replica; None: it is none."""
+    replica = state.replicas.get(replica_id)
+    if replica is None or not _serves(replica, not_ready=True) or not is_reachable(replica.status.address):
+        return None
+    return replica.node_id, replica.status.address, replica.generation, replica.status.phase is ReplicaPhase.READY
+
+
+def _reach(state: State, node_id: str) -> tuple[object, ...] | None:
+    node = state.nodes.get(node_id)
+    return None if node is None else (node.state, node.zone, node.network.subnets if node.network else ())
+
+
+def _describes(state: State, node_id: str) -> tuple[object, ...] | None:
+    """What a node is chosen by."""
+    node = state.nodes.get(node_id)
+    return None if node is None else (node.labels, node.region, node.zone, node.device)
+
+
+def _selecting(before: State, after: State, workloads: set[WorkloadKey]) -> Iterable[Key]:
+    """The services that select one of these workloads, with the labels that it has or had."""
+    labels: dict[str, list[_Labels]] = {}
+    for key in workloads:
+        records = [record for state in (before, after) if (record := state.workloads.get(key)) is not None]
+        labels.setdefault(key[0], []).extend(map(_possible_labels, records))
+    for service_key, service in after.table(Service).items():
+        found = labels.get(service_key[0])
+        if found is None:
+            continue
+        for backend in service.spec.parts:
+            named = (service_key[0], backend.workload) in workloads
+            if named or (backend.selector and any(map(_of_workloads(backend.selector).issubset, found))):
+                yield service_key
+                break

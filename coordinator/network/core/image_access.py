@@ -1,0 +1,75 @@
+"""Decides which nodes may fetch an image from peers, and which peers probably have it.
+
+Access is granted per repository, as in a registry.
+"""
+
+from __future__ import annotations
+
+import heapq
+import zlib
+from collections.abc import Collection, Iterable, Mapping
+
+from cloudless.coordinator.access.core.policy.images import image_name
+from cloudless.coordinator.core.state import State
+from cloudless.core.model import Node, NodeState, NodeUsage, ReplicaPhase
+from cloudless.core.spec import WorkloadSpec, all_containers
+
+_HAS_IT = frozenset({ReplicaPhase.RUNNING, ReplicaPhase.READY})
+
+
+def repository(image: str) -> tuple[str, str]:
+    """Registry and repository, as every name of the same one has them."""
+    name = image_name(image)
+    return name.registry, name.repository
+
+
+def is_assigned(state: State, node_id: str, image: str) -> bool:
+    """Whether the node is to run anything of the image's repository."""
+    wanted = repository(image)
+    return any(_names(state.spec_of(replica), wanted) for replica in state.replicas_on(node_id))
+
+
+def running(state: State, image: str) -> frozenset[str]:
+    """Nodes on which something of the image's repository runs, whatever its tag: layers are often the same."""
+    wanted = repository(image)
+    return frozenset(
+        replica.node_id
+        for (namespace, name), record in state.workloads.items()
+        if _names(record.spec, wanted)
+        for replica in state.replicas_of(namespace, name)
+        if replica.status.phase in _HAS_IT
+    )
+
+
+def candidates(
+    state: State,
+    usages: Mapping[str, NodeUsage],
+    *,
+    asker: str,
+    likely: Collection[str],
+    without: Collection[str],
+    most: int,
+) -> list[str]:
+    """Nodes to ask, the best first: likely ones before others, then by how near they are. Left out are those on battery
+    or on a metered link. Askers find different orders among equals, so that not all of them go to one."""
+    own = state.nodes.get(asker) or Node()
+
+    def rank(node_id: str) -> tuple[bool, int, int]:
+        node = state.nodes[node_id]
+        near = 0 if own.zone and node.zone == own.zone else 1 if own.region and node.region == own.region else 2
+        return node_id not in likely, near, zlib.crc32(f"{asker}/{node_id}".encode())
+
+    return heapq.nsmallest(most, _willing(state, usages, {asker, *without}), key=rank)
+
+
+def _willing(state: State, usages: Mapping[str, NodeUsage], without: Collection[str]) -> Iterable[str]:
+    for node_id, usage in usages.items():
+        node = state.nodes.get(node_id)
+        if node is None or node.state is not NodeState.READY or node_id in without:
+            continue
+        if not usage.metered and usage.power_source in ("", "mains"):
+            yield node_id
+
+
+def _names(spec: WorkloadSpec | None, wanted: tuple[str, str]) -> bool:
+    return spec is not None and any(c.image and repository(c.image) == wanted for c in all_containers(spec))

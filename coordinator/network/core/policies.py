@@ -1,0 +1,150 @@
+"""Prepares network policies for the nodes, which evaluate them.
+
+Nodes get the policies as written, and each replica's labels with the entry of its node. The catalog therefore grows
+with policies plus replicas, not with their product, and a node knows its own replicas before they have an address.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from cloudless.coordinator.core.outcome import Change
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.network.core.address_owners import has_address
+from cloudless.coordinator.network.core.endpoints import labels_of
+from cloudless.coordinator.workloads.core.assignments import same_for_nodes
+from cloudless.core.label_matching import replica_labels, selects
+from cloudless.core.model import Replica
+from cloudless.core.ordinals import ORDINAL_LABELS
+from cloudless.core.service import CatalogueReplica
+from cloudless.core.spec import ContainerPort, LabelSelector, Metadata, WorkloadSpec, running_containers
+from cloudless.resources.networkpolicy.matching import admits_anyone
+from cloudless.resources.networkpolicy.model import FEATURE, NetworkPolicy, NetworkPolicyRule
+
+KIND: Final = "networkpolicy"  # of a `Change`
+
+
+@dataclass(frozen=True, slots=True)
+class Vocabulary:
+    """The label keys and port names that policies refer to. Nodes learn no others."""
+
+    labels: frozenset[str]
+    ports: frozenset[str]
+
+
+def policies_of(state: State) -> Iterable[NetworkPolicy]:
+    return state.table(NetworkPolicy).values()
+
+
+def has_policies(state: State) -> bool:
+    return bool(state.table(NetworkPolicy))
+
+
+def vocabulary_of(state: State) -> Vocabulary | None:
+    """None: there are no policies."""
+    if not has_policies(state):
+        return None
+    rules = [rule for policy in policies_of(state) for rule in _rules(policy)]
+    selectors = [policy.spec.selector for policy in policies_of(state)]
+    selectors += [peer.replicas for rule in rules for peer in rule.peers if peer.replicas is not None]
+    return Vocabulary(
+        labels=frozenset(key for selector in selectors for key in _keys(selector)),
+        ports=frozenset(port.port for rule in rules for port in rule.ports if port.port),
+    )
+
+
+def members_of(state: State, node_id: str, vocabulary: Vocabulary) -> tuple[CatalogueReplica, ...]:
+    """The replicas of a node, oldest first."""
+    replicas = sorted(state.replicas_on(node_id), key=lambda replica: (replica.created_at_ms, replica.id))
+    return tuple(_member(state, replica, vocabulary) for replica in replicas)
+
+
+def _member(state: State, replica: Replica, vocabulary: Vocabulary) -> CatalogueReplica:
+    return CatalogueReplica(
+        id=replica.id,
+        namespace=replica.namespace,
+        address=replica.status.address if has_address(state.nodes[replica.node_id], replica) else "",
+        labels={key: value for key, value in labels_of(state, replica).items() if key in vocabulary.labels},
+        ports=tuple(port for port in _named_ports(state.spec_of(replica)) if port.name in vocabulary.ports),
+    )
+
+
+def _named_ports(spec: WorkloadSpec | None) -> Iterator[ContainerPort]:
+    for container in running_containers(spec) if spec is not None else ():
+        yield from (
+            ContainerPort(port.name, port.container_port, port.protocol) for port in container.ports if port.name
+        )
+
+
+def members_touched(before: State, after: State, changes: Iterable[Change]) -> frozenset[str]:
+    """The nodes whose members may differ between two states with the same policies, besides `nodes_touched`."""
+    touched: set[str] = set()
+    for change in changes if has_policies(after) else ():
+        if change.kind == "replica":
+            said = {_place(before, change.key), _place(after, change.key)}
+            touched.update(node_id for node_id, _ in (said if len(said) == 2 else ()))
+        elif change.kind == "workload" and not same_for_nodes(before, after, (change.namespace, change.key)):
+            touched.update(replica.node_id for replica in after.replicas_of(change.namespace, change.key))
+    return frozenset(touched - {""})
+
+
+def _place(state: State, replica_id: str) -> tuple[str, int]:
+    replica = state.replicas.get(replica_id)
+    return ("", 0) if replica is None else (replica.node_id, replica.generation)
+
+
+def is_restricted(state: State, metadata: Metadata, spec: WorkloadSpec) -> bool:
+    """Whether a policy can select a replica that runs `spec`, which then needs a node with `FEATURE`. Replicas without
+    a network of their own never do: no node can restrict them."""
+    if not has_policies(state) or not _has_own_network(spec):
+        return False
+    labels = replica_labels(metadata, spec)
+    by_ordinal = frozenset(ORDINAL_LABELS if spec.ordinals is not None else ())
+    return any(
+        selects(policy.spec.selector, labels) or not by_ordinal.isdisjoint(_keys(policy.spec.selector))
+        for policy in policies_of(state)
+        if policy.metadata.namespace == metadata.namespace
+    )
+
+
+def selected_by(state: State, policy: NetworkPolicy) -> Iterator[tuple[Replica, str]]:
+    """The placed replicas that a policy selects, each with the reason why it is not enforced there; empty: it is."""
+    for key in sorted(key for key in state.replicas_by_workload if key[0] == policy.metadata.namespace):
+        for replica in state.replicas_of(*key):
+            if replica.node_id in state.nodes and selects(policy.spec.selector, labels_of(state, replica)):
+                yield replica, _why_not_enforced(state, replica)
+
+
+def _why_not_enforced(state: State, replica: Replica) -> str:
+    spec = state.spec_of(replica)
+    if spec is not None and not _has_own_network(spec):
+        return "it uses the network of its node"
+    feature = next((each for each in state.nodes[replica.node_id].device.features if each.name == FEATURE), None)
+    if feature is None:
+        return "the node's agent is too old; upgrade it"
+    return "" if feature.available else f"the node cannot enforce policies: {feature.detail}"
+
+
+def admits_process(state: State, replica: Replica, port: int) -> bool:
+    """Whether a replica's policies let a client without an address of its own connect to a TCP port."""
+    if not has_policies(state):
+        return True
+    ports = tuple(_named_ports(state.spec_of(replica)))
+    member = CatalogueReplica(replica.id, replica.namespace, labels=labels_of(state, replica), ports=ports)
+    return admits_anyone(policies_of(state), member, port)
+
+
+def _has_own_network(spec: WorkloadSpec) -> bool:
+    on_host = spec.security_context is not None and spec.security_context.host_network
+    return not on_host and all(container.image for container in spec.containers)
+
+
+def _rules(policy: NetworkPolicy) -> Iterator[NetworkPolicyRule]:
+    for rules in (policy.spec.ingress, policy.spec.egress):
+        yield from rules.allow if rules is not None else ()
+
+
+def _keys(selector: LabelSelector) -> tuple[str, ...]:
+    return (*selector.match_labels, *(requirement.key for requirement in selector.match_expressions))

@@ -1,0 +1,132 @@
+"""Stores which node ports each node has open, and derives from that where a service is published. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Iterator, Mapping
+from itertools import islice
+from typing import Final
+
+from cloudless.api.v1 import service_pb2
+from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.command_type import CommandType
+from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.core.outcome import ApplyResult, Change
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Table
+from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.network.core.endpoints import entrances_of
+from cloudless.core.model import Node, NodeState
+from cloudless.core.node_ports import ABSENT, OPEN, port_key
+from cloudless.core.quick import quick_frozen
+from cloudless.core.service import Service
+from cloudless.core.spec import Metadata
+from cloudless.errors import NotFound
+
+SCHEMA: Final = 17
+PORTS_MAX: Final = 16_384  # of a report
+_BYTES_MAX: Final = 512 * 1024  # of its texts: an entry may have 1 MiB
+_TEXT_MAX: Final = 120
+
+
+@quick_frozen
+class ReportNodePorts(Command):
+    node_id: str = ""
+    host: str = ""
+    ports: Mapping[str, str] = dataclasses.field(default_factory=dict)
+
+
+@quick_frozen
+class NodePorts:
+    """The last `NodePortReport` of a node."""
+
+    metadata: Metadata = Metadata()
+    host: str = ""
+    ports: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    enrolled_at_ms: int = 0
+    revision: int = 0
+
+
+TABLE: Final = Table(kind="nodeports", record=NodePorts, field="node_ports", since=11)
+
+
+def report_node_ports(t: Transition, command: ReportNodePorts) -> ApplyResult:
+    node = t.state.nodes.get(command.node_id)
+    if node is None:
+        raise NotFound(f"node {command.node_id} does not exist", reason="NodeNotFound")
+    if ("", node.id) not in t.state.table(NodePorts):
+        for key in sorted(key for key in t.state.table(NodePorts) if key[1] not in t.state.nodes):
+            t.remove(TABLE, key)
+    t.put(TABLE, NodePorts(Metadata(node.id, ""), command.host, command.ports, node.enrolled_at_ms))
+    return t.accepted("updated")
+
+
+COMMAND: Final = CommandType(ReportNodePorts, report_node_ports, since=SCHEMA)
+
+
+def command_of(node_id: str, report: service_pb2.NodePortReport) -> ReportNodePorts:
+    """A node is not trusted, so its texts are bounded."""
+    ports, size = {}, 0
+    for key, state in sorted(islice(report.ports.items(), PORTS_MAX)):
+        size += len(key[:_TEXT_MAX].encode()) + len(state[:_TEXT_MAX].encode())
+        if size <= _BYTES_MAX:
+            ports[_text(key)] = _text(state)
+    return ReportNodePorts(node_id, _text(report.host), ports)
+
+
+def is_news(state: State, command: ReportNodePorts) -> bool:
+    """Whether the log should and can take it."""
+    node = state.nodes.get(command.node_id)
+    if node is None or versions.schema_of_all(state) < SCHEMA:
+        return False
+    known = _report(state, node)
+    return bool(command.ports) if known is None else (known.host, known.ports) != (command.host, command.ports)
+
+
+def publication(state: State, service: Service) -> Iterator[service_pb2.ServiceNode]:
+    """Each ready node that should open the service's node ports, with what it reports of them."""
+    keys = {
+        at: port_key(port.protocol or "TCP", port.node_port, port.node_address)
+        for at, port in enumerate(service.ports)
+        if port.node_port
+    }
+    selected = entrances_of(state, service) if service.spec.node_selector else sorted(state.nodes)
+    reports = {node.id: _report(state, node) for node in map(state.nodes.__getitem__, selected) if _forwards(node)}
+    # Of the agents that share a host, one binds the port, and it answers at the addresses of all.
+    by_host: dict[str, list[NodePorts]] = {}
+    for each in filter(None, reports.values()):
+        by_host.setdefault(each.host or each.metadata.name, []).append(each)
+    for node_id, report in reports.items():
+        found = service_pb2.ServiceNode(node_id=node_id)
+        if report is None or not all(map(report.ports.__contains__, keys.values())):
+            found.pending = True
+        else:
+            siblings = by_host[report.host or node_id]
+            for at, key in keys.items():
+                if (said := report.ports[key]) == ABSENT:
+                    found.absent.append(at)
+                elif said != OPEN and not any(each.ports.get(key) == OPEN for each in siblings):
+                    found.closed[at] = said
+        yield found
+
+
+def affects_publication(before: State, after: State, change: Change) -> bool:
+    if change.kind != "node":
+        return change.kind == TABLE.kind
+    was, now = (state.nodes.get(change.key) for state in (before, after))
+    return (was is not None and _forwards(was)) != (now is not None and _forwards(now))
+
+
+def _report(state: State, node: Node) -> NodePorts | None:
+    """None also if it is from an earlier device of that name."""
+    record = state.table(NodePorts).get(("", node.id))
+    return record if record is not None and record.enrolled_at_ms == node.enrolled_at_ms else None
+
+
+def _forwards(node: Node) -> bool:
+    features = node.device.features if node.device is not None and node.state is NodeState.READY else ()
+    return any(feature.name == "containerd.services" and feature.available for feature in features)
+
+
+def _text(text: str) -> str:
+    return "".join(each if each.isprintable() else " " for each in text[:_TEXT_MAX])

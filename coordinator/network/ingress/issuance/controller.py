@@ -1,0 +1,340 @@
+"""Carries out `decisions` on the leading coordinator, with one task for each host that needs work."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import importlib
+from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from typing import TYPE_CHECKING, Final, TypeVar
+from weakref import WeakValueDictionary
+
+import structlog
+from prometheus_client import Counter
+
+from cloudless.coordinator.access.secrets import proposals
+from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.access.secrets.state import PutSecret
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.network.certificates.state import (
+    PutHostCertificate,
+    certificate_secret,
+    find,
+    order_secret,
+    stored_secret,
+)
+from cloudless.coordinator.network.ingress.issuance import decisions, key_pairs
+from cloudless.coordinator.network.ingress.issuance.decisions import Action, Issuers, Step, Wanted
+from cloudless.coordinator.network.ingress.issuance.names import FabricNames
+from cloudless.coordinator.network.ingress.issuance.pacing import OrderPacer
+from cloudless.coordinator.network.ingress.wanted import ingress_nodes, tls_hosts
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.core.certificate import NAMESPACE, SECRET, AcmeOrder, HostCertificate, StoredCertificate
+from cloudless.core.replacing import replace
+from cloudless.core.secret import OPAQUE, TLS, SecretRecord
+from cloudless.core.spec import Metadata
+from cloudless.errors import CloudlessError, Conflict, InvalidArgument, ResourceExhausted
+from cloudless.identity.keys import key_pem, new_private_key
+from cloudless.identity.spiffe import server_name
+from cloudless.resources.ingress.model import Ingress
+
+if TYPE_CHECKING:
+    from cloudless.coordinator.network.ingress.issuance.acme_client import AcmeClient
+
+T = TypeVar("T")
+
+ATTEMPTS: Final = Counter(
+    "cloudless_ingress_certificate_attempts_total",
+    "Attempts to get a certificate for a host of an ingress, by issuer and result (issued or failed).",
+    ["issuer", "result"],
+)
+
+ACTOR: Final = "system/certificates"
+FABRIC_TTL_MS: Final = 30 * 24 * 3_600_000
+LOOK_INTERVAL_S: Final = 0.2
+_NODES_INTERVAL_MS: Final = 1_000  # nodes change too often to look at every host each time
+_RETRY_MS: Final = 60_000  # of a local step; nothing is written unless the outcome differs
+_POLL_DELAYS_MS: Final = (250, 500, 1_000, 2_000, 4_000, 8_000, *(15_000,) * 40)
+_ACME_THREADS: Final = 4
+_WRITES_MAX: Final = 16
+
+log = structlog.get_logger(__name__)
+
+
+class CertificateController:
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+
+    async def run(self) -> None:
+        """Never returns."""
+        store = self._backend.store
+        while True:
+            await asyncio.sleep(LOOK_INTERVAL_S)
+            state = self._backend.state
+            if store.leading and len(state.table(Ingress)) + len(state.table(HostCertificate)):
+                await _Term(self._backend).run()
+
+
+class _Term:
+    """One term of leadership. The log rejects what it proposes later."""
+
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self._store = backend.store
+        self._term = backend.store.term
+        self._envelope = Envelope.of(backend.keyring)
+        self._tasks: dict[str, asyncio.Task[None]] = {}
+        self._held: dict[str, tuple[Step, int]] = {}  # the step that failed or is being polled, and until when
+        self._polls: dict[str, int] = {}
+        self._pacer: OrderPacer | None = None
+        self._writes = asyncio.Semaphore(_WRITES_MAX)
+        self._turns: WeakValueDictionary[tuple[str, bool], asyncio.Semaphore] = WeakValueDictionary()
+        self._threads = ThreadPoolExecutor(_ACME_THREADS, "acme")  # a slow CA must not occupy the default ones
+        self._account: tuple[int, AcmeClient] | None = None  # by the revision of its secret
+        self._opening = asyncio.Lock()
+        self._seen: tuple[object, ...] = ()
+        self._nodes: object = None
+        self._looked_at_ms = 0
+        self._wake_at_ms: float = 0
+
+    async def run(self) -> None:
+        try:
+            while self._store.leading and self._store.term == self._term:
+                if self._is_due():
+                    try:
+                        await self._store.read_barrier()  # a new leader may not have applied its predecessor's orders
+                        self._look()
+                    except CloudlessError as error:
+                        self._wake_at_ms = 0
+                        log.info("certificate.postponed", cause=error.message)
+                await asyncio.sleep(LOOK_INTERVAL_S)
+        finally:
+            tasks = list(self._tasks.values())
+            for task in tasks:
+                task.cancel()
+            self._threads.shutdown(wait=False, cancel_futures=True)
+            await asyncio.gather(*tasks, return_exceptions=True)
+
+    def _inputs(self) -> tuple[object, ...]:
+        state = self._backend.state
+        tables = (state.table(each) for each in (Ingress, HostCertificate, SecretRecord))
+        return (*tables, state.coordinators, self._backend.authority.root_sha256)
+
+    def _is_due(self) -> bool:
+        now_ms = self._store.now_ms()
+        if now_ms >= self._wake_at_ms or any(a is not b for a, b in zip(self._inputs(), self._seen, strict=True)):
+            return True
+        return self._backend.state.nodes is not self._nodes and now_ms >= self._looked_at_ms + _NODES_INTERVAL_MS
+
+    def _look(self) -> None:
+        state, now_ms = self._backend.state, self._store.now_ms()
+        self._seen, self._nodes, self._looked_at_ms = self._inputs(), state.nodes, now_ms
+        wake_at_ms = now_ms + _RETRY_MS  # for the names of S3 gateways
+        wanted, issuers = _wanted(state), self._issuers(state)
+        hosts = {*wanted, *(host for _, host in state.table(HostCertificate))}
+        self._held = {host: held for host, held in self._held.items() if host in hosts}
+        due: list[Step] = []
+        orders: list[Step] = []
+        for host in sorted(hosts - self._tasks.keys()):
+            record = find(state, host) or HostCertificate(host)
+            if record.stored is not None and stored_secret(state, record) is None:
+                record = replace(record, stored=None)
+            if record.order is not None and (NAMESPACE, order_secret(host)) not in state.table(SecretRecord):
+                record = replace(record, order=None)
+            step = decisions.next_step(record, wanted.get(host), issuers, now_ms=now_ms)
+            held, until_ms = self._held.get(host, (None, 0))
+            is_held = held is not None and now_ms < until_ms and _same_work(held, step)
+            (orders if step.action is Action.ORDER and not is_held else due).append(step)
+        self._pacer = self._pacer or OrderPacer(state.table(HostCertificate).values(), issuers.directory_url)
+        for step in (*self._pacer.admit(orders, now_ms=now_ms), *due):
+            host = step.record.host
+            before = find(state, host) or HostCertificate(host)
+            held, until_ms = self._held.get(host, (None, 0))
+            if step.record == before and step.action is Action.WAIT:
+                wake_at_ms = min(wake_at_ms, step.wake_at_ms or wake_at_ms)
+            elif held is not None and now_ms < until_ms and _same_work(held, step):
+                wake_at_ms = min(wake_at_ms, until_ms)
+            else:
+                self._tasks[host] = asyncio.create_task(self._work(step, before, wanted.get(host)))
+        self._wake_at_ms = wake_at_ms
+
+    def _issuers(self, state: State) -> Issuers:
+        config, authority = self._backend.config, self._backend.authority
+        own = (server_name(authority.trust_domain), "localhost", *config.listen.names)
+        names = FabricNames.of(state, own=own, private_domains=config.identity.private_domains)
+        nodes = tuple(ingress_nodes(state)) if config.acme.directory_url else ()
+        return Issuers(authority.root_sha256, names, config.acme.directory_url, config.acme.agree_to_terms, nodes)
+
+    async def _work(self, step: Step, before: HostCertificate, wanted: Wanted | None) -> None:
+        host = step.record.host
+        self._held.pop(host, None)
+        try:
+            async with self._turn(step):
+                if step.action in (Action.COPY, Action.SIGN):
+                    assert wanted is not None
+                    await self._issue_locally(step, before, wanted)
+                else:
+                    if step.record != before:
+                        await self._put(step.record)
+                    if step.action is not Action.WAIT:
+                        await self._issue_by_acme(step)
+        except Conflict:
+            pass  # a secret or the master key changed meanwhile
+        except CloudlessError as error:
+            log.warning("certificate.postponed", host=host, reason=error.reason, cause=error.message)
+            self._hold(step, 2_000 if error.retryable and not isinstance(error, ResourceExhausted) else _RETRY_MS)
+        except Exception as error:  # one host must not end the coordinator
+            log.error("certificate.bug", host=host, exc_info=error)
+            self._hold(step, _RETRY_MS)
+        finally:
+            del self._tasks[host]
+            self._wake_at_ms = 0
+
+    def _turn(self, step: Step) -> asyncio.Semaphore:
+        """A namespace queues one round of work for the shared threads and writes, so no other waits for its backlog."""
+        asks_ca = step.action in (Action.ORDER, Action.ADVANCE)
+        turn = asyncio.Semaphore(_ACME_THREADS if asks_ca else _WRITES_MAX)
+        return self._turns.setdefault((step.record.namespace, asks_ca), turn)
+
+    def _hold(self, step: Step, delay_ms: int) -> None:
+        self._held[step.record.host] = step, self._store.now_ms() + delay_ms
+
+    async def _issue_locally(self, step: Step, before: HostCertificate, wanted: Wanted) -> None:
+        record, prefix = step.record, ""
+        try:
+            if step.action is Action.COPY:
+                prefix = f"secret {wanted.secret_name}: "
+                secret = self._backend.state.table(SecretRecord).get((wanted.namespace, wanted.secret_name))
+                if secret is None or secret.secret != wanted.secret:
+                    return
+                data = self._envelope.open(secret)
+                chain, key = data.get("tls.crt", b""), data.get("tls.key", b"")
+            else:
+                chain, key = await asyncio.to_thread(self._sign, record.host)
+            await self._keep(step, chain, key)
+        except CloudlessError as error:
+            if isinstance(error, Conflict) or (error.retryable and not isinstance(error, ResourceExhausted)):
+                raise
+            record = replace(record, problem=prefix + error.message, remedy=error.remedy)
+            if record != before:
+                ATTEMPTS.labels(record.issuer, "failed").inc()
+                await self._put(record)
+            self._hold(step, _RETRY_MS)
+
+    def _sign(self, host: str) -> tuple[bytes, bytes]:
+        key = new_private_key()
+        return self._backend.authority.sign_host(key.public_key(), host, FABRIC_TTL_MS).chain_pem, key_pem(key)
+
+    async def _issue_by_acme(self, step: Step) -> None:
+        # Only a coordinator that orders imports the library, and off the event loop.
+        await self._in_thread(lambda: importlib.import_module(f"{__package__}.acme_client"))
+        from cloudless.coordinator.network.ingress.issuance.acme_client import AcmeClient, AcmeFailure
+
+        record, host = step.record, step.record.host
+        try:
+            try:
+                client = await self._client(AcmeClient)
+                if record.order is None:
+                    await self._order(client, step)
+                elif not await self._advance(client, step, record.order):
+                    raise AcmeFailure("the CA has not finished the order for 10 minutes", "check its status")
+            except InvalidArgument as error:
+                what = f"the CA's certificate is unusable: {error.message}"
+                raise AcmeFailure(what, "check the clocks and the CA", order_lost=True) from None
+            except ResourceExhausted as error:  # no room for the secret, which must not cost an order a minute
+                raise AcmeFailure(error.message, error.remedy) from None
+        except AcmeFailure as failure:
+            self._polls.pop(host, None)
+            ATTEMPTS.labels(record.issuer, "failed").inc()
+            log.warning("certificate.failed", host=host, cause=failure.message)
+            after = decisions.failed(
+                record,
+                directory_url=step.source,
+                error=failure.message,
+                remedy=failure.remedy,
+                keep_order=not failure.order_lost,
+                retry_after_ms=failure.retry_after_ms,
+                first_delay_ms=self._backend.config.acme.retry_ms,
+                now_ms=self._store.now_ms(),
+            )
+            await self._put(after)
+
+    async def _client(self, create: type[AcmeClient]) -> AcmeClient:
+        """The key is stored before the account is created, so that every leader has the same account."""
+        config = self._backend.config.acme
+        name = f"acme-account-{hashlib.sha256(config.directory_url.encode()).hexdigest()[:12]}"
+        async with self._opening:
+            if (NAMESPACE, name) not in self._backend.state.table(SecretRecord):
+                command = self._seal(name, OPAQUE, {"account.key": key_pem(new_private_key())})
+                await self._store.propose(command, actor=ACTOR, term=self._term)
+            secret = self._backend.state.table(SecretRecord)[NAMESPACE, name]
+            if self._account is None or self._account[0] != secret.secret.revision:
+                key = self._envelope.open(secret).get("account.key", b"")
+                self._account = secret.secret.revision, create(config, key, self._backend.clock)
+            return self._account[1]
+
+    async def _order(self, client: AcmeClient, step: Step) -> None:
+        host, key = step.record.host, key_pem(new_private_key())
+        self._polls.pop(host, None)
+        new = await self._in_thread(lambda: client.order(host, key))
+        order = AcmeOrder(step.source, new.url, new.token, new.key_authorization, (), self._store.now_ms())
+        await self._put(replace(step.record, order=order), (order_secret(host), OPAQUE, {"tls.key": key}))
+
+    async def _advance(self, client: AcmeClient, step: Step, order: AcmeOrder) -> bool:
+        """False: it has been asked for too long."""
+        host = step.record.host
+        secret = self._backend.state.table(SecretRecord)[NAMESPACE, order_secret(host)]
+        key = self._envelope.open(secret).get("tls.key", b"")
+        progress = await self._in_thread(lambda: client.advance(order.url, host, key))
+        polls = self._polls.pop(host, 0)
+        if progress.chain_pem:
+            await self._keep(replace(step, record=replace(step.record, backoff=None)), progress.chain_pem, key)
+        elif polls < len(_POLL_DELAYS_MS):
+            self._polls[host] = polls + 1
+            self._hold(step, max(_POLL_DELAYS_MS[polls], min(progress.retry_after_ms, 3_600_000)))
+        else:
+            return False
+        return True
+
+    async def _keep(self, step: Step, chain: bytes, key: bytes) -> None:
+        """Raises InvalidArgument (BadCertificate)."""
+        record, now_ms = step.record, self._store.now_ms()
+        pair = await asyncio.to_thread(key_pairs.validate, chain, key, host=record.host, now_ms=now_ms)
+        begin_ms, end_ms = pair.not_before_ms, pair.expires_at_ms
+        renew_at_ms = decisions.renewal_time(now_ms=now_ms, not_before_ms=begin_ms, expires_at_ms=end_ms)
+        stored = StoredCertificate(
+            record.issuer, step.source, pair.serial, begin_ms, end_ms, 0 if record.issuer == SECRET else renew_at_ms
+        )
+        await self._put(
+            replace(record, stored=stored, order=None, problem="", remedy=""),
+            (certificate_secret(record.host), TLS, {"tls.crt": pair.chain_pem, "tls.key": pair.key_pem}),
+        )
+        ATTEMPTS.labels(record.issuer, "issued").inc()
+        log.info("certificate.issued", host=record.host, issuer=record.issuer, serial=pair.serial)
+
+    async def _put(self, record: HostCertificate, secret: tuple[str, str, Mapping[str, bytes]] | None = None) -> None:
+        async with self._writes:
+            command = PutHostCertificate(record, None if secret is None else self._seal(*secret))
+            await self._store.propose(command, actor=ACTOR, term=self._term)
+
+    def _seal(self, name: str, type: str, data: Mapping[str, bytes]) -> PutSecret:
+        command = proposals.put_secret(self._backend.state, self._envelope, Metadata(name, NAMESPACE), type, data)
+        return replace(command, history_max=min(command.history_max, 1))
+
+    async def _in_thread(self, work: Callable[[], T]) -> T:
+        return await asyncio.get_running_loop().run_in_executor(self._threads, work)
+
+
+def _same_work(one: Step, other: Step) -> bool:
+    return (one.action, one.source, one.record.namespace) == (other.action, other.source, other.record.namespace)
+
+
+def _wanted(state: State) -> dict[str, Wanted]:
+    ingresses, secrets, wanted = state.table(Ingress), state.table(SecretRecord), {}
+    for host, each in tls_hosts(state).items():
+        found = secrets.get((each.namespace, each.secret_name))
+        edited_at_ms = ingresses[each.namespace, each.ingress].updated_at_ms
+        secret = None if found is None else found.secret
+        wanted[host] = Wanted(each.namespace, each.ingress, each.issuer, edited_at_ms, each.secret_name, secret)
+    return wanted

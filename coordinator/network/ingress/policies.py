@@ -1,0 +1,40 @@
+"""Asks the policies about an ingress."""
+
+from __future__ import annotations
+
+from cloudless.coordinator.access.core.policy.evaluation import Decision
+from cloudless.coordinator.access.core.policy.placement import policies_of
+from cloudless.coordinator.core.state import State
+from cloudless.core.spec import Metadata, SecretVolume, Volume, WorkloadSpec
+from cloudless.errors import PermissionDenied
+from cloudless.resources.ingress.model import IngressSpec
+
+
+def decide_hosts(
+    state: State, metadata: Metadata, spec: IngressSpec, *, actor: str | None = None, role: str = ""
+) -> Decision:
+    """Validation has made sure that every TLS host is the host of a rule. No actor: for a stored ingress."""
+    fields: dict[str, str] = {}
+    for index, rule in enumerate(spec.rules):
+        fields.setdefault(rule.host, f"spec.rules[{index}].host")
+    return policies_of(state).evaluate_hosts(metadata, fields or {"": "spec.defaultBackend"}, actor=actor, role=role)
+
+
+def may_serve_any_host(state: State, metadata: Metadata) -> bool:
+    return decide_hosts(state, metadata, IngressSpec()).allowed
+
+
+def refuse_denied_secrets(state: State, metadata: Metadata, spec: IngressSpec, *, actor: str, role: str) -> None:
+    """Where a policy denies a workload of this name and author a secret, the ingress cannot use it either."""
+    names = {entry.secret for entry in spec.tls} | {spec.basic_auth.secret if spec.basic_auth else ""}
+    if not (names := names - {""}):
+        return
+    volumes = tuple(Volume(f"secret-{n}", secret=SecretVolume(name)) for n, name in enumerate(sorted(names)))
+    decision = policies_of(state).evaluate(metadata, WorkloadSpec(volumes=volumes), actor=actor, role=role)
+    for finding in decision.denials:
+        if finding.field.startswith("spec.volumes"):
+            raise PermissionDenied(
+                f"policy {finding.policy} denies the use of secrets in namespace {metadata.namespace}",
+                reason="PolicyDenied",
+                remedy="remove basicAuth and the TLS secrets from the ingress, or ask an administrator",
+            )

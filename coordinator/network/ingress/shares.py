@@ -1,0 +1,52 @@
+"""Keeps a namespace from taking all of the fabric's ingresses, rules or certificates. Pure; the proposer calls it."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from typing import Final
+
+from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.network.ingress.ownership import RULES_MAX
+from cloudless.coordinator.network.ingress.state import INGRESSES_MAX
+from cloudless.core.shares import room
+from cloudless.errors import ResourceExhausted
+from cloudless.resources.ingress.hosts import tls_of
+from cloudless.resources.ingress.model import NONE, IngressSpec
+
+CERTIFICATES_MAX: Final = 4000  # each is one of the fabric's 5,000 secrets
+
+
+def check_shares(specs: Mapping[Key, IngressSpec], key: Key, spec: IngressSpec) -> None:
+    """`specs`: all ingresses before the write. One that does not grow is always accepted. Raises ResourceExhausted."""
+    namespace, before = key[0], specs.get(key)
+    own = [each for (other, _), each in specs.items() if other == namespace]
+    _check(namespace, "ingresses", INGRESSES_MAX, used=len(specs), own=len(own), more=int(before is None))
+    rules, own_rules = (sum(len(each.rules) or 1 for each in some) for some in (specs.values(), own))
+    more = (len(spec.rules) or 1) - ((len(before.rules) or 1) if before else 0)
+    _check(namespace, "rules", RULES_MAX, used=rules, own=own_rules, more=more)
+    if room(CERTIFICATES_MAX, used=rules, own=own_rules) < (len(spec.rules) or 1):  # else counting them is needless
+        old = _certificates(specs)
+        more = _certificates({**specs, key: spec})[namespace] - old[namespace]
+        _check(namespace, "certificates", CERTIFICATES_MAX, used=old.total(), own=old[namespace], more=more)
+
+
+def _certificates(specs: Mapping[Key, IngressSpec]) -> Counter[str]:
+    """By namespace."""
+    owners = {
+        host: namespace
+        for (namespace, _), spec in specs.items()
+        for host, source in tls_of(spec).items()
+        if source.issuer != NONE
+    }
+    return Counter(owners.values())
+
+
+def _check(namespace: str, what: str, pool: int, *, used: int, own: int, more: int) -> None:
+    if more > (left := room(pool, used=used, own=own)):
+        raise ResourceExhausted(
+            f"namespace {namespace} has {own} of the fabric's {pool} {what} and may add {left}, not {more}: "
+            "the rest is kept for other namespaces",
+            reason="IngressShareExceeded",
+            remedy="delete unused ingresses, or replace many hosts with a wildcard",
+        )

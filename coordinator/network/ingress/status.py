@@ -1,0 +1,204 @@
+"""Where an ingress answers, and why it does not. It is computed from the state when an ingress is read."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from cloudless.coordinator.access.core.policy.messages import told
+from cloudless.coordinator.core.outcome import Change
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.network.certificates import serving
+from cloudless.coordinator.network.core.endpoints import Selection, endpoints_of, services_touched
+from cloudless.coordinator.network.ingress.policies import decide_hosts
+from cloudless.coordinator.network.ingress.state import NODES, IngressNode
+from cloudless.coordinator.network.ingress.users import Users
+from cloudless.coordinator.network.ingress.wanted import is_ingress_node, is_present
+from cloudless.core.certificate import READY, CertificateStatus
+from cloudless.core.model import Node
+from cloudless.core.replacing import replace
+from cloudless.core.service import Service, ServiceEndpoint
+from cloudless.resources.ingress.hosts import hosts_of, tls_of
+from cloudless.resources.ingress.matching import Route, port_index, routes_of
+from cloudless.resources.ingress.model import (
+    INGRESS_LABEL,
+    NONE,
+    Ingress,
+    IngressNodeReport,
+    IngressNodeStatus,
+    IngressProblem,
+    IngressStatus,
+)
+
+PROBLEMS_MAX: Final = 32
+_DENIALS_MAX: Final = 5
+_REMEDIES: Final = {
+    "ProxyMissing": "install haproxy on node {node}",
+    "PortTaken": "free the port on node {node}, or change ingress.listen in its agent's settings",
+    "ProxyFailed": "read the agent's log on node {node}",
+}
+
+
+class Statuses:
+    """The statuses of ingresses in one state."""
+
+    def __init__(self, state: State, users: Users, *, now_ms: int) -> None:
+        self.state = state
+        self._users = users
+        self._now_ms = now_ms
+        self._nodes = sorted(filter(is_ingress_node, state.nodes.values()), key=lambda node: node.id)
+        self._selection = Selection(state)
+        self._endpoints: dict[Key, tuple[ServiceEndpoint, ...]] = {}
+
+    def of(self, ingress: Ingress) -> IngressStatus:
+        key = (ingress.metadata.namespace, ingress.metadata.name)
+        reports = {node.id: _report(self.state, node) for node in self._nodes}
+        faults = {node.id: _node_problem(node, reports[node.id], ingress) for node in self._nodes}
+        answering = [report for report in reports.values() if report is not None and not report.reason]
+        some_serve = None in faults.values()
+        problems = [replace(fault, warning=some_serve) for fault in faults.values() if fault is not None]
+        if not self._nodes:
+            remedy = f"cloudlessctl label node NAME {INGRESS_LABEL}=true"
+            problems.append(IngressProblem("NoIngressNode", "no node is labelled for ingress", remedy))
+        for finding in decide_hosts(self.state, ingress.metadata, ingress.spec).denials[:_DENIALS_MAX]:
+            message = f"it is still served, but denied by {told(finding)}"
+            problems.append(
+                IngressProblem("HostDenied", message, "remove the host, or change the policy", warning=True)
+            )
+        routes = list(routes_of(ingress.spec))
+        problems += filter(None, (self._backend_problem(key[0], route) for route in routes))
+        if (auth := ingress.spec.basic_auth) is not None:
+            users = self._users.of(self.state, key, auth.secret, now_ms=self._now_ms)
+            if isinstance(users, IngressProblem):
+                problems.append(replace(users, message=f"{users.message}, so every request gets 503"))
+        for node_id, report in reports.items():
+            problems += _rejections(node_id, report, ingress, routes) if report and report.rejected else ()
+        certificates = tuple(
+            replace(status, issuer=status.issuer or source.issuer)
+            for host, source in tls_of(ingress.spec).items()
+            if source.issuer != NONE
+            for status in (serving.status_of(self.state, key[0], host, now_ms=self._now_ms),)
+        )
+        problems += _certificate_problems(ingress, certificates)
+        ranked = sorted(dict.fromkeys(problems), key=lambda problem: problem.warning)
+        return IngressStatus(
+            addresses=tuple(dict.fromkeys(each for report in answering for each in report.addresses)),
+            https_addresses=tuple(dict.fromkeys(each for report in answering for each in report.https_addresses)),
+            ready=all(problem.warning for problem in ranked),
+            problems=tuple(ranked[:PROBLEMS_MAX]),
+            certificates=certificates,
+            nodes=tuple(
+                IngressNodeStatus(node_id, fault is None, fault.message if fault else "")
+                for node_id, fault in faults.items()
+            ),
+        )
+
+    def _backend_problem(self, namespace: str, route: Route) -> IngressProblem | None:
+        name, key = route.service, (namespace, route.service)
+        describe = f"cloudlessctl describe service {name} -n {namespace}"
+        service = self.state.table(Service).get(key)
+        if service is None:
+            remedy = f"create it, or correct the name; `cloudlessctl get services -n {namespace}` lists them"
+            return IngressProblem("ServiceMissing", f"service {name} does not exist", remedy)
+        if service.spec.external_name:
+            message = f"service {name} is only a DNS alias"
+            return IngressProblem("ServiceExternal", message, "give the service a backend with addresses")
+        index = port_index(service.ports, route.port)
+        if index is None:
+            what = f"has no TCP port {route.port}" if route.port else "does not have exactly one TCP port"
+            listed = ", ".join(f"{port.port} {port.name}".strip() for port in service.ports[:16])
+            remedy = f"name one of its ports in the rule: {listed}" if listed else "add a port to the service"
+            return IngressProblem("PortMissing", f"service {name} {what}", remedy)
+        if key not in self._endpoints:
+            self._endpoints[key] = endpoints_of(self.state, service, self._selection)
+        if not any(endpoint.ports[index] for endpoint in self._endpoints[key]):
+            what = "has no ready replica" + (" with that port" if self._endpoints[key] else "")
+            return IngressProblem("NoReadyReplica", f"service {name} {what}", describe)
+        return None
+
+
+def _report(state: State, node: Node) -> IngressNodeReport | None:
+    """The report of a connected node, unless it is from an earlier device of that name."""
+    record = state.table(IngressNode).get(("", node.id))
+    return record.report if record and is_present(node) and record.enrolled_at_ms == node.enrolled_at_ms else None
+
+
+def _node_problem(node: Node, report: IngressNodeReport | None, ingress: Ingress) -> IngressProblem | None:
+    if not is_present(node):
+        message = f"ingress node {node.id} is {node.state}"
+        return IngressProblem("NodeNotReady", message, f"cloudlessctl describe node {node.id}")
+    if report is None:
+        remedy = "if this lasts, upgrade its agent"
+        return IngressProblem("NodeSilent", f"ingress node {node.id} has not reported on its proxy", remedy)
+    if report.reason:
+        remedy = _REMEDIES.get(report.reason, "").format(node=node.id)
+        return IngressProblem(report.reason, f"node {node.id} runs no proxy: {report.message}", remedy)
+    if report.table_revision < ingress.revision:
+        return IngressProblem("NotApplied", f"node {node.id} has not applied the last change yet")
+    return None
+
+
+def _rejections(
+    node_id: str, report: IngressNodeReport, ingress: Ingress, routes: list[Route]
+) -> Iterator[IngressProblem]:
+    prefix = f"{ingress.metadata.namespace}/{ingress.metadata.name}/"
+    for route in routes:
+        if (why := report.rejected.get(prefix + route.number)) is not None:
+            message = f"node {node_id} reports for {route.host}{route.path}: {why}"
+            yield IngressProblem("RouteRejected", message, host=route.host)
+    for host in hosts_of(ingress.spec):
+        if host and (why := report.rejected.get(host)) is not None:
+            message = f"node {node_id} cannot use the certificate of {host}: {why}"
+            yield IngressProblem("CertificateRejected", message, host=host)
+
+
+def _certificate_problems(ingress: Ingress, certificates: Iterable[CertificateStatus]) -> Iterator[IngressProblem]:
+    """A missing certificate is only a warning if the ingress did not ask for HTTPS: plain HTTP works meanwhile."""
+    sources = tls_of(ingress.spec)
+    for each in certificates:
+        name, cause = each.host or "other hosts", f": {each.last_error}" if each.last_error else ""
+        if each.state != READY:
+            needed = ingress.spec.redirect_to_https or sources[each.host].explicit or each.expires_at_ms
+            message = f"the certificate of {name} is {each.state}{cause}"
+            yield IngressProblem(f"Certificate{each.state}", message, each.remedy, each.host, warning=not needed)
+        elif cause:
+            message = f"the certificate of {name} is not renewed{cause}"
+            yield IngressProblem("CertificateNotRenewed", message, each.remedy, each.host, warning=True)
+
+
+def ingresses_touched(before: State, after: State, changes: Iterable[Change]) -> Iterable[Key]:
+    """The ingresses whose status may differ between two states, for watches."""
+    changes, ingresses = tuple(changes), after.table(Ingress)
+    if not ingresses:
+        return ()
+    if any(change.kind == "policy" for change in changes):
+        return sorted(ingresses)
+    applied_before: int | None = None
+    for node_id in {change.key for change in changes if change.kind in ("node", NODES.kind)}:
+        (was, old), (now, new) = _node_view(before, node_id), _node_view(after, node_id)
+        if was != now:
+            return sorted(ingresses)
+        if old != new:
+            applied_before = min(old, new) if applied_before is None else min(applied_before, old, new)
+    services = services_touched(before, after, changes)
+    secrets = {(change.namespace, change.key) for change in changes if change.kind == "secret"}
+    hosts = {change.key for change in changes if change.kind == "certificate"}
+    if applied_before is None and not (services or secrets or hosts):
+        return ()
+    return sorted(
+        key
+        for key, each in ingresses.items()
+        if (applied_before is not None and each.revision > applied_before)
+        or (each.spec.basic_auth is not None and (key[0], each.spec.basic_auth.secret) in secrets)
+        or any(route.host in hosts or (key[0], route.service) in services for route in routes_of(each.spec))
+    )
+
+
+def _node_view(state: State, node_id: str) -> tuple[object, int]:
+    """What statuses show of a node, and the revision of its table."""
+    node = state.nodes.get(node_id)
+    if node is None or not is_ingress_node(node):
+        return None, 0
+    report = _report(state, node)
+    return (node.state, report and replace(report, table_revision=0)), report.table_revision if report else 0

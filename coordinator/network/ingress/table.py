@@ -1,0 +1,142 @@
+"""Builds the table that ingress nodes serve."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+import structlog
+
+from cloudless.api.v1 import ingress_table_pb2 as pb
+from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.network.certificates import serving
+from cloudless.coordinator.network.ingress.policies import may_serve_any_host
+from cloudless.coordinator.network.ingress.users import UNREADABLE, Users
+from cloudless.core.host_names import parse_network
+from cloudless.core.replacing import replace
+from cloudless.core.secret import SecretRecord
+from cloudless.errors import CloudlessError
+from cloudless.resources.ingress.hosts import tls_of
+from cloudless.resources.ingress.matching import Route, precedence, routes_of
+from cloudless.resources.ingress.model import ACME, SECRET, TIMEOUT_MS_DEFAULT, Ingress, IngressProblem, IngressSpec
+
+log = structlog.get_logger(__name__)
+
+PART_BYTES: Final = 2**20  # the transport takes four times as much
+RETRY_MS: Final = 5_000  # after a secret could not be decrypted
+
+
+@dataclass(frozen=True, slots=True)
+class Built:
+    table: pb.IngressTable  # without a revision
+    stale_at_ms: int | None  # when it must be built again although the state is the same
+    locked: bool  # the certificates could not be decrypted
+
+
+def routes_message(specs: Mapping[Key, IngressSpec]) -> list[pb.IngressRoute]:
+    """The routes of some ingresses in order of precedence, as if no host had a certificate."""
+    return _ordered([pair for key, spec in specs.items() for pair in _routes(key, spec, (), "")])
+
+
+def _ordered(routes: list[tuple[Route, pb.IngressRoute]], confined: Collection[Key] = ()) -> list[pb.IngressRoute]:
+    """`confined`: the ingresses that policies limit to their own hosts."""
+    # A client chooses its Host header, so this must not be a way around the protection of another route.
+    guarded = {each.namespace for _, each in routes if each.user_list or each.allow_from or each.closed}
+    fallbacks = [pair for pair in routes if pair[0].fallback and pair[1].namespace not in guarded]
+    fallbacks = [pair for pair in fallbacks if (pair[1].namespace, pair[1].ingress) not in confined]
+    if fallbacks and all(route.host for route, _ in routes):
+        # As in Kubernetes, a default backend also gets unknown hosts. It does not claim them, so any ingress still can.
+        route, first = min(fallbacks, key=lambda pair: pair[1].id)
+        rest = pb.IngressRoute()
+        rest.CopyFrom(first)
+        rest.id, rest.host = f"{first.namespace}/{first.ingress}/default-any", ""
+        if not first.redirect_to_https:  # no certificate would fit
+            routes = [*routes, (replace(route, host=""), rest)]
+    return [message for _, message in sorted(routes, key=lambda pair: precedence(pair[0]))]
+
+
+def _routes(
+    key: Key, spec: IngressSpec, certified: Collection[str], closed: str
+) -> Iterator[tuple[Route, pb.IngressRoute]]:
+    namespace, name = key
+    sources, auth = tls_of(spec), spec.basic_auth
+    networks = [str(network) for text in spec.allow_from if (network := parse_network(text)) is not None]
+    if len(networks) != len(spec.allow_from):
+        closed = closed or "InvalidSpec"
+    for route in routes_of(spec):
+        redirect = spec.redirect_to_https
+        if redirect is None:  # few clients trust the fabric's CA
+            redirect = route.host in certified and sources[route.host].issuer in (ACME, SECRET)
+        message = pb.IngressRoute(
+            id=f"{namespace}/{name}/{route.number}",
+            namespace=namespace,
+            ingress=name,
+            host=route.host,
+            path=route.path,
+            path_type=route.path_type,
+            service=route.service,
+            port=route.port,
+            protocol=route.protocol,
+            strip_prefix=route.strip_prefix,
+            redirect_to_https=redirect,
+            max_body_size_bytes=spec.max_body_size_bytes,
+            timeout_ms=spec.timeout_ms or TIMEOUT_MS_DEFAULT,
+            allow_from=networks,
+            closed=closed,
+        )
+        if auth is not None and not closed:
+            message.user_list, message.realm = f"{namespace}/{auth.secret}", auth.realm or name
+        yield route, message
+
+
+def build(state: State, envelope: Envelope, users: Users, *, now_ms: int) -> Built:
+    table = pb.IngressTable(enabled=True)
+    deadlines: list[int] = []
+    locked = False
+    try:
+        for hosts, chain, private_key in serving.certificates(state, envelope):
+            table.certificates.add(id=hosts[0] or "*", hosts=hosts, chain_pem=chain, key_pem=private_key)
+    except CloudlessError as error:
+        log.warning("ingress.certificates_unreadable", reason=error.reason, cause=error.message)
+        deadlines.append(now_ms + RETRY_MS)
+        locked = True
+    for host, token, key_authorization in serving.challenges(state):
+        table.challenges.add(host=host, token=token, key_authorization=key_authorization)
+    certified = {host for certificate in table.certificates for host in certificate.hosts}
+    routes: list[tuple[Route, pb.IngressRoute]] = []
+    lists: dict[Key, Mapping[str, str]] = {}
+    for key, ingress in state.table(Ingress).items():
+        closed = ""
+        if (auth := ingress.spec.basic_auth) is not None:
+            found = users.of(state, key, auth.secret, now_ms=now_ms)
+            if isinstance(found, IngressProblem):
+                closed = found.reason
+                deadlines += [now_ms + RETRY_MS] if closed == UNREADABLE else []
+            else:
+                lists[key[0], auth.secret] = found
+                deadlines += filter(None, [state.table(SecretRecord)[key[0], auth.secret].secret.expires_at_ms])
+        routes += _routes(key, ingress.spec, certified, closed)
+    with_default = ((key, each) for key, each in state.table(Ingress).items() if each.spec.default_backend is not None)
+    confined = {key for key, each in with_default if not may_serve_any_host(state, each.metadata)}
+    table.routes.extend(_ordered(routes, confined))
+    for (namespace, name), hashes in sorted(lists.items()):
+        listed = [pb.IngressUser(name=user, password_hash=hashed) for user, hashed in hashes.items()]
+        table.user_lists.add(id=f"{namespace}/{name}", users=listed)
+    return Built(table, min(deadlines, default=None), locked)
+
+
+def parts_of(table: pb.IngressTable, revision: int) -> list[pb.IngressTable]:
+    parts = [pb.IngressTable(revision=revision, enabled=table.enabled)]
+    size = 0
+    for field in ("routes", "certificates", "user_lists", "challenges"):
+        item: Any
+        for item in getattr(table, field):
+            if size >= PART_BYTES:
+                parts[-1].more, size = True, 0
+                parts.append(pb.IngressTable(revision=revision, enabled=table.enabled))
+            getattr(parts[-1], field).append(item)
+            size += item.ByteSize()
+    return parts

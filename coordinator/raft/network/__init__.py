@@ -1,0 +1,1 @@
+"""Carries Raft's messages between coordinators over mutual TLS. `transport` implements `link.Transport`."""

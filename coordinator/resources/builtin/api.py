@@ -1,9 +1,0 @@
-"""Registers the RPCs of the built-in worker and of direct inference."""
-
-from __future__ import annotations
-
-from typing import Final
-
-from cloudless.coordinator.resources.builtin import inference, tasks
-
-SERVICERS: Final = (inference.SERVICER, tasks.SERVICER)

@@ -1,1 +1,0 @@
-"""The Workflow kind: storage and API. Its runs are in `resources.run`."""

@@ -1,0 +1,280 @@
+"""Authentication: checks the bearer token or the verified client certificate against the replicated state."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections import OrderedDict
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from typing import Any
+
+from prometheus_client import Counter
+
+from cloudless.clock import Clock
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.rpc import bearer
+from cloudless.coordinator.rpc.call import ANONYMOUS, Call, Principal, Signature
+from cloudless.coordinator.rpc.interceptors.failure_limit import FailureLimit
+from cloudless.coordinator.rpc.pipeline import Proceed
+from cloudless.core.model import Node, RoleBinding
+from cloudless.errors import CloudlessError, Unauthenticated, Unavailable
+from cloudless.identity.ca import CertificateAuthority, issued_at_ms
+from cloudless.identity.credentials import NEW_FOR_A_PERSON
+from cloudless.identity.csr import CertificateInfo, read_certificate
+from cloudless.identity.spiffe import COORDINATOR, NODE, USER
+
+REFUSED = Counter("cloudless_auth_failed_total", "Calls and enrolments whose caller was refused.", ["reason"])
+
+_CACHE_SIZE = 20_000
+_LOOKED_THROUGH_MIN = 256
+# Certificates have whole seconds, entries have milliseconds.
+_ROUNDING_MS = 2000
+
+
+class _Known:
+    """A certificate that was read. `principal`: the person that it stood for while the state had these `users`."""
+
+    __slots__ = ("certificate", "principal", "root_sha256", "users")
+
+    def __init__(self, certificate: CertificateInfo, root_sha256: str) -> None:
+        self.root_sha256 = root_sha256
+        self.certificate = certificate
+        self.principal: Principal | None = None
+        self.users: Any = None
+
+
+class Authentication:
+    """Sets `call.principal`. Raises Unauthenticated with a reason: CertificateMissing, CertificateInvalid,
+    CertificateExpired (TLS checks it at the handshake only), WrongTrustDomain, UserRevoked, UserUnknown,
+    NodeRemoved, CertificateSuperseded, CoordinatorRemoved; or that of a token's verifier. A token takes precedence over
+    a certificate. `admit` is called with the peer of each valid token. The methods in `login` need no credential.
+
+    After a CA rotation, a certificate of a retired root is refused (CertificateRetired) on open connections too. `saw`
+    is called with each accepted certificate and its root.
+
+    Certificates are parsed once: what each said is kept by its bytes, and with it the person that it stood for, who is
+    looked at anew once anything about people has changed.
+    """
+
+    def __init__(
+        self,
+        *,
+        trust_domain: str,
+        state: Callable[[], State],
+        clock: Clock,
+        verifiers: Sequence[bearer.Verifier] = (),
+        login: Collection[str] = (),
+        admit: Callable[[str], None] = lambda peer: None,
+        authority: CertificateAuthority | None = None,
+        saw: Callable[[CertificateInfo, str], None] = lambda certificate, root_sha256: None,
+    ) -> None:
+        self._authority = authority
+        self._saw = saw
+        self._verifiers = verifiers
+        self._login = login
+        self._admit = admit
+        self.failures = FailureLimit(clock)
+        self._trust_domain = trust_domain
+        self._state = state
+        self._clock = clock
+        self._known: OrderedDict[bytes, _Known] = OrderedDict()
+        self._look_through_at = _LOOKED_THROUGH_MIN  # so many known ones
+
+    def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
+        def authenticate(call: Call, request: Any) -> Awaitable[Any]:
+            call.principal = self.caller(call.context)
+            return proceed(call, request)
+
+        def anonymous(call: Call, request: Any) -> Awaitable[Any]:
+            call.principal = ANONYMOUS
+            return proceed(call, request)
+
+        return anonymous if method.name in self._login else authenticate
+
+    def caller(self, context: Any) -> Principal:
+        """Who makes a call, by its context, as far as is known here at this moment."""
+        pems = context.auth_context().get("x509_pem_cert")
+        try:
+            if (token := bearer.presented(context)) is not None:
+                principal = bearer.verify(token, self._verifiers)
+                self._admit(context.peer())
+                return principal
+            if not pems:
+                raise Unauthenticated(
+                    "the call has neither a client certificate nor a bearer token",
+                    reason="CertificateMissing",
+                    remedy="use the certificate that enrolment or an administrator gave you, or an API token",
+                )
+        except Unauthenticated as error:
+            REFUSED.labels(error.reason).inc()
+            self.failures.check(context.peer())
+            raise
+        known = self._known.get(pems[0]) or self._read(pems[0])
+        users = self._state().users
+        if known.users is users and known.certificate.expires_at_ms > self._clock.now_ms():
+            assert known.principal is not None
+            return known.principal
+        principal = self.principal(known.certificate, known.root_sha256)
+        self._saw(known.certificate, known.root_sha256)
+        if principal.kind == USER:
+            known.principal, known.users = principal, users
+        return principal
+
+    def root_of(self, context: Any) -> str:
+        """The root of a call's certificate; "" if it has none."""
+        pems = context.auth_context().get("x509_pem_cert")
+        return (self._known.get(pems[0]) or self._read(pems[0])).root_sha256 if pems else ""
+
+    def forget(self) -> None:
+        """Makes it check each certificate again, after a step of a CA rotation."""
+        self._known.clear()
+
+    def bearer_now(self, context: Any) -> Principal:
+        """The caller of an open stream that was authenticated by a token. Raises Unauthenticated."""
+        return bearer.verify(bearer.presented(context) or "", self._verifiers)
+
+    def principal(self, certificate: CertificateInfo, root_sha256: str = "") -> Principal:
+        """The caller that a verified certificate stands for, at this moment."""
+        try:
+            return self._principal(certificate, root_sha256)
+        except CloudlessError as error:
+            REFUSED.labels(error.reason).inc()
+            raise
+
+    def current_until_ms(self, principal: Principal) -> int:
+        """Until when a stream that `principal` opened may go on, as things stand now: a node's certificate may
+        have been renewed since. Raises Unauthenticated when it may not go on at all."""
+        state = self._state()
+        if principal.root_sha256:
+            self._check_root(principal.root_sha256)
+        if principal.kind == NODE:
+            node = _node(state, principal)
+            return max(principal.certificate_expires_at_ms, node.certificate_expires_at_ms)
+        if principal.kind == USER:
+            self._user_bindings(state, principal.name)
+        elif principal.kind == COORDINATOR:
+            _check_coordinator(state, principal.name)
+        return principal.certificate_expires_at_ms
+
+    def refreshed(self, principal: Principal) -> Principal:
+        """The principal with the bindings that it has now. Raises Unauthenticated for a revoked user."""
+        if principal.kind != USER:
+            return principal
+        return dataclasses.replace(principal, bindings=self._user_bindings(self._state(), principal.name))
+
+    def _read(self, pem: bytes) -> _Known:
+        certificate = read_certificate(pem)
+        known = self._known[pem] = _Known(certificate, self._authority.root_of(pem) if self._authority else "")
+        if len(self._known) >= self._look_through_at:
+            self._forget_expired()
+        if len(self._known) > _CACHE_SIZE:
+            self._known.popitem(last=False)
+        return known
+
+    def _forget_expired(self) -> None:
+        """Nodes have a new certificate each day. Looks at all that are known, once they are twice as many as before."""
+        now_ms = self._clock.now_ms()
+        for pem, known in list(self._known.items()):
+            if known.certificate.expires_at_ms <= now_ms:
+                del self._known[pem]
+        self._look_through_at = max(_LOOKED_THROUGH_MIN, 2 * len(self._known))
+
+    def _check_root(self, root_sha256: str) -> None:
+        if self._authority is None or not (rotation := self._authority.rotation).step or rotation.accepts(root_sha256):
+            return
+        if not root_sha256:  # this coordinator may be behind, so the caller should try another
+            raise Unavailable(
+                "this coordinator does not know the CA that issued the certificate", reason="UnknownIssuer"
+            )
+        raise Unauthenticated(
+            "the client certificate was issued under a root that has been retired",
+            reason="CertificateRetired",
+            remedy="reconnect with the new certificate; a current agent or cloudlessctl obtains it automatically",
+        )
+
+    def _principal(self, certificate: CertificateInfo, root_sha256: str) -> Principal:
+        self._check_root(root_sha256)
+        who = certificate.spiffe_id
+        if certificate.expires_at_ms <= self._clock.now_ms():
+            raise expired(who.kind)
+        if who.trust_domain != self._trust_domain:
+            raise Unauthenticated(
+                f"{who} does not belong to the trust domain {self._trust_domain}", reason="WrongTrustDomain"
+            )
+        bindings: tuple[RoleBinding, ...] = ()
+        if who.kind == USER:
+            bindings = self._user_bindings(self._state(), who.name)
+        elif who.kind == COORDINATOR:
+            _check_coordinator(self._state(), who.name)
+        principal = Principal(
+            kind=who.kind,
+            name=who.name,
+            spiffe_id=str(who),
+            certificate_expires_at_ms=certificate.expires_at_ms,
+            certificate_ttl_ms=certificate.expires_at_ms - issued_at_ms(certificate),
+            bindings=bindings,
+            public_key_sha256=certificate.public_key_sha256,
+            issued_at_ms=issued_at_ms(certificate),
+            root_sha256=root_sha256,
+        )
+        if who.kind == NODE:
+            _node(self._state(), principal)
+        return principal
+
+    @staticmethod
+    def _user_bindings(state: State, name: str) -> tuple[RoleBinding, ...]:
+        user = state.users.get(name)
+        if user is None:
+            raise Unauthenticated(
+                f"user {name} is not known here", reason="UserUnknown", remedy="ask an administrator for a context"
+            )
+        if user.revoked:
+            raise Unauthenticated(f"user {name} has been revoked", reason="UserRevoked", remedy="ask an administrator")
+        return user.bindings
+
+
+def expired(kind: str) -> Unauthenticated:
+    """The refusal of a certificate that has expired since the handshake."""
+    remedy = "reconnect with the renewed certificate" if kind != USER else NEW_FOR_A_PERSON
+    return Unauthenticated("the client certificate has expired", reason="CertificateExpired", remedy=remedy)
+
+
+def _removed(name: str) -> Unauthenticated:
+    return Unauthenticated(
+        f"node {name} is not a member of this fabric",
+        reason="NodeRemoved",
+        remedy="to enrol it again, remove identity/ from its data directory and start it with a new join token",
+    )
+
+
+def is_superseded(principal: Principal, node: Node) -> bool:
+    """Whether a node's certificate is of an earlier device, in whose place another one was enrolled under this name."""
+    # The earlier device's certificate may still be within its life. A key that was rotated by renewal has a later
+    # certificate than the enrolment.
+    earlier = principal.issued_at_ms + _ROUNDING_MS < node.enrolled_at_ms
+    return earlier and principal.public_key_sha256 != node.public_key_sha256
+
+
+def _node(state: State, principal: Principal) -> Node:
+    """The node that the principal is. Raises Unauthenticated (NodeRemoved, CertificateSuperseded)."""
+    node = state.nodes.get(principal.name)
+    if node is None:
+        raise _removed(principal.name)
+    if is_superseded(principal, node):
+        raise Unauthenticated(
+            f"node {node.id} was enrolled again with another key; this certificate belongs to the previous device",
+            reason="CertificateSuperseded",
+            remedy="enrol this device under a name of its own with a new join token",
+        )
+    return node
+
+
+def _check_coordinator(state: State, name: str) -> None:
+    """One that the state does not know (yet) may pass: it has a certificate of the fabric, and this coordinator may lag
+    behind the log that admits it."""
+    record = state.coordinators.get(name)
+    if record is not None and record.removed:
+        raise Unauthenticated(
+            f"coordinator {name} was removed from this fabric",
+            reason="CoordinatorRemoved",
+            remedy="join again under another id and with an empty data directory",
+        )

@@ -1,0 +1,58 @@
+"""Limits concurrent unauthenticated calls, in total and per client address."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Any, Final
+
+import structlog
+
+from cloudless.coordinator.rpc.call import Call, Signature
+from cloudless.coordinator.rpc.interceptors.authentication import REFUSED
+from cloudless.coordinator.rpc.pipeline import Proceed
+from cloudless.coordinator.rpc.sources import source_of
+from cloudless.errors import Unavailable
+
+TOO_MANY_CALLS: Final = "TooManyCalls"
+
+log = structlog.get_logger(__name__)
+
+
+class Fairness:
+    """Refuses a call too many with Unavailable (TooManyCalls): devices behind one router, which may all come at once
+    when the power is back, try again by themselves."""
+
+    def __init__(self, *, per_address: int, total: int) -> None:
+        self._per_address = per_address
+        self._total = total
+        self._open: Counter[str] = Counter()  # calls by source; none with 0
+        self._told: set[str] = set()  # of those that have calls open
+
+    def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
+        async def share(call: Call, request: Any) -> Any:
+            source = source_of(call.context.peer())
+            if self._open[source] >= self._per_address or self._open.total() >= self._total:
+                raise self._refusal(source)
+            self._open[source] += 1
+            try:
+                return await proceed(call, request)
+            finally:
+                self._open[source] -= 1
+                if not self._open[source]:
+                    del self._open[source]
+                    self._told.discard(source)
+
+        return share
+
+    def _refusal(self, source: str) -> Unavailable:
+        REFUSED.labels(TOO_MANY_CALLS).inc()
+        own = self._open[source]
+        if own and source not in self._told:
+            self._told.add(source)
+            log.warning("security.calls_limited", source=source, calls=own)
+        where = f"from {source}" if own >= self._per_address else "from everywhere"
+        return Unavailable(
+            f"too many calls {where} are in progress",
+            reason=TOO_MANY_CALLS,
+            remedy="try again in a moment; devices retry automatically",
+        )

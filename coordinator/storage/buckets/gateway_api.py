@@ -1,0 +1,160 @@
+"""S3GatewayService: access keys and buckets, for the nodes that serve them."""
+# ruff: noqa: N802
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from cloudless.api.v1 import bucket_pb2, s3_gateway_pb2
+from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.rpc.access import AGENT
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.call import current, note_for_audit
+from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.coordinator.storage.buckets import grants, sealing
+from cloudless.coordinator.storage.buckets.grants import Grant
+from cloudless.coordinator.storage.buckets.state import CONFIGURABLE, ConfigureBucket, DeleteBucket, bucket_named
+from cloudless.core.replacing import replace
+from cloudless.core.spec import Metadata
+from cloudless.errors import Conflict, InvalidArgument, NotFound
+from cloudless.resources.bucket.model import Bucket, BucketSpec
+from cloudless.resources.bucket.rules import validate_bucket_name, validate_bucket_spec
+
+_INVALID: Final = {"versioning": "MalformedXML", "cors": "InvalidRequest", "tags": "InvalidTag"}  # S3's codes
+
+
+class S3Gateway:
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self._envelope = Envelope.of(backend.keyring)
+
+    async def ResolveAccessKey(self, request: Any, context: Any) -> Any:
+        await self._backend.store.read_barrier()  # a node must not get a revoked key by asking for a stale read
+        state, grant = self._backend.state, self._grant(request.access_key_id)
+        if grant.derived_for:
+            secret = sealing.derived_secret(state, self._envelope, grant)
+        else:
+            secret = sealing.stored_secret(state, self._envelope, request.access_key_id)
+        # Gateways cache this, and the rights of an internal key change with the node's tasks. Each write is checked.
+        read_only = grant.read_only and not request.access_key_id.startswith(grants.INTERNAL_KEY_PREFIX)
+        return s3_gateway_pb2.ResolveAccessKeyResponse(
+            secret_access_key=secret, namespace=grant.namespace, bucket=grant.bucket, read_only=read_only
+        )
+
+    async def OpenBucket(self, request: Any, context: Any) -> Any:
+        await self._backend.store.read_barrier()
+        bucket = self._authorize(request.access, write=False)
+        key = sealing.data_key(self._backend.state, self._envelope, bucket.metadata.namespace, bucket.metadata.name)
+        return s3_gateway_pb2.OpenBucketResponse(bucket=to_proto(bucket, bucket_pb2.Bucket), data_key=key)
+
+    async def ListS3Buckets(self, request: Any, context: Any) -> Any:
+        await self._backend.store.read_barrier()
+        grant, answer = self._grant(request.access_key_id), s3_gateway_pb2.ListS3BucketsResponse()
+        covered = filter(grant.covers, self._backend.state.table(Bucket).values())
+        for name, created_at_ms, uid in sorted((each.metadata.name, each.created_at_ms, each.uid) for each in covered):
+            # Without specs and labels, which would not fit into one response.
+            metadata = {"name": name, "namespace": grant.namespace}
+            answer.buckets.add(metadata=metadata, created_at_ms=created_at_ms, uid=uid)
+        return answer
+
+    async def CreateS3Bucket(self, request: Any, context: Any) -> Any:
+        backend, name = self._backend, request.access.bucket
+        grant = await self._grant_for_change(request.access)
+        for violation in validate_bucket_name(name, "name"):
+            raise InvalidArgument(violation.message, reason="InvalidBucketName", remedy=violation.remedy)
+        existing = bucket_named(backend.state, name)
+        if existing is not None and grant.covers(existing):
+            return s3_gateway_pb2.CreateS3BucketResponse(existed=True)
+        _refuse_limited(grant, "create")
+
+        def put(state: State) -> Command:
+            return sealing.put_bucket(state, self._envelope, Metadata(name, grant.namespace), BucketSpec(), 0)
+
+        try:
+            await sealing.write_sealed(backend, put)
+        except Conflict:
+            if (grant.namespace, name) not in backend.state.table(Bucket):
+                raise
+            return s3_gateway_pb2.CreateS3BucketResponse(existed=True)
+        return s3_gateway_pb2.CreateS3BucketResponse()
+
+    async def ConfigureS3Bucket(self, request: Any, context: Any) -> Any:
+        await self._grant_for_change(request.access)
+        bucket, field = self._authorize(request.access, write=True), request.field
+        if field not in CONFIGURABLE:
+            raise InvalidArgument(f"an S3 client can set only {', '.join(CONFIGURABLE)}", reason="InvalidArgument")
+        change = {field: getattr(from_proto(request.spec, BucketSpec), field)}
+        for violation in validate_bucket_spec(replace(bucket.spec, **change)):
+            raise InvalidArgument(str(violation), reason=_INVALID.get(field, "InvalidArgument"))
+        metadata = bucket.metadata
+        await self._write(ConfigureBucket(metadata.namespace, metadata.name, bucket.uid, field, BucketSpec(**change)))
+        return s3_gateway_pb2.ConfigureS3BucketResponse()
+
+    async def DeleteS3Bucket(self, request: Any, context: Any) -> Any:
+        grant, uid = await self._grant_for_change(request.access), -1  # no bucket has this uid
+        if not self._backend.remembers():  # a repeat gets the first result
+            uid = self._authorize(request.access, write=True).uid
+        _refuse_limited(grant, "delete")
+        await self._write(DeleteBucket(grant.namespace, request.access.bucket[:80], uid))
+        return s3_gateway_pb2.DeleteS3BucketResponse()
+
+    async def GetCorsRules(self, request: Any, context: Any) -> Any:
+        state, node_id = self._backend.state, current().caller.name
+        bucket = bucket_named(state, request.bucket)
+        rules = bucket.spec.cors if bucket is not None and _serves(state, node_id, bucket) else ()
+        return s3_gateway_pb2.GetCorsRulesResponse(rules=[to_proto(rule, bucket_pb2.CorsRule) for rule in rules])
+
+    def _grant(self, access_key_id: str) -> Grant:
+        backend = self._backend
+        return grants.grant_of(backend.state, current().caller.name, access_key_id, now_ms=backend.clock.now_ms())
+
+    def _authorize(self, access: Any, *, write: bool) -> Bucket:
+        state, now_ms = self._backend.state, self._backend.clock.now_ms()
+        return grants.authorize(state, current().caller.name, access, write=write, now_ms=now_ms)
+
+    async def _grant_for_change(self, access: Any) -> Grant:
+        await self._backend.store.read_barrier()
+        grant = self._grant(access.access_key_id)
+        if access.access_key_id.startswith(grants.INTERNAL_KEY_PREFIX):
+            raise grants.denied("an internal bucket cannot be changed")
+        name = "(invalid)" if any(validate_bucket_name(access.bucket, "")) else access.bucket
+        detail = f"with key {access.access_key_id} of {grant.owner}"
+        note_for_audit(namespace=grant.namespace, resource=f"bucket/{name}", detail=detail)
+        return grant
+
+    async def _write(self, command: ConfigureBucket | DeleteBucket) -> None:
+        try:
+            await self._backend.write(command)
+        except NotFound:
+            raise grants.no_such_bucket(command.name) from None
+
+
+def _refuse_limited(grant: Grant, verb: str) -> None:
+    if grant.bucket or grant.read_only:
+        raise grants.denied(f"only a key from `cloudlessctl bucket credentials --all-buckets` can {verb} buckets")
+
+
+def _serves(state: State, node_id: str, bucket: Bucket) -> bool:
+    node, namespace = state.nodes.get(node_id), bucket.metadata.namespace
+    if node is None or grants.is_gateway(node):
+        return node is not None
+    uses = (grants.bucket_use(state, each) for each in state.replicas_on(node_id) if each.namespace == namespace)
+    return any(use is not None and use.name == bucket.metadata.name for use in uses)
+
+
+SERVICER: Final = Servicer(
+    s3_gateway_pb2.DESCRIPTOR.services_by_name["S3GatewayService"],
+    S3Gateway,
+    (
+        Method("ResolveAccessKey", AGENT, READ, None, own_barrier=True),
+        Method("OpenBucket", AGENT, READ, None, own_barrier=True),
+        Method("ListS3Buckets", AGENT, READ, None, own_barrier=True),
+        Method("CreateS3Bucket", AGENT, WRITE, None),
+        Method("ConfigureS3Bucket", AGENT, WRITE, None),
+        Method("DeleteS3Bucket", AGENT, WRITE, None),
+        Method("GetCorsRules", AGENT, READ, None),
+    ),
+)

@@ -1,0 +1,148 @@
+"""Which node may use which bucket, and on whose behalf. Pure. The reasons of errors are S3 error codes.
+
+    a stored access key           on gateway nodes
+    a replica's key               on the replica's node and on gateway nodes, until the replica ends
+    a workflow step's key         on the node of the step's replica, until the replica is removed
+    an internal bucket's key      on nodes that have a task for that bucket
+
+An unknown key is NotFound, not Unauthenticated: the caller is the node, whose own identity is valid.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final, NamedTuple
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.storage.buckets import keys
+from cloudless.coordinator.storage.buckets.state import bucket_named
+from cloudless.coordinator.volumes.core.tasks import bucket_grants
+from cloudless.core.bucket_access import GATEWAY_LABEL as GATEWAY_LABEL
+from cloudless.core.bucket_access import REPLICA_KEY_PREFIX, STEP_KEY_PREFIX
+from cloudless.core.model import Node, Replica, ReplicaPhase
+from cloudless.core.spec import BucketUse
+from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
+from cloudless.resources.bucket.model import Bucket, BucketKey, is_internal
+
+INTERNAL_KEY_PREFIX: Final = "CLI-"  # followed by the bucket's name
+_ENDED: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED, ReplicaPhase.LOST)
+
+
+class Grant(NamedTuple):
+    """What an access key may use."""
+
+    namespace: str
+    bucket: str  # empty: every bucket of the namespace, except internal ones
+    read_only: bool
+    owner: str  # as the audit log names it
+    derived_for: str = ""  # if set, the secret is derived from this and the bucket's secret; otherwise it is stored
+
+    def covers(self, bucket: Bucket) -> bool:
+        name = bucket.metadata.name
+        named = name == self.bucket if self.bucket else not is_internal(name)
+        return named and bucket.metadata.namespace == self.namespace
+
+
+def is_gateway(node: Node) -> bool:
+    """Only an administrator's label counts, not one that the device states."""
+    return node.labels.get(GATEWAY_LABEL) == "true"
+
+
+def in_use(state: State) -> bool:
+    """Whether the fabric has a bucket or an access key."""
+    return bool(state.table(Bucket) or state.table(BucketKey))
+
+
+def serves_buckets(state: State, node_id: str) -> bool:
+    """Whether the node needs a storage process to answer S3 requests."""
+    node = state.nodes.get(node_id)
+    if node is None:
+        return False
+    if bucket_grants(state, node_id):
+        return True
+    if not in_use(state):
+        return False
+    replicas = state.replicas_on(node_id)
+    return is_gateway(node) or any(bucket_use(state, each) or _step_bucket(state, each) for each in replicas)
+
+
+def _step_bucket(state: State, replica: Replica) -> str:
+    spec = state.spec_of(replica)
+    if spec is None or spec.step is None or replica.status.phase is ReplicaPhase.LOST or is_internal(spec.step.bucket):
+        return ""
+    return spec.step.bucket
+
+
+def bucket_use(state: State, replica: Replica) -> BucketUse | None:
+    """None if the replica names no bucket, or has ended. One that is stopping keeps it, for its shutdown."""
+    spec = state.spec_of(replica)
+    if spec is None or spec.bucket is None or replica.status.phase in _ENDED or is_internal(spec.bucket.name):
+        return None
+    return spec.bucket
+
+
+def internal_grant(bucket: Bucket, node_id: str, *, write: bool) -> Grant:
+    """Each node has its own secret, so that one whose task has ended cannot use the gateway of the next."""
+    return Grant(bucket.metadata.namespace, bucket.metadata.name, not write, f"node/{node_id}", f"internal/{node_id}")
+
+
+def grant_of(state: State, node_id: str, access_key_id: str, *, now_ms: int) -> Grant:
+    """Raises NotFound (InvalidAccessKeyId), also for a key that this node may not serve."""
+    node = state.nodes.get(node_id)
+    grant = None if node is None else _grant(state, node, access_key_id, now_ms)
+    if grant is None:
+        raise NotFound(
+            "the access key is unknown, revoked, expired or not valid at this endpoint",
+            reason="InvalidAccessKeyId",
+            remedy="get one with `cloudlessctl bucket credentials`",
+        )
+    return grant
+
+
+def _grant(state: State, node: Node, access_key_id: str, now_ms: int) -> Grant | None:
+    if access_key_id.startswith(REPLICA_KEY_PREFIX):
+        replica = state.replicas.get(access_key_id.removeprefix(REPLICA_KEY_PREFIX))
+        if replica is None or not replica.node_id or not (replica.node_id == node.id or is_gateway(node)):
+            return None
+        # Also covers the assignment, in case an id is used again.
+        use, subject = bucket_use(state, replica), f"replica/{replica.id}/{replica.node_id}/{replica.created_at_ms}"
+        if use is None:
+            return None
+        return Grant(replica.namespace, use.name, use.read_only, f"replica/{replica.id}", subject)
+    if access_key_id.startswith(STEP_KEY_PREFIX):
+        replica = state.replicas.get(access_key_id.removeprefix(STEP_KEY_PREFIX))
+        if replica is None or replica.node_id != node.id or not (name := _step_bucket(state, replica)):
+            return None
+        subject = f"step/{replica.id}/{node.id}/{replica.created_at_ms}"
+        return Grant(replica.namespace, name, False, f"replica/{replica.id}", subject)
+    if access_key_id.startswith(INTERNAL_KEY_PREFIX):
+        name = access_key_id.removeprefix(INTERNAL_KEY_PREFIX)
+        bucket, write = bucket_named(state, name), bucket_grants(state, node.id).get(name)
+        return None if bucket is None or write is None else internal_grant(bucket, node.id, write=write)
+    key = keys.find(state, access_key_id)
+    if key is None or not is_gateway(node) or not keys.works(state, key, now_ms):
+        return None
+    return Grant(key.namespace, key.bucket, key.read_only, key.owner)
+
+
+def authorize(state: State, node_id: str, access: Any, *, write: bool, now_ms: int) -> Bucket:
+    """The bucket of a `BucketAccess` message. Raises NotFound (InvalidAccessKeyId, NoSuchBucket), PermissionDenied
+    (AccessDenied), FailedPrecondition (StaleBucket)."""
+    grant = grant_of(state, node_id, access.access_key_id, now_ms=now_ms)
+    bucket = bucket_named(state, access.bucket)
+    if bucket is None:
+        raise no_such_bucket(access.bucket)
+    if not grant.covers(bucket):
+        raise denied(f"the access key is not for bucket {access.bucket}")
+    if write and grant.read_only:
+        raise denied("the access key is read-only")
+    if access.bucket_uid not in (0, bucket.uid):
+        raise FailedPrecondition(f"bucket {access.bucket} was deleted and created again", reason="StaleBucket")
+    return bucket
+
+
+def no_such_bucket(name: str) -> NotFound:
+    return NotFound(f"bucket {name[:80]!r} does not exist", reason="NoSuchBucket")
+
+
+def denied(message: str) -> PermissionDenied:
+    return PermissionDenied(message, reason="AccessDenied")

@@ -1,0 +1,138 @@
+"""Decides which nodes run a storage process, what is recorded of them, and when they count as absent. Pure."""
+
+from __future__ import annotations
+
+import bisect
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.storage.buckets.grants import in_use, is_gateway, serves_buckets
+from cloudless.coordinator.storage.core.storage_nodes import has_feature, storage_node
+from cloudless.coordinator.storage.holders.state import MarkStorageNode, RemoveStorageNode
+from cloudless.core.model import Node, NodeState
+from cloudless.core.quick import replace
+from cloudless.core.storage_node import HOLDER_FEATURE, STORAGE_FEATURE, StorageNode
+from cloudless.errors import InvalidArgument
+
+GONE_AFTER_MS: Final = 4 * 3_600_000
+NODE_ABSENT_MS: Final = 60_000  # covers a session whose coordinator died before it could record the end
+_LOG_SCHEMA: Final = 16
+_WITNESSES: Final = 2  # of each holder: so many other holders, and so many gateways
+_ADDRESSES_MAX: Final = 32
+_BYTES_MAX: Final = 2**60
+_WORD: Final = re.compile(r"[A-Za-z0-9-]{0,64}")
+_HOST_PORT: Final = r"(?:[A-Za-z0-9_.-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\]):[0-9]{1,5}"
+_ADDRESS: Final = re.compile(_HOST_PORT)
+_ENDPOINT: Final = re.compile(rf"https?://{_HOST_PORT}")
+
+
+def role(state: State, node_id: str) -> tuple[bool, bool]:
+    """Whether the node should run a storage process, and whether that serves clients outside the fabric."""
+    node = state.nodes.get(node_id)
+    if node is None:
+        return False, False
+    record = storage_node(state, node_id)
+    holds = (record is not None and record.used_bytes > 0) or (in_use(state) and has_feature(node, HOLDER_FEATURE))
+    wanted = (holds or serves_buckets(state, node_id)) and has_feature(node, STORAGE_FEATURE)
+    wanted = wanted and versions.schema_of_all(state) >= _LOG_SCHEMA
+    return wanted, wanted and is_gateway(node)
+
+
+def is_absent(node: Node, now_ms: int) -> bool:
+    """Whether the node's agent is away, or says that it runs no storage process."""
+    away = node.state is not NodeState.READY and now_ms - node.state_since_ms >= NODE_ABSENT_MS
+    return away or not has_feature(node, STORAGE_FEATURE)
+
+
+def reported(node: Node, request: Any, *, coordinator_id: str, probe: tuple[str, ...]) -> StorageNode:
+    """What may be recorded of a `ConnectStorageRequest`. Raises InvalidArgument."""
+    valid = (
+        all(_WORD.fullmatch(word) for word in (request.disk_id, request.machine, request.refusing))
+        and max(len(request.addresses), len(request.s3_endpoints)) <= _ADDRESSES_MAX
+        and all(map(_ADDRESS.fullmatch, request.addresses))
+        and all(map(_ENDPOINT.fullmatch, request.s3_endpoints))
+        and all(0 <= size <= _BYTES_MAX for size in (request.capacity_bytes, request.used_bytes))
+    )
+    if not valid:
+        raise InvalidArgument(
+            "the storage report has an invalid field",
+            reason="InvalidStorageReport",
+            remedy=f"storage.advertise and storage.s3_advertise may have at most {_ADDRESSES_MAX // 2} hosts each",
+        )
+    unreached, reached = set(request.unreached), set(request.reached)
+    return StorageNode(
+        node_id=node.id,
+        disk_id=request.disk_id,
+        machine=request.machine,
+        addresses=tuple(request.addresses),
+        s3_endpoints=tuple(request.s3_endpoints) if is_gateway(node) else (),
+        capacity_bytes=request.capacity_bytes,
+        used_bytes=request.used_bytes,
+        refusing=request.refusing,
+        unreached=tuple(node_id for node_id in probe if node_id in unreached),
+        reached=tuple(node_id for node_id in probe if node_id in reached),
+        coordinator_id=coordinator_id,
+    )
+
+
+def differs(record: StorageNode | None, report: StorageNode) -> bool:
+    """Whether the report is worth a log entry. Usage is, once it has changed by a tenth, or by 2 % of the capacity."""
+    if record is None:
+        return True
+    step = max(2**20, min(record.used_bytes // 10, record.capacity_bytes // 50))
+    if abs(report.used_bytes - record.used_bytes) >= step or bool(report.used_bytes) != bool(record.used_bytes):
+        return True
+    own = replace(record, unreachable=False, gone=False, offline_since_ms=0, disk_index=0, revision=0)
+    return replace(report, used_bytes=record.used_bytes) != own
+
+
+def witnesses(state: State) -> Mapping[str, tuple[str, ...]]:
+    """For each connected holder, the nodes that probe it. A gateway has none: it reaches its own chunks."""
+    records = state.table(StorageNode)
+    connected = sorted(key[1] for key in records if records[key].coordinator_id and key[1] in state.nodes)
+    gateways = [node_id for node_id in connected if is_gateway(state.nodes[node_id])]
+    holders = [node_id for node_id in connected if records["", node_id].disk_id]
+    return {
+        node_id: tuple(dict.fromkeys((*_following(gateways, node_id), *_following(holders, node_id))))
+        for node_id in holders
+        if not is_gateway(state.nodes[node_id])
+    }
+
+
+def _following(ring: list[str], node_id: str) -> list[str]:
+    start = bisect.bisect(ring, node_id)
+    following = (ring[(start + step) % len(ring)] for step in range(min(_WITNESSES, len(ring))))
+    return [other for other in following if other != node_id]
+
+
+def corrections(state: State, now_ms: int) -> Iterator[MarkStorageNode | RemoveStorageNode]:
+    """What the leader must record."""
+    records, probers = state.table(StorageNode), witnesses(state)
+    for key in sorted(records):
+        record, node = records[key], state.nodes.get(key[1])
+        if node is None or not (record.coordinator_id or _has_part(state, node, record)):
+            yield RemoveStorageNode(record.node_id, record.revision)
+            continue
+        unreachable = record.unreachable
+        if record.coordinator_id:
+            unreachable = _unreachable(record, [records["", each] for each in probers.get(node.id, ())])
+        long_offline = bool(record.offline_since_ms) and now_ms - record.offline_since_ms >= GONE_AFTER_MS
+        # An empty holder that nobody reaches has never been one.
+        gone = (unreachable or not record.coordinator_id) and (long_offline or (unreachable and not record.used_bytes))
+        disconnected = bool(record.coordinator_id) and is_absent(node, now_ms)
+        if disconnected or (unreachable, gone) != (record.unreachable, record.gone):
+            yield MarkStorageNode(node.id, record.revision, disconnected, unreachable, gone)
+
+
+def _has_part(state: State, node: Node, record: StorageNode) -> bool:
+    """A holder's record stays for as long as a table may name its copies."""
+    return bool(record.used_bytes or (in_use(state) and record.disk_id)) or role(state, node.id)[0]
+
+
+def _unreachable(record: StorageNode, probers: list[StorageNode]) -> bool:
+    if not probers or any(record.node_id in prober.reached for prober in probers):
+        return False
+    return record.unreachable or all(record.node_id in prober.unreached for prober in probers)

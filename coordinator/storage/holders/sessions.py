@@ -1,0 +1,179 @@
+"""The sessions of storage processes at one coordinator.
+
+A record names the coordinator that has the node's session. That coordinator records what the node reports, and the end
+of the session. The leader records what follows from time and from other nodes' reports (`rules.corrections`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from typing import Any, Final
+
+import structlog
+
+from cloudless.api.v1 import storage_pb2 as pb
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.storage.core.object_store import horizon_of, inline_max_bytes
+from cloudless.coordinator.storage.core.storage_nodes import storage_node
+from cloudless.coordinator.storage.holders import rules
+from cloudless.coordinator.storage.holders.maps import StorageMaps
+from cloudless.coordinator.storage.holders.state import MarkStorageNode, ReportStorageNode
+from cloudless.coordinator.store.store import Store
+from cloudless.core.storage_node import StorageNode
+from cloudless.errors import CloudlessError, Conflict, FailedPrecondition, Unavailable
+from cloudless.streams import MessageStream
+
+log = structlog.get_logger(__name__)
+
+SILENCE_S: Final = 30.0  # six heartbeats
+RETURN_S: Final = 3.0  # a session that is back so soon, as after a certificate renewal, leaves no trace
+RESTART_S: Final = 20.0  # the same after this coordinator has started
+_LEADERLESS_S: Final = 5.0
+_PUBLISH_INTERVAL_S: Final = 0.1
+_PUBLISH_S_PER_SESSION: Final = 0.002
+_CORRECT_INTERVAL_S: Final = 1.0
+_REPORT_INTERVAL_S: Final = 0.2  # limits what one node can make a coordinator do
+
+StorageStream = MessageStream[pb.ConnectStorageResponse, pb.ConnectStorageRequest]
+Certify = Callable[[pb.ConnectStorageRequest], str]  # returns the chain for a gateway's request
+
+
+class _Session:
+    def __init__(self) -> None:
+        self.due = asyncio.Event()
+        self.started = False  # its first report is recorded and answered
+        self.replaced = False
+        self.certificate_pem = ""
+
+
+class StorageSessions:
+    def __init__(self, store: Store[State], coordinator_id: str) -> None:
+        self._store, self._id = store, coordinator_id
+        self._maps = StorageMaps()
+        self._sessions: dict[str, _Session] = {}
+        self._expected_s: dict[str, float] = {}  # until when a node without a session may still return
+        self._limits = (0, 0)  # the horizon and the inline size that sessions were sent
+        self._active = asyncio.Event()
+
+    async def run(self) -> None:
+        """Ends by cancellation."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._publish())
+            group.create_task(self._correct())
+
+    async def serve(self, node_id: str, stream: StorageStream, certify: Certify = lambda request: "") -> None:
+        """Returns or raises when the session ends."""
+        await self._store.read_barrier()  # a lagging member's index could be below the horizon
+        if (earlier := self._sessions.get(node_id)) is not None:
+            earlier.replaced = True
+            earlier.due.set()
+        session = self._sessions[node_id] = _Session()
+        self._active.set()
+        tasks = [
+            asyncio.create_task(self._read(node_id, session, stream, certify)),
+            asyncio.create_task(self._write(node_id, session, stream)),
+        ]
+        try:
+            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            next(task for task in tasks if task in done).result()
+        finally:
+            if self._sessions.get(node_id) is session:
+                del self._sessions[node_id]
+                self._expected_s[node_id] = asyncio.get_running_loop().time() + RETURN_S
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def _read(self, node_id: str, session: _Session, stream: StorageStream, certify: Certify) -> None:
+        store = self._store
+        while True:
+            try:
+                async with asyncio.timeout(SILENCE_S):
+                    request = await stream.receive()
+                if request is None:
+                    return
+                if not store.leader_id:  # cut off from the others, this coordinator's map goes stale
+                    async with asyncio.timeout(_LEADERLESS_S):
+                        await store.read_barrier()
+            except TimeoutError:
+                raise Unavailable("the node is silent, or there is no leader", reason="StorageSessionStalled") from None
+            state = store.snapshot.state
+            node = state.nodes.get(node_id)
+            if node is None or not rules.role(state, node_id)[0] or rules.is_absent(node, store.now_ms()):
+                raise FailedPrecondition(f"node {node_id} neither holds nor serves objects", reason="NoStorageRole")
+            report = rules.reported(node, request, coordinator_id=self._id, probe=self._maps.probe(node_id))
+            if rules.differs(storage_node(state, node_id), report):
+                await store.propose(ReportStorageNode(report), actor=f"node/{node_id}")
+            if request.csr_der:
+                session.certificate_pem = certify(request)
+            session.due.set()
+            await asyncio.sleep(_REPORT_INTERVAL_S)
+
+    async def _write(self, node_id: str, session: _Session, stream: StorageStream) -> None:
+        maps, known = self._maps, None
+        while True:
+            await session.due.wait()
+            session.due.clear()
+            if session.replaced:
+                raise Unavailable("the node has opened another storage session", reason="SessionReplaced")
+            if known is None:
+                self._follow()  # its first map has its own record
+            response = pb.ConnectStorageResponse(
+                ticket=self._store.snapshot.index,
+                wall_clock_ms=self._store.now_ms(),
+                inline_max_bytes=self._limits[1],
+                probe=maps.probe(node_id),
+                s3_certificate_pem=session.certificate_pem,
+            )
+            if known != maps.version:
+                response.map.CopyFrom(maps.since(known))
+            known, session.certificate_pem = maps.version, ""
+            session.started = True
+            await stream.send(response)
+
+    def _follow(self) -> None:
+        state = self._store.snapshot.state
+        before, self._limits = self._limits, (horizon_of(state), inline_max_bytes(state))
+        if self._maps.follow(state) or before != self._limits:
+            for session in self._sessions.values():
+                if session.started:
+                    session.due.set()
+
+    async def _publish(self) -> None:
+        while True:
+            if not self._sessions:
+                self._active.clear()
+                await self._active.wait()
+            self._follow()
+            await asyncio.sleep(max(_PUBLISH_INTERVAL_S, _PUBLISH_S_PER_SESSION * len(self._sessions)))
+
+    async def _correct(self) -> None:
+        store = self._store
+        while True:
+            await asyncio.sleep(_CORRECT_INTERVAL_S)
+            state = store.snapshot.state
+            if not state.table(StorageNode):
+                continue
+            commands: list[Any] = self._ended(state)
+            if store.leading:
+                commands += rules.corrections(state, store.now_ms())
+            try:
+                for command in commands:
+                    with contextlib.suppress(Conflict):  # the next round sees what changed
+                        await store.propose(command, actor="system/storage-nodes")
+            except CloudlessError as error:
+                log.warning("storage.nodes_not_recorded", reason=error.reason, cause=error.message)
+
+    def _ended(self, state: State) -> list[MarkStorageNode]:
+        """For the sessions that the records place at this coordinator, and that it does not have."""
+        now_s, records = asyncio.get_running_loop().time(), state.table(StorageNode)
+        mine = (records[key] for key in sorted(records) if records[key].coordinator_id == self._id)
+        missing = [record for record in mine if record.node_id not in self._sessions]
+        self._expected_s = {each.node_id: self._expected_s.get(each.node_id, now_s + RESTART_S) for each in missing}
+        return [
+            MarkStorageNode(each.node_id, each.revision, True, each.unreachable, each.gone)
+            for each in missing
+            if now_s >= self._expected_s[each.node_id]
+        ]

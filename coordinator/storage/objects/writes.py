@@ -1,0 +1,131 @@
+"""Decides writes of objects by S3's rules. A function edits its `Draft` and returns the response, or refuses."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Sequence
+from typing import Final
+
+from cloudless.api.v1 import object_pb2 as pb
+from cloudless.api.v1.bucket_pb2 import BucketTag
+from cloudless.coordinator.storage.core.storage_nodes import storage_node
+from cloudless.coordinator.storage.objects import limits, records
+from cloudless.coordinator.storage.objects.commands import PackedBlob, StoredVersion
+from cloudless.coordinator.storage.objects.draft import Circumstances, Draft
+from cloudless.coordinator.storage.objects.refusals import refusal
+from cloudless.core.chunk_placement import write_quorum
+from cloudless.core.quick import replace
+from cloudless.errors import InvalidArgument
+from cloudless.resources.bucket.model import Bucket
+
+_SETTINGS_CACHED_MS: Final = 120_000  # longer than a gateway keeps a bucket's settings
+
+
+def required_copies(bucket: Bucket, ticket: int, circumstances: Circumstances) -> int:
+    """One, if the upload may have followed an earlier replication factor; repair then adds the others."""
+    recently = bucket.revision > ticket or circumstances.now_ms < bucket.updated_at_ms + _SETTINGS_CACHED_MS
+    if recently and bucket.revision != bucket.uid:
+        return 1
+    return write_quorum(bucket.spec.replication_factor, circumstances.holders.values())
+
+
+def add_blob(draft: Draft, blob: PackedBlob) -> None:
+    """Leaves out the copies that may be gone already."""
+    if blob.ticket > draft.circumstances.applied_index:
+        raise refusal("InvalidTicket")
+    known = [_still_holds(node_id, blob.ticket, draft.circumstances) for node_id in blob.nodes]
+    if not all(known):
+        extents = []
+        for extent in blob.extents:
+            positions = [at for (at,) in struct.iter_unpack(">H", extent.holders) if known[at]]
+            extents.append(replace(extent, holders=limits.pack_positions(positions)))
+        blob = replace(blob, extents=tuple(extents))
+    if blob.nodes:
+        required = required_copies(draft.bucket, blob.ticket, draft.circumstances)
+        if any(extent.chunk and len(extent.holders) // 2 < required for extent in blob.extents):
+            raise refusal("TooFewCopies")
+    draft.inline_bytes = sum(len(extent.inline) for extent in blob.extents)
+    if draft.inline_bytes and not limits.may_be_inline(blob):
+        raise refusal("InlineRefused")
+    draft.fields["blob"] = blob
+
+
+def _still_holds(node_id: str, ticket: int, circumstances: Circumstances) -> bool:
+    """Not if the node was removed during the upload, or its disk was replaced."""
+    record = storage_node(circumstances.state, node_id)
+    return node_id in circumstances.holders and (record is None or record.disk_index <= ticket)
+
+
+def check_condition(draft: Draft, key: bytes, condition: pb.WriteCondition) -> None:
+    latest = draft.history(key).latest()
+    matching = ("*", latest.etag) if latest is not None and latest.visible else ()
+    if condition.if_match and condition.if_match not in matching:
+        raise refusal("PreconditionFailed" if matching else "NoSuchKey")
+    if condition.if_none_match in matching:
+        raise refusal("PreconditionFailed")
+
+
+def put_object(
+    draft: Draft, version: StoredVersion, blob: PackedBlob, condition: pb.WriteCondition
+) -> pb.PutObjectResponse:
+    check_condition(draft, version.key, condition)
+    data = draft.new_data_id()
+    add_blob(draft, replace(blob, data=data))
+    added = draft.add_version(replace(version, data=data))
+    return pb.PutObjectResponse(object=records.object_record(draft.bucket, added))
+
+
+def tag_object(draft: Draft, key: bytes, version_id: str, tags: Sequence[BucketTag]) -> pb.TagObjectResponse:
+    history = draft.history(key)
+    version = history.find(version_id) if version_id else history.latest()
+    if version is None:
+        raise refusal("NoSuchVersion" if version_id else "NoSuchKey")
+    if not version.data:
+        raise refusal("MethodNotAllowed")
+    attributes = pb.ObjectAttributes(headers=pb.ObjectAttributes.FromString(version.attributes).headers, tags=tags)
+    history.update(replace(version, attributes=limits.attribute_bytes(attributes)))
+    return pb.TagObjectResponse(version_id=records.shown_version_id(draft.bucket, version.version_id))
+
+
+def delete_objects(draft: Draft, deletions: Sequence[pb.ObjectDeletion]) -> pb.DeleteObjectsResponse:
+    return pb.DeleteObjectsResponse(results=[_delete(draft, deletion) for deletion in deletions])
+
+
+def _delete(draft: Draft, deletion: pb.ObjectDeletion) -> pb.DeletionResult:
+    try:
+        key = limits.key_bytes(deletion.key)
+    except InvalidArgument as error:
+        return pb.DeletionResult(error=error.reason)
+    history = draft.history(key)
+    version = history.find(deletion.version_id) if deletion.version_id else history.latest()
+    if version is None:
+        conditional = deletion.if_match or deletion.HasField("if_size") or deletion.HasField("if_modified_at_s")
+        if deletion.version_id or conditional:
+            return pb.DeletionResult(version_id=deletion.version_id[:64])
+    elif not _matches(version, deletion):
+        return pb.DeletionResult(error="PreconditionFailed")
+    elif deletion.version_id:
+        history.remove(version)
+        return pb.DeletionResult(delete_marker=not version.data, version_id=version.version_id)
+    marker = delete_latest(draft, key)
+    return (
+        pb.DeletionResult() if marker is None else pb.DeletionResult(delete_marker=True, version_id=marker.version_id)
+    )
+
+
+def delete_latest(draft: Draft, key: bytes) -> StoredVersion | None:
+    """Returns the delete marker, if the bucket has or had versioning."""
+    if draft.bucket.spec.versioning:
+        return draft.add_version(StoredVersion(key))
+    history = draft.history(key)
+    if (latest := history.latest()) is not None:
+        history.remove(latest)
+    return None
+
+
+def _matches(version: StoredVersion, deletion: pb.ObjectDeletion) -> bool:
+    return (
+        deletion.if_match in ("", "*", version.etag)
+        and (not deletion.HasField("if_size") or deletion.if_size == version.size)
+        and (not deletion.HasField("if_modified_at_s") or deletion.if_modified_at_s == version.modified_ms // 1000)
+    )

@@ -1,0 +1,217 @@
+"""What one chunk survives, and what to do about it. Pure.
+
+A plan makes copies or shards, has them verified, or drops rows; never two of these at once. Rows are dropped only when
+those that remain meet the bucket's policy and their own holders have just verified them, because a row may describe a
+disk that has died unnoticed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass
+from itertools import islice
+from typing import Final, NamedTuple
+
+from cloudless.coordinator.storage.objects.tables import WHOLE
+from cloudless.coordinator.storage.repair.fleet import DATA_SHARDS, SHARDS, Fleet, Member, Redundancy, Standing, spreads
+from cloudless.core.chunk_placement import ranked
+
+RECODE_BYTES_MIN: Final = 64 << 10  # below this, six files take about as many blocks as three copies
+VERIFIED_FOR_MS: Final = 300_000
+REPAIR, MOVE, RECODE, TRIM = "repair", "move", "recode", "trim"  # most important first
+WORK: Final = (REPAIR, MOVE, RECODE, TRIM)
+
+
+class Copy(NamedTuple):
+    """A row of `COPIES`."""
+
+    chunk: bytes
+    position: int
+    node_id: str
+    name: bytes
+    size: int
+    written: int
+    verified_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    work: str = ""  # one of `WORK`; empty: nothing is to be done
+    ensure: tuple[tuple[str, int], ...] = ()  # node and position
+    drop: tuple[Copy, ...] = ()
+    urgent: bool = False
+    waiting: str = ""  # why nothing is done for a degraded chunk
+
+
+def valid(copy: Copy, fleet: Fleet) -> bool:
+    """Whether the row is of a holder's present disk."""
+    member = fleet.members.get(copy.node_id)
+    return member is not None and copy.written > member.disk_index
+
+
+def survives(copies: Sequence[Copy]) -> int:
+    """How many of their nodes may be lost; -1 if the chunk cannot be read from them."""
+    readable = len({copy.position for copy in copies} - {WHOLE}) >= DATA_SHARDS
+    by_shards = max(len(_shard_set(copies)) - DATA_SHARDS, 0) if readable else -1
+    return max(len(_whole(copies)) - 1, by_shards)
+
+
+def promised(policy: Redundancy) -> int:
+    """The node losses that a chunk survives unless it is degraded."""
+    return policy.copies - 1
+
+
+def recoded(copies: Sequence[Copy]) -> bool:
+    return len(_shard_set(copies)) == SHARDS
+
+
+def lacks_copies(copies: Sequence[Copy], policy: Redundancy, fleet: Fleet) -> bool:
+    """Whether a further copy that turns up must be kept. Never true of a chunk that was just trimmed."""
+    rows = _Rows(copies, fleet)
+    return survives(rows.staying) < promised(policy) or survives(rows.near) < min(1, promised(policy))
+
+
+def plan(
+    chunk: bytes,
+    size: int,
+    copies: Sequence[Copy],
+    policy: Redundancy,
+    fleet: Fleet,
+    *,
+    now_ms: int,
+    failed: Collection[str] = (),
+) -> Plan:
+    """`failed` are the nodes on which a task for this chunk has just failed."""
+    rows = _Rows(copies, fleet)
+    if survives(rows.online) < 0:
+        return Plan(waiting="NoSource")
+    if failed:  # its sources may be damaged or missing, which only they may report
+        stale = [copy for copy in rows.online if not _fresh(copy, now_ms) and copy.node_id not in failed]
+        if checks := tuple((copy.node_id, copy.position) for copy in stale if _works(fleet.members[copy.node_id])):
+            return Plan(REPAIR, checks, urgent=survives(rows.near) < 1)
+    # The last copy of a bucket that wants only one is no emergency, unless its node is leaving.
+    urgent = survives(rows.near) < 1 and (policy.copies > 1 or not _whole(rows.staying))
+    free = [m for m in fleet.members.values() if m.takes_chunks]
+    usable = free if urgent else [member for member in free if not member.holder.metered]
+    shards = _shard_set(rows.staying)
+    spare = _shard_targets(rows, shards, usable, fleet) if _codable(policy, size) else None
+    # Only now: a failure must not change the form, or every retry would first undo the shards of the last.
+    usable = [member for member in usable if member.holder.node_id not in failed]
+    if spare is None:
+        keep = _whole(rows.staying)
+        missing = max(policy.copies - len(keep), min(2, policy.copies) - len(_whole(rows.near)) if urgent else 0)
+        ensure = _place(chunk, [WHOLE] * missing, usable, _whole(rows.valid), keep, fleet)
+    else:
+        keep = shards
+        positions = [position for position in range(SHARDS) if position not in {copy.position for copy in shards}]
+        missing = len(positions)
+        if urgent and not missing:  # two are away
+            positions = [next(copy.position for copy in shards if copy not in rows.near)]
+        ensure = _place(chunk, positions, [member for member in spare if member in usable], (), keep, fleet)
+        if urgent and not ensure:
+            ensure = _place(chunk, [WHOLE] * (2 - len(_whole(rows.near))), usable, _whole(rows.valid), (), fleet)
+    degraded = survives(rows.online) < promised(policy)
+    if ensure:
+        if not urgent and survives([c for c in rows.online if not fleet.members[c.node_id].holder.metered]) < 0:
+            return Plan(waiting="Metered" if degraded else "")
+        short = survives([c for c in rows.valid if fleet.members[c.node_id].standing is not Standing.GONE])
+        leaving = any(fleet.members[copy.node_id].leaving for copy in rows.valid)
+        work = REPAIR if short < promised(policy) or (urgent and not leaving) else MOVE if leaving else RECODE
+        return Plan(work, ensure, urgent=urgent)
+    if missing > 0:
+        taken = {copy.node_id for copy in _whole(rows.valid)}
+        metered = any(member.holder.node_id not in taken for member in free)
+        return Plan(waiting=("Metered" if metered else "NoTarget") if degraded else "")
+    trim = _trim(chunk, rows, keep, SHARDS if spare is not None else policy.copies, fleet, now_ms, failed)
+    return trim or Plan(waiting="NodeAway" if degraded else "")
+
+
+class _Rows:
+    def __init__(self, copies: Sequence[Copy], fleet: Fleet) -> None:
+        def where(condition: Callable[[Member], bool]) -> list[Copy]:
+            return [copy for copy in self.valid if condition(fleet.members[copy.node_id])]
+
+        self.all = copies
+        self.valid = [copy for copy in copies if valid(copy, fleet)]
+        self.valid.sort(key=lambda copy: fleet.members[copy.node_id].standing)
+        self.online = where(lambda member: member.online)
+        self.near = where(lambda member: member.standing <= Standing.BRIEFLY_AWAY)
+        self.staying = where(lambda member: member.stays)
+
+
+def _trim(
+    chunk: bytes, rows: _Rows, keep: Sequence[Copy], count: int, fleet: Fleet, now_ms: int, failed: Collection[str]
+) -> Plan | None:
+    """`keep` are enough rows of the wanted form on nodes that stay."""
+    members = fleet.members
+    if invalid := tuple(copy for copy in rows.all if copy not in rows.valid):
+        return Plan(TRIM, drop=invalid)
+    able = {copy.node_id: copy for copy in keep if _works(members[copy.node_id]) and copy.node_id not in failed}
+    keepers = [able[each.node_id] for each in islice(ranked(chunk, [members[n].holder for n in able]), count)]
+    # The copy of an absent node costs nothing, and may yet be needed.
+    surplus = [c for c in rows.valid if c not in keepers and (c in rows.online or members[c.node_id].leaving)]
+    if len(keepers) < count or not surplus:
+        return None
+    work = MOVE if any(members[copy.node_id].leaving for copy in surplus) else TRIM
+    if unverified := tuple((copy.node_id, copy.position) for copy in keepers if not _fresh(copy, now_ms)):
+        return Plan(work, unverified)
+    return Plan(work, drop=tuple(surplus))
+
+
+def _fresh(copy: Copy, now_ms: int) -> bool:
+    return copy.verified_ms > 0 and abs(now_ms - copy.verified_ms) < VERIFIED_FOR_MS
+
+
+def _works(member: Member) -> bool:
+    """Whether its owner allows it to verify its copies now."""
+    return member.online and member.holder.refusing in ("", "DiskFull")
+
+
+def _codable(policy: Redundancy, size: int) -> bool:
+    """Shards survive two losses, which is too few for a bucket that asks for more than three copies."""
+    return policy.cold and size >= RECODE_BYTES_MIN and promised(policy) <= SHARDS - DATA_SHARDS
+
+
+def _shard_targets(rows: _Rows, shards: Sequence[Copy], usable: Sequence[Member], fleet: Fleet) -> list[Member] | None:
+    """The nodes that can take the missing shards; None if the chunk is to be kept as copies. Recoding begins only on
+    stable nodes, but any node may replace one of them."""
+    taken = {copy.node_id for copy in rows.valid if copy.position != WHOLE}
+    spare = [member for member in usable if member.holder.node_id not in taken]
+    stable = [member for member in spare if member.holder.stable]
+    if len(shards) + len(stable) >= SHARDS:
+        spare = stable
+    elif _whole(rows.staying):
+        return None
+    nodes = [*(fleet.members[copy.node_id].holder for copy in shards), *(member.holder for member in spare)]
+    return spare if len(shards) == SHARDS or (len(nodes) >= SHARDS and spreads(nodes)) else None
+
+
+def _place(
+    chunk: bytes,
+    positions: Sequence[int],
+    candidates: Sequence[Member],
+    holding: Sequence[Copy],
+    beside: Sequence[Copy],
+    fleet: Fleet,
+) -> tuple[tuple[str, int], ...]:
+    if not positions:
+        return ()
+    taken = {copy.node_id for copy in holding}
+    others = [member.holder for member in candidates if member.holder.node_id not in taken]
+    unmetered = [holder for holder in others if not holder.metered]
+    order = ranked(chunk, unmetered or others, [fleet.members[copy.node_id].holder for copy in beside])
+    positions = positions if unmetered else positions[:1]  # one may end the emergency
+    return tuple((holder.node_id, position) for position, holder in zip(positions, order, strict=False))
+
+
+def _whole(copies: Sequence[Copy]) -> list[Copy]:
+    return [copy for copy in copies if copy.position == WHOLE]
+
+
+def _shard_set(copies: Sequence[Copy]) -> list[Copy]:
+    """Shards of different positions on different nodes. Earlier rows are preferred."""
+    chosen: dict[int, Copy] = {}
+    for copy in copies:
+        if copy.position != WHOLE and all(copy.node_id != other.node_id for other in chosen.values()):
+            chosen.setdefault(copy.position, copy)
+    return list(chosen.values())

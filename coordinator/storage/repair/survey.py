@@ -1,0 +1,133 @@
+"""Sums up the health of all chunks, page by page, and keeps the names of those that most need work. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Hashable, Iterable
+from dataclasses import dataclass
+from typing import Final
+
+from cloudless.coordinator.storage.repair import planning
+from cloudless.coordinator.storage.repair.fleet import Fleet, Redundancy
+from cloudless.coordinator.storage.repair.planning import Copy, Plan
+from cloudless.coordinator.storage.repair.queries import Chunk
+from cloudless.coordinator.storage.repair.records import BucketHealth, ChunkCount, HolderHealth, StorageHealth
+from cloudless.resources.bucket.model import Bucket
+
+QUEUE_MAX: Final = 20_000
+_CASES_MAX: Final = 5000
+
+
+@dataclass(slots=True)
+class _Case:
+    """Chunks of the same buckets on the same nodes. There are few such cases, so each is planned once."""
+
+    buckets: tuple[int, ...]
+    policy: Redundancy
+    copies: list[Copy]  # the valid ones of its first chunk
+    plan: Plan
+    survives: int
+    priority: tuple[int, int]
+    chunks: int = 0
+
+
+class Survey:
+    def __init__(self, fleet: Fleet, now_ms: int) -> None:
+        self._fleet, self._now_ms = fleet, now_ms
+        self._disks = {node_id: member.disk_index for node_id, member in fleet.members.items()}
+        self._cases: dict[Hashable, _Case] = {}
+        self._needy: list[tuple[tuple[int, int], bytes]] = []
+        self._buckets: dict[int, Counter[str]] = defaultdict(Counter)
+        self._survives: dict[int, tuple[int, int]] = {}
+        self._holders: dict[str, Counter[str]] = defaultdict(Counter)
+        self._work: Counter[str] = Counter()
+        self._waiting: Counter[str] = Counter()
+        self.chunks = 0
+
+    def add(self, chunks: Iterable[Chunk]) -> list[Copy]:
+        """Returns the copies of the chunks to which nothing refers."""
+        unreferenced: list[Copy] = []
+        for chunk in chunks:
+            self.chunks += 1
+            if not chunk.buckets:
+                unreferenced += chunk.copies
+            elif (case := self._case(chunk)) is not None:
+                case.chunks += 1
+                if case.plan.work:
+                    self._needy.append((case.priority, chunk.name))
+        if len(self._needy) > 2 * QUEUE_MAX:
+            self._needy = sorted(self._needy)[:QUEUE_MAX]
+        if len(self._cases) > _CASES_MAX:
+            self._count()
+        return unreferenced
+
+    def queue(self) -> list[bytes]:
+        """The chunks to work on, those with the fewest copies first."""
+        return [name for _, name in sorted(self._needy)[:QUEUE_MAX]]
+
+    def health(self, buckets: Iterable[Bucket], basis: bytes) -> StorageHealth:
+        self._count()
+        return StorageHealth(
+            basis=basis,
+            buckets=tuple(self._of_bucket(each) for each in sorted(buckets, key=lambda each: each.metadata.name)),
+            holders=tuple(
+                HolderHealth(node_id, leaving=member.leaving, **self._holders[node_id])
+                for node_id, member in self._fleet.members.items()
+            ),
+            work=tuple(ChunkCount(name, self._work[name]) for name in planning.WORK if self._work[name]),
+            waiting=tuple(ChunkCount(*each) for each in sorted(self._waiting.items())),
+        )
+
+    def _of_bucket(self, bucket: Bucket) -> BucketHealth:
+        metadata, survives = bucket.metadata, self._survives.get(bucket.uid, (0, 0))
+        counts = self._buckets[bucket.uid]
+        return BucketHealth(
+            metadata.namespace,
+            metadata.name,
+            bucket.uid,
+            survives=survives[0],
+            survives_with_absent=survives[1],
+            **counts,
+        )
+
+    def _case(self, chunk: Chunk) -> _Case | None:
+        disks, fleet = self._disks, self._fleet
+        places = [(c.position, c.node_id, c.written > disks.get(c.node_id, c.written)) for c in chunk.copies]
+        key = (chunk.size >= planning.RECODE_BYTES_MIN, *chunk.buckets, *places)
+        case = self._cases.get(key)
+        if case is None and (policy := fleet.policy(chunk.buckets)) is not None:
+            plan = planning.plan(chunk.name, chunk.size, chunk.copies, policy, fleet, now_ms=self._now_ms)
+            copies = [copy for copy in chunk.copies if planning.valid(copy, fleet)]
+            survives = planning.survives([copy for copy in copies if fleet.members[copy.node_id].online])
+            priority = (planning.WORK.index(plan.work) if plan.work else 0, survives)
+            case = self._cases[key] = _Case(tuple(chunk.buckets), policy, copies, plan, survives, priority)
+        return case
+
+    def _count(self) -> None:
+        for case in self._cases.values():
+            count, plan, with_absent = case.chunks, case.plan, planning.survives(case.copies)
+            facts = {
+                "chunks": True,
+                "degraded": case.survives < planning.promised(case.policy),
+                "unavailable": case.survives < 0 <= with_absent,
+                "lost": with_absent < 0,
+                "recoded": planning.recoded(case.copies),
+                "pending": bool(plan.work),
+            }
+            for uid in case.buckets:
+                self._buckets[uid].update({name: count for name, holds in facts.items() if holds})
+                least = self._survives.get(uid, (case.survives, with_absent))
+                self._survives[uid] = min(least[0], case.survives), min(least[1], with_absent)
+            for node_id in sorted({copy.node_id for copy in case.copies}):
+                # An absent node may be dead, so only online ones count.
+                others = [c for c in case.copies if c.node_id != node_id and self._fleet.members[c.node_id].online]
+                without = planning.survives(others)
+                moving = self._fleet.members[node_id].leaving and bool(plan.work)
+                self._holders[node_id].update(
+                    chunks=count, sole=count * (without < 0 <= with_absent), moving=count * moving
+                )
+            if plan.work:
+                self._work[plan.work] += count
+            elif plan.waiting:
+                self._waiting[plan.waiting] += count
+        self._cases.clear()

@@ -1,0 +1,192 @@
+"""Decides what a change does to stored data. Plans, drains, the console and the API's refusals all use `at_stake`."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import Final
+
+from cloudless.coordinator.core.state import State, WorkloadKey
+from cloudless.coordinator.volumes.core.inventory import holds_data, users
+from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES
+from cloudless.core import image_volumes
+from cloudless.core.labels import COMPOSE_SERVICE
+from cloudless.core.model import Replica
+from cloudless.core.spec import WorkloadSpec, all_containers
+from cloudless.errors import FailedPrecondition
+from cloudless.resources.volume.model import PersistentVolume
+
+REASON: Final = "DataAtStake"
+_NAMED_MAX: Final = 5
+
+
+class Effect(StrEnum):
+    KEPT = "kept"
+    CREATED = "created"
+    ERASED = "erased"
+    UNAVAILABLE = "unavailable"
+
+
+@dataclass(frozen=True, slots=True)
+class Stake:
+    """The fields of `DataAtStake` in control.proto."""
+
+    namespace: str
+    kind: str
+    name: str
+    effect: Effect
+    node_id: str
+    workloads: tuple[str, ...] = ()
+    replica_id: str = ""
+    size_bytes: int = 0
+    used_bytes: int = 0
+    protected: bool = False
+    chunks: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Reports:
+    """What nodes say. A replica that is missing from `image_volumes` is one whose node did not say."""
+
+    image_volumes: Mapping[str, Sequence[str]] = field(default_factory=dict)  # paths, by replica id
+    unwritten: Collection[tuple[str, str]] = ()  # replica id and path of volumes without a file of the application
+    sole_chunks: Mapping[str, int] = field(default_factory=dict)  # by node: those that cannot be read without it
+
+
+def at_stake(
+    before: State, after: State, reports: Reports, *, concerned: Collection[WorkloadKey], away: Collection[str]
+) -> list[Stake]:
+    """`concerned`: the workloads whose replicas change. `away`: the nodes that are gone in `after`."""
+    objects = (
+        Stake("", "objects", "object store", Effect.UNAVAILABLE, node_id, protected=True, chunks=chunks)
+        for node_id in sorted(away)
+        if (chunks := reports.sole_chunks.get(node_id, 0))
+    )
+    return [
+        *erased_with(before, ended(before, after), reports),
+        *_persistent(before, after, concerned=concerned, away=away),
+        *objects,
+    ]
+
+
+def ended(before: State, after: State) -> list[Replica]:
+    """The replicas that have started in `before` and that the change ends, by id. That includes those whose end the
+    forecast does not reach, because a rollout or a drain waits for something."""
+
+    def ends(replica: Replica) -> bool:
+        later, key = after.replicas.get(replica.id), (replica.namespace, replica.workload)
+        if later is None or later.stopping:
+            return True
+        if after.workloads[key].spec.type in RUN_TYPES:
+            return False
+        generation = after.workloads[key].generation
+        outdated = generation not in (before.workloads[key].generation, later.generation)
+        return outdated or (after.nodes[replica.node_id].draining and not before.nodes[replica.node_id].draining)
+
+    return [replica for _, replica in sorted(before.replicas.items()) if has_started(replica) and ends(replica)]
+
+
+def has_started(replica: Replica) -> bool:
+    return bool(replica.status.containers) and not replica.stopping
+
+
+def erased_with(state: State, replicas: Iterable[Replica], reports: Reports) -> Iterator[Stake]:
+    """The volumes on disk that are deleted with these replicas. Those are protected that hold what an application
+    wrote, unless a manifest declared them disposable: as `ephemeral`, or by making the workload a job."""
+    for replica in replicas:
+        spec = state.spec_of(replica)
+        if spec is None:
+            continue
+        # In a Compose file, an ephemeral volume is an anonymous one that could not be made persistent.
+        is_compose = COMPOSE_SERVICE in state.workloads[replica.namespace, replica.workload].metadata.labels
+        found = [("ephemeral", path, is_compose) for path in _ephemeral_paths(spec)]
+        if replica.id in reports.image_volumes:
+            found += [("image", path, spec.type not in RUN_TYPES) for path in reports.image_volumes[replica.id]]
+        elif replica.status.runtime == "containerd" and not _has_no_image_volumes(state, replica, spec):
+            found.append(("image", "", is_compose))
+        for kind, path, lasting in found:
+            protected = lasting and (replica.id, path) not in reports.unwritten
+            where = replica.node_id, (replica.workload,), replica.id
+            yield Stake(replica.namespace, kind, path, Effect.ERASED, *where, protected=protected)
+
+
+def _ephemeral_paths(spec: WorkloadSpec) -> list[str]:
+    on_disk = {volume.name for volume in spec.volumes if volume.ephemeral and not volume.ephemeral.memory}
+    mounts = [mount for each in all_containers(spec) for mount in each.volume_mounts]
+    return sorted({mount.name: mount.mount_path for mount in reversed(mounts) if mount.name in on_disk}.values())
+
+
+def _has_no_image_volumes(state: State, replica: Replica, spec: WorkloadSpec) -> bool:
+    """Its agent starts no container before each VOLUME has a persistent volume."""
+    return image_volumes.keeps(spec) and state.nodes[replica.node_id].device.spec_schema >= image_volumes.SCHEMA
+
+
+def _persistent(
+    before: State, after: State, *, concerned: Collection[WorkloadKey], away: Collection[str]
+) -> Iterator[Stake]:
+    """The volumes on the nodes that are `away`, those that get a node, and those that `concerned` workloads use."""
+    earlier = before.table(PersistentVolume)
+    held: dict[str, set[str]] = {}  # by uid: the concerned workloads whose replicas were attached
+    for key in concerned:
+        for replica in before.replicas_of(*key):
+            for attachment in replica.volumes:
+                held.setdefault(attachment.uid, set()).add(key[1])
+    namespaces = {namespace for namespace, _ in concerned}
+    for key, volume in sorted(after.table(PersistentVolume).items()):
+        status = volume.status
+        new = bool(status.node_id) and (key not in earlier or not earlier[key].status.node_id)
+        gone = status.node_id in away and holds_data(volume)
+        if not (new or gone or (holds_data(volume) and key[0] in namespaces)):
+            continue
+        using = tuple(users(after, volume))
+        if new or gone or status.uid in held or any((key[0], name) in concerned for name in using):
+            effect = Effect.CREATED if new else Effect.UNAVAILABLE if gone else Effect.KEPT
+            yield Stake(
+                key[0], "persistent", key[1], effect, status.node_id, using, "", status.size_bytes, status.used_bytes
+            )
+
+
+def warnings(stakes: Iterable[Stake]) -> dict[WorkloadKey, str]:
+    """For each workload that would lose data, a summary."""
+    paths: dict[WorkloadKey, dict[str, None]] = {}
+    for stake in stakes:
+        if stake.effect is Effect.ERASED:
+            path = stake.name or f"any image volumes on {stake.node_id}"
+            paths.setdefault((stake.namespace, stake.workloads[0]), {})[path] = None
+    return {
+        key: f"erases {', '.join(list(found)[:5])}" + (", ..." if len(found) > 5 else "")
+        for key, found in paths.items()
+    }
+
+
+def refusal(stakes: Iterable[Stake], *, flag: str = "--erase-data") -> FailedPrecondition | None:
+    """Why a change is not made unless the caller gives `flag`; None if it erases no protected data."""
+    lost = [each for each in stakes if each.protected and each.effect is Effect.ERASED]
+    if not lost:
+        return None
+    named = [
+        f"{each.name} of replica {each.replica_id}"
+        if each.name
+        else f"any image volumes of replica {each.replica_id}, which node {each.node_id} did not report"
+        for each in lost[:_NAMED_MAX]
+    ]
+    more = f" and {len(lost) - _NAMED_MAX} more" if len(lost) > _NAMED_MAX else ""
+    return FailedPrecondition(
+        f"this would erase data that is in no persistent volume: {', '.join(named)}{more}",
+        reason=REASON,
+        remedy=f"save it with `cloudlessctl cp`, then add {flag}; a persistent volume at that path keeps data",
+    )
+
+
+def objects_refusal(stakes: Iterable[Stake]) -> FailedPrecondition | None:
+    """Why a node is not removed unless the caller abandons objects."""
+    for each in stakes:
+        if each.chunks:
+            return FailedPrecondition(
+                f"{each.chunks:,} chunks of the object store cannot be read without node {each.node_id}",
+                reason="NodeHoldsObjects",
+                remedy=f"`cloudlessctl drain {each.node_id}` moves them; "
+                "`node remove --abandon-objects` accepts their loss",
+            )
+    return None

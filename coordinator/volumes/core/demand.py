@@ -1,0 +1,102 @@
+"""What the persistent volumes of one replica require of its node."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.coordinator.access.core.quotas.limits import storage_excess
+from cloudless.coordinator.core.maintenance import maintenance_of
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core import found_copies
+from cloudless.coordinator.volumes.core.inventory import claims, linked_volumes
+from cloudless.core.quick import quick_frozen
+from cloudless.core.spec import Metadata, WorkloadSpec
+from cloudless.resources.volume.model import INITIAL_BYTES, PersistentVolume, VolumePhase
+from cloudless.resources.volume.transfer import PAUSED
+
+
+@quick_frozen
+class VolumeDemand:
+    blocked: str = ""  # why no node will do; empty: the other fields decide
+    node_id: str = ""  # the only node that will do; empty: any
+    pinned_by: str = ""  # the name of a volume on that node
+    new_bytes: int = 0  # to reserve for the volumes that placing the replica binds; see `inventory.free_bytes`
+    clones: bool = False  # one of those starts from a snapshot
+
+
+NO_DEMAND: Final = VolumeDemand()
+
+
+def volume_demand(
+    state: State, *, namespace: str, workload: str, spec: WorkloadSpec, ordinal: int | None = None
+) -> VolumeDemand:
+    """The demand of a replica that is not placed yet."""
+    volumes = state.table(PersistentVolume)
+    pins: dict[str, str] = {}
+    new: dict[str, int] = {}
+    for source, name in claims(workload, spec, ordinal):
+        volume = volumes.get((namespace, name))
+        if volume is None:
+            template = source.persistent.per_replica if source.persistent else None
+            if template is None:
+                return VolumeDemand(f"volume {name} does not exist; apply a Volume of that name")
+            new[name] = template.size_bytes or INITIAL_BYTES
+        elif why := unusable(state, volume):
+            return VolumeDemand(why)
+        elif volume.status.node_id:
+            pins.setdefault(volume.status.node_id, name)
+        else:
+            new[name] = volume.status.size_bytes
+            if volume.spec.node:  # the node was removed before it had created the volume
+                pins.setdefault(volume.spec.node, name)
+    created = [size for name, size in new.items() if (namespace, name) not in volumes]
+    if created and (why := storage_excess(state, namespace, more_bytes=sum(created), more_volumes=len(created))):
+        return VolumeDemand(why)
+    if len(pins) > 1:
+        where = " and ".join(f"volume {name} is on {node_id}" for node_id, name in pins.items())
+        return VolumeDemand(f"{where}; a replica's volumes must be on one node")
+    if not pins:
+        # Placed elsewhere, a new volume would leave no node for a workload that uses it together with a bound one.
+        for name in linked_volumes(state, namespace, {name for _, name in claims(workload, spec, None)}):
+            linked = volumes.get((namespace, name))
+            if linked is not None and linked.status.node_id and not unusable(state, linked):
+                pins.setdefault(linked.status.node_id, name)
+    node_id, pinned_by = next(iter(pins.items()), ("", ""))
+    clones = any((namespace, name) in volumes and volumes[namespace, name].spec.source for name in new)
+    return VolumeDemand("", node_id, pinned_by, sum(new.values()), clones)
+
+
+def sizes_to_create(state: State, workload: Metadata, spec: WorkloadSpec, ordinal: int) -> list[int]:
+    """Of the `perReplica` volumes that this replica does not have yet."""
+    volumes = state.table(PersistentVolume)
+    return [
+        source.persistent.per_replica.size_bytes or INITIAL_BYTES
+        for source, name in claims(workload.name, spec, ordinal)
+        if source.persistent and source.persistent.per_replica and (workload.namespace, name) not in volumes
+    ]
+
+
+def unusable(state: State, volume: PersistentVolume) -> str:
+    """Why no replica may be attached to the volume; empty if one may."""
+    name, status = volume.metadata.name, volume.status
+    if volume.deleting:
+        return f"volume {name} is being deleted"
+    if status.copy_of:
+        return f"volume {name} is a temporary copy of volume {status.copy_of}"
+    if status.transfer is not None and status.transfer.phase in PAUSED:
+        return f"waits for the {str(status.transfer.kind).lower()} of volume {name}"
+    if status.phase is VolumePhase.LOST:
+        return f"volume {name} was lost on {status.node_id}; {_remedy(state, volume)}"
+    if status.phase is VolumePhase.UNCLAIMED:
+        return f"volume {name} was found on {status.node_id}; to use it, apply it with spec.node: {status.node_id}"
+    return ""
+
+
+def _remedy(state: State, lost: PersistentVolume) -> str:
+    if found_copies.are_listed(state):
+        if (copy := found_copies.newest_kept(state, lost)) is not None:
+            name, node_id = copy.metadata.name, copy.status.node_id
+            return f"{node_id} has a copy: apply volume {name} with spec.node: {node_id}, and use that"
+        if maintenance_of(state).suspended(lost.revision):
+            return "it may have moved after the restored backup was taken: bring every node online, so that it is found"
+    return "to start with an empty one, delete the volume"

@@ -1,0 +1,155 @@
+"""Lists the volumes of a node, the space that they reserve, and the replicas and workloads that use a volume."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+
+from cloudless.coordinator.core.persistent import Map
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES, is_result
+from cloudless.core.model import AssignedVolume, Node, Replica, WorkloadRecord
+from cloudless.core.ordinals import replica_volume_name
+from cloudless.core.remembered import remembered
+from cloudless.core.replacing import replace
+from cloudless.core.spec import Volume, WorkloadSpec
+from cloudless.core.volume_tasks import FEATURE
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+
+
+@remembered
+def _by_node(volumes: Map[Key, PersistentVolume]) -> Mapping[str, tuple[PersistentVolume, ...]]:
+    found: dict[str, list[PersistentVolume]] = {}
+    for key in sorted(volumes):
+        if node_id := volumes[key].status.node_id:
+            found.setdefault(node_id, []).append(volumes[key])
+    return {node_id: tuple(held) for node_id, held in found.items()}
+
+
+def volumes_on(state: State, node_id: str) -> tuple[PersistentVolume, ...]:
+    """The volumes that are bound to a node, in any phase, by namespace and name."""
+    return _by_node(state.table(PersistentVolume)).get(node_id, ())
+
+
+def holds_data(volume: PersistentVolume) -> bool:
+    """Whether removing the volume's node would lose data that nobody asked to delete."""
+    return volume.status.phase in (VolumePhase.READY, VolumePhase.UNCLAIMED) and not volume.deleting
+
+
+def is_unfilled(volume: PersistentVolume) -> bool:
+    """Whether it is a clone without its contents yet, or a copy that a transfer has not switched to."""
+    fill = volume.status.fill
+    return fill is not None and (bool(volume.status.copy_of) or not fill.snapshot_id)
+
+
+def takes_snapshots(node: Node) -> bool:
+    return any(each.name == FEATURE and each.available for each in node.device.features)
+
+
+def lent_bytes(node: Node) -> int:
+    return 0 if node.device.owner is None else node.device.owner.volume_bytes
+
+
+def free_bytes(state: State, node: Node) -> int:
+    """The space that a node's owner lends for volumes and that no volume reserves."""
+    held = (each for each in volumes_on(state, node.id) if each.status.phase is not VolumePhase.LOST)
+    return max(0, lent_bytes(node) - sum(each.status.size_bytes for each in held))
+
+
+def has_volumes(spec: WorkloadSpec) -> bool:
+    return any(volume.persistent is not None for volume in spec.volumes)
+
+
+def claims(workload: str, spec: WorkloadSpec, ordinal: int | None) -> Iterator[tuple[Volume, str]]:
+    """Each persistent volume of a spec, with the name of the Volume that it means for one replica. Without an
+    ordinal, `perReplica` templates are left out."""
+    for volume in spec.volumes:
+        if volume.persistent is None:
+            continue
+        if volume.persistent.per_replica is None:
+            yield volume, volume.persistent.name
+        elif ordinal is not None:
+            yield volume, replica_volume_name(volume=volume.name, workload=workload, ordinal=ordinal)
+
+
+def holders(state: State, volume: PersistentVolume) -> list[Replica]:
+    """The replicas that are attached to a volume, by id. A stopping one holds it until its node reports it gone."""
+    uid = volume.status.uid
+    on_node = state.replicas_on(volume.status.node_id)
+    return [each for each in on_node if any(held.uid == uid for held in each.volumes) and not is_result(each)]
+
+
+def users(state: State, volume: PersistentVolume) -> list[str]:
+    """The names of the workloads whose spec asks for a replica with this volume, now or on a schedule."""
+    namespace, name = volume.metadata.namespace, volume.metadata.name
+    suffix = name.rpartition("-")[2]
+    found = []
+    for record in _with_volumes(state, namespace):
+        spec, ordinal = record.spec, None
+        if spec.ordinals is not None and suffix.isdecimal() and 0 <= int(suffix) - spec.ordinals.start < spec.replicas:
+            ordinal = int(suffix)
+        runs = spec.replicas > 0 or spec.type in RUN_TYPES
+        if runs and any(claimed == name for _, claimed in claims(record.metadata.name, spec, ordinal)):
+            found.append(record.metadata.name)
+    return sorted(found)
+
+
+def may_mount(workload: str, spec: WorkloadSpec, name: str) -> bool:
+    """Whether a replica of the spec would use this volume, at any number of replicas."""
+    suffix = name.rpartition("-")[2]
+    return any(each == name for _, each in claims(workload, spec, int(suffix) if suffix.isdecimal() else None))
+
+
+def mounting(state: State, namespace: str, name: str) -> list[WorkloadRecord]:
+    """The workloads that use the volume, running or not, by name."""
+    found = (each for each in _with_volumes(state, namespace) if may_mount(each.metadata.name, each.spec, name))
+    return sorted(found, key=lambda each: each.metadata.name)
+
+
+def linked_volumes(state: State, namespace: str, names: Collection[str]) -> list[str]:
+    """The volumes that must be on one node with these, because a chain of workloads uses them together."""
+    groups: dict[str, list[set[str]]] = {}
+    for record in _with_volumes(state, namespace) if names else ():
+        group = {name for _, name in claims(record.metadata.name, record.spec, None)}
+        for name in group:
+            groups.setdefault(name, []).append(group)
+    found, unvisited = set(names), list(names)
+    while unvisited:
+        for group in groups.get(unvisited.pop(), ()):
+            unvisited += group - found
+            found |= group
+    return sorted(found)
+
+
+def _with_volumes(state: State, namespace: str) -> Iterator[WorkloadRecord]:
+    for key, record in state.workloads.items():
+        if key[0] == namespace and not record.deleting and has_volumes(record.spec):
+            yield record
+
+
+def assigned_volumes(state: State, node_id: str) -> tuple[AssignedVolume, ...]:
+    """The volumes in a node's assignments. One that is deleted says so once no replica holds it."""
+    return tuple(
+        AssignedVolume(
+            uid=volume.status.uid,
+            namespace=volume.metadata.namespace,
+            name=volume.status.copy_of or volume.metadata.name,
+            size_bytes=volume.status.size_bytes,
+            epoch=volume.status.epoch,
+            create=volume.status.phase is VolumePhase.CREATING,
+            deleted=volume.deleting and not holders(state, volume),
+            restoring=is_unfilled(volume),
+        )
+        for volume in volumes_on(state, node_id)
+    )
+
+
+def nodes_holding(state: State, keys: Iterable[Key]) -> set[str]:
+    volumes = state.table(PersistentVolume)
+    return {volumes[key].status.node_id for key in keys if key in volumes}
+
+
+def volume_view(state: State, volume: PersistentVolume) -> PersistentVolume:
+    """The volume as the API shows it."""
+    attachments = tuple(replica.id for replica in holders(state, volume))
+    return replace(volume, status=replace(volume.status, attachments=attachments))

@@ -1,0 +1,116 @@
+"""Decides which parts of a node's volume report go into the log, and when a volume without a size grows."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable
+from typing import Final
+
+from cloudless.coordinator.access.core.quotas.limits import storage_left
+from cloudless.coordinator.core.commands import ReportVolumes, VolumeGrowth
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core import found_copies
+from cloudless.coordinator.volumes.core.inventory import free_bytes, volumes_on
+from cloudless.coordinator.volumes.core.table import UNCLAIMED_MAX, VOLUMES_MAX
+from cloudless.core.labels import is_dns_label, is_dns_name
+from cloudless.core.model import VolumeObservation, VolumePresence
+from cloudless.core.replacing import replace
+from cloudless.core.stateful_rules import VOLUME_BYTES_MAX
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+
+OBSERVATIONS_MAX: Final = 500  # in one entry
+CANNOT_GROW: Final = "is filling up and cannot grow; ask the node's owner to lend more disk space, or free some"
+QUOTA_USED_UP: Final = "is filling up and cannot grow: the storage quota of its namespace is used up"
+_MIB: Final = 2**20
+_MESSAGE_MAX: Final = 512
+_EPOCH_MAX: Final = 2**62
+_UID: Final = re.compile(r"[0-9a-f]{32}")
+
+
+def is_well_formed(seen: VolumeObservation) -> bool:
+    return (
+        _UID.fullmatch(seen.uid) is not None
+        and seen.presence is not None
+        and 0 <= seen.size_bytes <= VOLUME_BYTES_MAX
+        and 0 <= seen.used_bytes <= VOLUME_BYTES_MAX
+        and 0 <= seen.epoch <= _EPOCH_MAX
+    )
+
+
+def may_record(state: State, node_id: str, seen: VolumeObservation) -> bool:
+    """Whether a volume that no record knows can be recorded as Unclaimed."""
+    volumes = state.table(PersistentVolume)
+    named = volumes.get((seen.namespace, seen.name))
+    unclaimed = sum(each.status.phase is VolumePhase.UNCLAIMED for each in volumes_on(state, node_id))
+    return (
+        (len(volumes) < VOLUMES_MAX if named is None else named.status.phase is VolumePhase.PENDING)
+        and unclaimed < UNCLAIMED_MAX
+        and all(each.status.uid != seen.uid for each in volumes.values())
+    )
+
+
+def report_of(
+    state: State, node_id: str, observations: Iterable[VolumeObservation], *, with_use: bool, told: Collection[str] = ()
+) -> ReportVolumes | None:
+    """The entry that brings the records up to a node's report; None if they are. Changes of use count only
+    `with_use`. `told` are the uids of unknown volumes that an event has named already."""
+    node = state.nodes.get(node_id)
+    if node is None:
+        return None
+    known = {volume.status.uid: volume for volume in volumes_on(state, node_id)}
+    free = free_bytes(state, node)
+    recordable = found_copies.may_list if found_copies.are_listed(state) else may_record
+    news, growth = [], []
+    for observation in filter(is_well_formed, observations):
+        seen = replace(observation, message=observation.message[:_MESSAGE_MAX])
+        volume = known.get(seen.uid)
+        if volume is None:
+            named = is_dns_label(seen.namespace) and is_dns_name(seen.name)
+            untold = seen.uid not in told and len(told) < UNCLAIMED_MAX
+            if named and seen.presence is VolumePresence.PRESENT and (untold or recordable(state, node_id, seen)):
+                news.append(seen)
+            continue
+        wanted = _more_bytes(volume, seen)
+        left = storage_left(state, volume.metadata.namespace) if wanted else None
+        more = min(wanted, free, wanted if left is None else left) // _MIB * _MIB
+        if more:
+            free -= more
+            growth.append(
+                VolumeGrowth(volume.metadata.namespace, volume.metadata.name, volume.status.size_bytes + more)
+            )
+        elif wanted and not seen.message:
+            seen = replace(seen, message=QUOTA_USED_UP if left is not None and left < _MIB else CANNOT_GROW)
+        if more or _is_news(volume, seen) or (with_use and _use_changed(volume, seen)):
+            news.append(replace(seen, namespace="", name=""))
+    return ReportVolumes(node_id, tuple(news[:OBSERVATIONS_MAX]), tuple(growth[:OBSERVATIONS_MAX])) if news else None
+
+
+def _more_bytes(volume: PersistentVolume, seen: VolumeObservation) -> int:
+    """A volume without a size keeps a quarter free, and at least 512 MiB: seconds of writing at a disk's full speed."""
+    size = volume.status.size_bytes
+    if volume.spec.size_bytes or volume.deleting or volume.status.phase is not VolumePhase.READY:
+        return 0
+    if seen.presence is not VolumePresence.PRESENT or size - seen.used_bytes >= max(512 * _MIB, size // 4):
+        return 0
+    return min(max(1024 * _MIB, size // 2), VOLUME_BYTES_MAX - size)
+
+
+def _is_news(volume: PersistentVolume, seen: VolumeObservation) -> bool:
+    status = volume.status
+    match seen.presence:
+        case VolumePresence.DELETED:
+            return volume.deleting
+        case VolumePresence.MISSING:
+            return status.phase in (VolumePhase.READY, VolumePhase.UNCLAIMED, VolumePhase.RESTORING)
+        case VolumePresence.FAILED:
+            return seen.message != status.message
+    return (
+        status.phase in (VolumePhase.CREATING, VolumePhase.LOST)
+        or seen.epoch > status.epoch
+        or (seen.size_bytes, seen.message) != (status.node_size_bytes, status.message)
+    )
+
+
+def _use_changed(volume: PersistentVolume, seen: VolumeObservation) -> bool:
+    used = volume.status.used_bytes
+    return seen.presence is VolumePresence.PRESENT and abs(seen.used_bytes - used) >= max(_MIB, used // 50)

@@ -1,0 +1,179 @@
+"""The tables of volume snapshots and their repositories, and lookups in them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from cloudless.coordinator.core.persistent import Map
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key, Table
+from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.storage.core.object_store import restored_since
+from cloudless.coordinator.volumes.core.inventory import takes_snapshots
+from cloudless.core.model import Node, NodeState
+from cloudless.core.remembered import remembered
+from cloudless.core.replacing import replace
+from cloudless.errors import FailedPrecondition, NotFound
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+from cloudless.resources.volume.transfer import PAUSED, UNDECIDED
+from cloudless.resources.volumesnapshot.model import SnapshotPhase, SnapshotTrigger, VolumeRepository, VolumeSnapshot
+
+SNAPSHOTS: Final = Table(kind="volumesnapshot", record=VolumeSnapshot, field="volume_snapshots", since=10)
+REPOSITORIES: Final = Table(kind="volumerepository", record=VolumeRepository, field="volume_repositories", since=10)
+
+
+@remembered
+def _by_volume(snapshots: Map[Key, VolumeSnapshot]) -> Mapping[Key, tuple[VolumeSnapshot, ...]]:
+    found: dict[Key, list[VolumeSnapshot]] = {}
+    for each in sorted(snapshots.values(), key=lambda s: (s.status.id, s.created_at_ms, s.metadata.name)):
+        found.setdefault((each.metadata.namespace, each.spec.volume), []).append(each)
+    return {key: tuple(listed) for key, listed in found.items()}
+
+
+def snapshots_of(state: State, namespace: str, volume: str) -> tuple[VolumeSnapshot, ...]:
+    """Of every volume that has had this name: the pending ones, then the others from the oldest."""
+    return _by_volume(state.table(VolumeSnapshot)).get((namespace, volume), ())
+
+
+@remembered
+def _by_repository(snapshots: Map[Key, VolumeSnapshot]) -> Mapping[str, tuple[VolumeSnapshot, ...]]:
+    found: dict[str, list[VolumeSnapshot]] = {}
+    for listed in _by_volume(snapshots).values():
+        for each in listed:
+            if each.status.phase in (SnapshotPhase.CAPTURING, SnapshotPhase.READY):
+                found.setdefault(each.status.repository, []).append(each)
+    return {repository: tuple(listed) for repository, listed in found.items()}
+
+
+def stored_in(state: State, repository: str) -> tuple[VolumeSnapshot, ...]:
+    """The snapshots that are ready or being captured there, from the oldest."""
+    return _by_repository(state.table(VolumeSnapshot)).get(repository, ())
+
+
+def is_sealed(repository: VolumeRepository, index: int) -> bool:
+    """Whether, at this log index, an external repository may hold snapshots that a restored backup does not know.
+
+    They share packs with the known ones, and a second restore can reuse their ids, so such a repository is only read.
+    One in the fabric's store needs no seal: its objects were restored too, and `Maintenance` protects the chunks."""
+    return repository.destination is not None and restored_since(repository.known_at, index)
+
+
+def sealed_repositories(state: State, index: int) -> list[VolumeRepository]:
+    return [each for _, each in sorted(state.table(VolumeRepository).items()) if is_sealed(each, index)]
+
+
+def unseal_repositories(t: Transition) -> int:
+    """Gives up the snapshots that no record knows, so that prunes delete them. Returns how many were sealed."""
+    sealed = sealed_repositories(t.state, t.index)
+    for each in sealed:
+        t.put(REPOSITORIES, replace(each, known_at=t.index, horizon=t.index))
+    return len(sealed)
+
+
+def own_snapshots(state: State, volume: PersistentVolume) -> list[VolumeSnapshot]:
+    """Those that were begun on this volume, and not on an earlier one of its name, from the oldest."""
+    named = snapshots_of(state, volume.metadata.namespace, volume.metadata.name)
+    return [each for each in named if each.status.id and each.status.volume_created_at_ms == volume.created_at_ms]
+
+
+def is_usable(snapshot: VolumeSnapshot) -> bool:
+    """Whether a restore may begin from it. Those of a move are temporary, and need not be consistent."""
+    status = snapshot.status
+    return status.phase is SnapshotPhase.READY and not snapshot.deleting and status.trigger is not SnapshotTrigger.MOVE
+
+
+def history_of(volume: PersistentVolume) -> str:
+    return volume.status.history or volume.status.uid
+
+
+def latest_snapshot(state: State, volume: PersistentVolume) -> VolumeSnapshot | None:
+    """The newest snapshot that the volume's present contents descend from. A restore leaves later ones behind."""
+    for each in reversed(own_snapshots(state, volume)):
+        if is_usable(each) and each.status.history == history_of(volume):
+            return each
+    fill = volume.status.fill
+    base = fill and state.table(VolumeSnapshot).get((volume.metadata.namespace, fill.snapshot))
+    return base if fill and base and is_usable(base) and base.status.id == fill.snapshot_id else None
+
+
+def origin_of(state: State, namespace: str, snapshot: str) -> str:
+    """The name of the volume that a snapshot is of; empty if there is no such snapshot."""
+    found = state.table(VolumeSnapshot).get((namespace, snapshot))
+    return found.spec.volume if found else ""
+
+
+def ready_snapshot(state: State, namespace: str, name: str) -> VolumeSnapshot:
+    """Raises NotFound (SnapshotNotFound), FailedPrecondition (SnapshotNotReady)."""
+    snapshot = state.table(VolumeSnapshot).get((namespace, name))
+    if snapshot is None:
+        raise NotFound(
+            f"volume snapshot {namespace}/{name} does not exist",
+            reason="SnapshotNotFound",
+            remedy="list the snapshots: cloudlessctl volume snapshots",
+        )
+    if not is_usable(snapshot):
+        what = "part of a move" if snapshot.status.trigger is SnapshotTrigger.MOVE else snapshot.status.phase
+        raise FailedPrecondition(
+            f"volume snapshot {namespace}/{name} is {'being deleted' if snapshot.deleting else what}",
+            reason="SnapshotNotReady",
+            remedy="use a snapshot that is Ready",
+        )
+    return snapshot
+
+
+def require_snapshots(node: Node) -> None:
+    """Raises FailedPrecondition (SnapshotsUnsupported)."""
+    if not takes_snapshots(node):
+        raise FailedPrecondition(
+            f"the agent of node {node.id} cannot take or restore snapshots",
+            reason="SnapshotsUnsupported",
+            remedy="upgrade it, or see `cloudless-agent doctor` there",
+        )
+
+
+def capture_obstacle(state: State, namespace: str, name: str) -> str:
+    """Why a pending snapshot of this volume cannot begin now; empty if it can."""
+    volume = state.table(PersistentVolume).get((namespace, name))
+    if volume is None or volume.deleting:
+        return f"volume {name} does not exist"
+    status = volume.status
+    if status.phase is not VolumePhase.READY:
+        return f"volume {name} is {status.phase}"
+    node = state.nodes[status.node_id]
+    if node.state is not NodeState.READY:
+        return f"node {node.id} is {node.state}"
+    if not takes_snapshots(node):
+        return f"the agent of node {node.id} cannot take snapshots; upgrade it, or see `cloudless-agent doctor` there"
+    if status.transfer is not None and status.transfer.phase in PAUSED:
+        return f"waits for the {str(status.transfer.kind).lower()} of volume {name}"
+    running = (s for s in snapshots_of(state, namespace, name) if s.status.phase is SnapshotPhase.CAPTURING)
+    return next((f"waits for snapshot {each.metadata.name}" for each in running), "")
+
+
+@remembered
+def _wanted(volumes: Map[Key, PersistentVolume]) -> frozenset[Key]:
+    found = set()
+    for (namespace, _), volume in volumes.items():
+        spec, status = volume.spec, volume.status
+        if status.phase is VolumePhase.PENDING and spec.source is not None:
+            found.add((namespace, spec.source.snapshot))
+        if status.fill is not None and not status.fill.snapshot_id and not volume.deleting:
+            found.add((namespace, status.fill.snapshot))
+        if status.transfer is not None and status.transfer.phase in UNDECIDED:
+            found.add((namespace, status.transfer.snapshot))
+    return frozenset(found)
+
+
+def wanted_snapshots(state: State) -> frozenset[Key]:
+    """The keys of the snapshots that a clone or a transfer still has to read."""
+    return _wanted(state.table(PersistentVolume))
+
+
+def is_needed(state: State, snapshot: VolumeSnapshot) -> bool:
+    """Whether a task may read the snapshot, now or later, so that its data must not be pruned."""
+    if snapshot.status.phase is not SnapshotPhase.READY:
+        return False
+    siblings = stored_in(state, snapshot.status.repository)
+    is_parent = any(each.status.parent == snapshot.metadata.name for each in siblings)
+    return is_parent or SNAPSHOTS.key(snapshot) in wanted_snapshots(state)

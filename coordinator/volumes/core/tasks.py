@@ -1,0 +1,131 @@
+"""Lists the captures, restores and prunes that a node must run, and the buckets that they let it use."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final, NamedTuple
+
+from cloudless.coordinator.core.outcome import Change
+from cloudless.coordinator.core.persistent import Map
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.volumes.core.inventory import takes_snapshots, volumes_on
+from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS, is_sealed, snapshots_of, stored_in
+from cloudless.core.remembered import remembered
+from cloudless.core.replacing import replace
+from cloudless.core.volume_tasks import CaptureTask, PruneTask, RestoreTask, SnapshotRef, VolumeTask
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+from cloudless.resources.volume.policy import HOOK_TIMEOUT_MS, SnapshotPolicy
+from cloudless.resources.volumesnapshot.model import SnapshotPhase, SnapshotTrigger, VolumeRepository, VolumeSnapshot
+
+BUCKET_PREFIX: Final = "volume-"  # with the id of a repository in the fabric's store: the name of its bucket
+
+
+class Job(NamedTuple):
+    """A task, and the key of the record that it reports to: a snapshot, a volume or a repository."""
+
+    task: VolumeTask
+    key: Key
+
+
+def jobs_of(state: State, node_id: str) -> list[Job]:
+    node = state.nodes.get(node_id)
+    if not state.table(VolumeRepository) or node is None or not takes_snapshots(node):
+        return []
+    found = [job for volume in volumes_on(state, node_id) for job in jobs_on(state, volume)]
+    for repository in _by_pruner(state.table(VolumeRepository)).get(node_id, ()):
+        name = repository.metadata.name
+        prune = PruneTask(repository.horizon, tuple(map(_ref, stored_in(state, name))))
+        task_id = f"prune-{name}-{repository.horizon}-{repository.prune_id}"
+        found.append(Job(VolumeTask(task_id, name, prune=prune), REPOSITORIES.key(repository)))
+    return found
+
+
+def job_named(state: State, node_id: str, task_id: str) -> Job | None:
+    return next((job for job in jobs_of(state, node_id) if job.task.id == task_id), None)
+
+
+def assigned_tasks(state: State, node_id: str) -> tuple[VolumeTask, ...]:
+    return tuple(job.task for job in jobs_of(state, node_id) if not is_withheld(state, job))
+
+
+def is_withheld(state: State, job: Job) -> bool:
+    """Whether it is a prune that the node had before a restore, and that now reaches snapshots without a record."""
+    prune = job.task.prune
+    return prune is not None and is_sealed(state.table(VolumeRepository)[job.key], prune.horizon)
+
+
+def bucket_grants(state: State, node_id: str) -> Mapping[str, bool]:
+    """The buckets that the node's tasks use, by name, and whether it may write them. They may not exist yet."""
+    grants: dict[str, bool] = {}
+    for task, key in jobs_of(state, node_id):
+        if state.table(VolumeRepository)[key[0], task.repository].destination is None:
+            name = BUCKET_PREFIX + task.repository
+            grants[name] = grants.get(name, False) or task.restore is None
+    return grants
+
+
+def jobs_on(state: State, volume: PersistentVolume) -> Iterator[Job]:
+    """The captures of a volume, or the restore that fills it."""
+    namespace, name, status = volume.metadata.namespace, volume.metadata.name, volume.status
+    if volume.deleting:
+        return
+    if status.phase is VolumePhase.READY:
+        for each in snapshots_of(state, namespace, name):
+            if each.status.phase is SnapshotPhase.CAPTURING and each.status.volume_uid == status.uid:
+                capture, task_id = _capture(state, volume, each), f"capture-{status.uid}-{each.status.id}"
+                yield Job(VolumeTask(task_id, each.status.repository, status.uid, capture), SNAPSHOTS.key(each))
+    # Not while it is Creating: the node could then replace a filled copy that it has lost with an empty one.
+    elif status.phase is VolumePhase.RESTORING and status.fill is not None and not status.fill.finished_at_ms:
+        source = state.table(VolumeSnapshot).get((namespace, status.fill.snapshot))
+        if source is not None and source.status.phase is SnapshotPhase.READY:
+            restore, task_id = RestoreTask(_ref(source)), f"restore-{status.uid}-{status.fill.id}"
+            yield Job(VolumeTask(task_id, source.status.repository, status.uid, restore=restore), (namespace, name))
+
+
+def _capture(state: State, volume: PersistentVolume, snapshot: VolumeSnapshot) -> CaptureTask:
+    policy, status = volume.spec.snapshots or SnapshotPolicy(), snapshot.status
+    parent = state.table(VolumeSnapshot).get((snapshot.metadata.namespace, status.parent))
+    hook = None if status.trigger is SnapshotTrigger.MOVE else policy.hook  # a move stops the replicas instead
+    return CaptureTask(
+        snapshot_id=status.id,
+        parent=_ref(parent) if parent else None,
+        epoch=volume.status.epoch,
+        max_pause_ms=policy.max_pause_ms,
+        hook=hook and replace(hook, timeout_ms=hook.timeout_ms or HOOK_TIMEOUT_MS),
+        stopped=status.stopped,
+        ahead=status.trigger is SnapshotTrigger.MOVE and not status.stopped,
+    )
+
+
+def _ref(snapshot: VolumeSnapshot) -> SnapshotRef:
+    return SnapshotRef(snapshot.status.id, snapshot.status.root)
+
+
+@remembered
+def _by_pruner(repositories: Map[Key, VolumeRepository]) -> Mapping[str, list[VolumeRepository]]:
+    found: dict[str, list[VolumeRepository]] = {}
+    for key in sorted(repositories):
+        if repositories[key].pruner:
+            found.setdefault(repositories[key].pruner, []).append(repositories[key])
+    return found
+
+
+def nodes_with_new_tasks(before: State, after: State, changes: Iterable[Change]) -> set[str]:
+    """The nodes whose tasks may differ, beside those that hold a changed volume."""
+    nodes: set[str] = set()
+    if not before.table(VolumeRepository) and not after.table(VolumeRepository):
+        return nodes
+    for change in changes:
+        key = (change.namespace, change.key)
+        for state in (before, after):
+            if change.kind == REPOSITORIES.kind and (repository := state.table(VolumeRepository).get(key)):
+                nodes.add(repository.pruner)
+            elif change.kind == SNAPSHOTS.kind and (snapshot := state.table(VolumeSnapshot).get(key)):
+                volume = state.table(PersistentVolume).get((change.namespace, snapshot.spec.volume))
+                repository = state.table(VolumeRepository).get((change.namespace, snapshot.status.repository))
+                nodes.update((snapshot.status.node_id, repository.pruner if repository else ""))
+                nodes.add(volume.status.transfer.to_node if volume and volume.status.transfer else "")
+            elif change.kind == "node" and bool(jobs_of(before, change.key)) != bool(jobs_of(after, change.key)):
+                nodes.add(change.key)
+    return nodes

@@ -1,0 +1,225 @@
+"""Applies the commands that create, begin, fail and delete snapshots."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Container
+from datetime import UTC, datetime, timedelta
+from itertools import count
+from typing import Final
+
+from cloudless.coordinator.access.core.quotas.limits import count_excess, snapshot_excess
+from cloudless.coordinator.access.core.quotas.pools import share_excess
+from cloudless.coordinator.access.core.quotas.writes import REASON
+from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.outcome import ApplyResult
+from cloudless.coordinator.core.preconditions import expect_revision
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.volumes.core import table
+from cloudless.coordinator.volumes.core.snapshots import (
+    REPOSITORIES,
+    SNAPSHOTS,
+    capture_obstacle,
+    history_of,
+    is_needed,
+    is_sealed,
+    own_snapshots,
+    snapshots_of,
+    stored_in,
+)
+from cloudless.coordinator.volumes.snapshots import commands as c
+from cloudless.core.model import Severity
+from cloudless.core.replacing import replace
+from cloudless.core.spec import Metadata
+from cloudless.errors import FailedPrecondition, NotFound, ResourceExhausted
+from cloudless.resources.volume.model import PersistentVolume
+from cloudless.resources.volumesnapshot.model import (
+    SnapshotPhase,
+    SnapshotTrigger,
+    VolumeRepository,
+    VolumeSnapshot,
+    VolumeSnapshotSpec,
+    VolumeSnapshotStatus,
+)
+
+SNAPSHOTS_MAX: Final = 10_000  # every coordinator holds all records in memory
+PER_VOLUME_MAX: Final = 256  # a prune task lists them all
+_STEM_MAX: Final = 200  # leaves room for a suffix in a name
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_YEAR_9000_MS: Final = 221_845_392_000_000
+
+
+def put_snapshot(t: Transition, command: c.PutVolumeSnapshot) -> ApplyResult:
+    metadata, spec = command.metadata, command.spec
+    resource = f"volume snapshot {metadata.namespace}/{metadata.name}"
+    before = t.state.table(VolumeSnapshot).get((metadata.namespace, metadata.name))
+    expect_revision(before, command.expected_revision, resource=resource)
+    if before is None:
+        if why := _limit_reached(t.state, metadata.namespace, spec.volume):
+            raise ResourceExhausted(why, reason="TooManySnapshots", remedy="delete older snapshots")
+        if why := _quota_used_up(t.state, metadata.namespace, spec.volume):
+            remedy = "delete older snapshots, or ask an administrator to raise the quota"
+            raise FailedPrecondition(f"{resource} cannot be taken: {why}", reason=REASON, remedy=remedy)
+        t.put(SNAPSHOTS, pending(t, metadata, spec.volume, SnapshotTrigger.MANUAL))
+        return t.accepted("created")
+    if before.spec != spec or before.deleting:
+        raise FailedPrecondition(
+            f"{resource} is {'being deleted' if before.deleting else f'of volume {before.spec.volume}'}",
+            reason="SnapshotImmutable",
+            remedy="use another name",
+        )
+    if before.metadata == metadata:
+        return t.accepted("unchanged", revision=before.revision)
+    t.put(SNAPSHOTS, replace(before, metadata=metadata, updated_at_ms=t.now_ms))
+    return t.accepted("updated")
+
+
+def delete_snapshot(t: Transition, command: c.DeleteVolumeSnapshot) -> ApplyResult:
+    resource = f"volume snapshot {command.namespace}/{command.name}"
+    snapshot = t.state.table(VolumeSnapshot).get((command.namespace, command.name))
+    if snapshot is None:
+        raise NotFound(f"{resource} does not exist", reason="SnapshotNotFound")
+    expect_revision(snapshot, command.expected_revision, resource=resource)
+    if not is_needed(t.state, snapshot):
+        t.remove(SNAPSHOTS, SNAPSHOTS.key(snapshot))
+        _release_data(t, snapshot)
+    elif snapshot.deleting:
+        return t.accepted("unchanged", revision=snapshot.revision)
+    else:
+        t.put(SNAPSHOTS, replace(snapshot, deleting=True))
+    return t.accepted("deleted")
+
+
+def schedule_snapshot(t: Transition, command: c.ScheduleVolumeSnapshot) -> ApplyResult:
+    namespace, name = key = (command.namespace, command.volume)
+    volume = t.state.table(PersistentVolume).get(key)
+    if volume is None or not 0 < command.due_at_ms < _YEAR_9000_MS:
+        return t.accepted("unchanged")
+    if volume.status.scheduled_until_ms == command.due_at_ms:
+        return t.accepted("unchanged", revision=volume.revision)
+    note_volume(t, replace(volume, status=replace(volume.status, scheduled_until_ms=command.due_at_ms)))
+    why = _limit_reached(t.state, namespace, name) or _quota_used_up(t.state, namespace, name)
+    if why := why or count_excess(t.state, namespace, SNAPSHOTS.kind):
+        table.emit(t, volume, "snapshot_skipped", f"a scheduled snapshot was skipped: {why}", Severity.WARNING)
+    else:
+        when = f"{_EPOCH + timedelta(milliseconds=command.due_at_ms):%Y%m%d-%H%M}"
+        metadata = free_name(t.state.table(VolumeSnapshot), key, when)
+        t.put(SNAPSHOTS, pending(t, metadata, name, SnapshotTrigger.SCHEDULE))
+    return t.accepted("updated")
+
+
+def begin_snapshot(t: Transition, command: c.BeginVolumeSnapshot) -> ApplyResult:
+    snapshot = t.state.table(VolumeSnapshot).get((command.namespace, command.name))
+    if snapshot is None or snapshot.status.phase is not SnapshotPhase.PENDING:
+        return t.accepted("unchanged")
+    if capture_obstacle(t.state, command.namespace, snapshot.spec.volume):
+        return t.accepted("unchanged", revision=snapshot.revision)
+    begin(t, snapshot, t.state.table(PersistentVolume)[command.namespace, snapshot.spec.volume])
+    return t.accepted("updated")
+
+
+def fail_snapshot(t: Transition, command: c.FailVolumeSnapshot) -> ApplyResult:
+    snapshot = t.state.table(VolumeSnapshot).get((command.namespace, command.name))
+    if snapshot is None or (snapshot.status.phase, snapshot.status.id) != (SnapshotPhase.CAPTURING, command.id):
+        return t.accepted("unchanged")
+    fail(t, snapshot, command.message)
+    return t.accepted("updated")
+
+
+def pending(t: Transition, metadata: Metadata, volume: str, trigger: SnapshotTrigger) -> VolumeSnapshot:
+    status = VolumeSnapshotStatus(SnapshotPhase.PENDING, trigger)
+    updated_at_ms = 0 if trigger is SnapshotTrigger.MOVE else t.now_ms  # 0: no quota counts it
+    return VolumeSnapshot(metadata, VolumeSnapshotSpec(volume), 0, t.now_ms, updated_at_ms, status)
+
+
+def begin(t: Transition, snapshot: VolumeSnapshot, volume: PersistentVolume, *, stopped: bool = False) -> None:
+    """Stores the snapshot as being captured by the volume's node."""
+    repository = _repository(t, volume)
+    t.put(REPOSITORIES, replace(repository, writer=volume.status.node_id))
+    ready = [s for s in stored_in(t.state, repository.metadata.name) if s.status.phase is SnapshotPhase.READY]
+    status = replace(
+        snapshot.status,
+        phase=SnapshotPhase.CAPTURING,
+        id=t.index,
+        repository=repository.metadata.name,
+        parent=ready[-1].metadata.name if ready else "",
+        node_id=volume.status.node_id,
+        volume_uid=volume.status.uid,
+        history=history_of(volume),
+        volume_created_at_ms=volume.created_at_ms,
+        volume_size_bytes=volume.status.size_bytes,
+        stopped=stopped,
+        started_at_ms=t.now_ms,
+    )
+    t.put(SNAPSHOTS, replace(snapshot, status=status))
+
+
+def fail(t: Transition, snapshot: VolumeSnapshot, message: str) -> None:
+    status = replace(
+        snapshot.status, phase=SnapshotPhase.FAILED, message=message, finished_at_ms=t.now_ms, parent="", progress=None
+    )
+    t.put(SNAPSHOTS, replace(snapshot, status=status))
+    _release_data(t, snapshot)
+    emit(t, snapshot, "snapshot_failed", f"snapshot {snapshot.metadata.name} failed: {message}", Severity.WARNING)
+
+
+def emit(t: Transition, snapshot: VolumeSnapshot, word: str, text: str, severity: Severity = Severity.INFO) -> None:
+    """An event of the snapshot's volume. A move has its own events."""
+    namespace = snapshot.metadata.namespace
+    if snapshot.status.trigger is not SnapshotTrigger.MOVE:
+        resource, metadata = f"volume/{namespace}/{snapshot.spec.volume}", {"snapshot": snapshot.metadata.name}
+        t.emit(f"volume.{word}", resource, text, namespace=namespace, severity=severity, metadata=metadata)
+
+
+def note_volume(t: Transition, volume: PersistentVolume) -> None:
+    """Stores bookkeeping without a new revision, which would make edits of the volume conflict."""
+    t.rewrite(table.TABLE, t.state.table(PersistentVolume).set(table.TABLE.key(volume), volume))
+
+
+def free_name(taken: Container[Key], volume: Key, suffix: str) -> Metadata:
+    """VOLUME.SUFFIX, with a number if that name is taken."""
+    namespace, stem = volume[0], f"{volume[1][:_STEM_MAX].rstrip('.-')}.{suffix}"
+    names = (f"{stem}-{number}" if number > 1 else stem for number in count(1))
+    return Metadata(next(name for name in names if (namespace, name) not in taken), namespace)
+
+
+def _repository(t: Transition, volume: PersistentVolume) -> VolumeRepository:
+    """That of the volume's earlier snapshots at its present destination, unless it is sealed, or a new one."""
+    namespace, name = table.TABLE.key(volume)
+    destination = volume.spec.snapshots.destination if volume.spec.snapshots else None
+    seals = destination is not None and versions.level(t.state) >= table.RESTORE_SCHEMA
+    for earlier in reversed(own_snapshots(t.state, volume)):
+        repository = t.state.table(VolumeRepository).get((namespace, earlier.status.repository))
+        if repository is None or (seals and is_sealed(repository, t.index)):
+            continue
+        if repository.destination == destination:
+            return repository
+    seed = "/".join((t.state.trust_domain, "repository", str(t.index), str(t.now_ms), namespace, name))
+    metadata = Metadata(hashlib.sha256(seed.encode()).hexdigest()[:32], namespace)
+    return VolumeRepository(metadata, destination, known_at=t.index if seals else 0)
+
+
+def _release_data(t: Transition, snapshot: VolumeSnapshot) -> None:
+    repository = t.state.table(VolumeRepository).get((snapshot.metadata.namespace, snapshot.status.repository))
+    if repository is not None and snapshot.status.phase is not SnapshotPhase.FAILED:
+        t.put(REPOSITORIES, replace(repository, horizon=t.index))
+
+
+def _limit_reached(state: State, namespace: str, volume: str) -> str:
+    if len(state.table(VolumeSnapshot)) >= SNAPSHOTS_MAX:
+        return f"the limit of {SNAPSHOTS_MAX} volume snapshots is reached"
+    if len(snapshots_of(state, namespace, volume)) >= PER_VOLUME_MAX:
+        return f"volume {volume} has reached the limit of {PER_VOLUME_MAX} snapshots"
+    held = ((holder, 1) for holder, _ in state.table(VolumeSnapshot))
+    return share_excess(state, namespace, held, pool=SNAPSHOTS_MAX, what=f"{SNAPSHOTS_MAX} volume snapshots")
+
+
+def _quota_used_up(state: State, namespace: str, name: str) -> str:
+    """A snapshot's size is known only after its capture, so `results` checks the quota again."""
+    volume = state.table(PersistentVolume).get((namespace, name))
+    if volume is not None and volume.spec.snapshots and volume.spec.snapshots.destination:
+        return ""
+    why = snapshot_excess(state, namespace, more_bytes=1)
+    return why and f"even one byte {why}"

@@ -1,0 +1,104 @@
+"""Connects the planners of snapshots and transfers to the generic reconcile loop."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterable, Iterator
+
+from cloudless.coordinator.controllers.runner import ReconcileLoop
+from cloudless.coordinator.core.fabric_time import Steadiness
+from cloudless.coordinator.core.outcome import Change
+from cloudless.coordinator.core.persistent import Map
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.core.versions import schema_of_all
+from cloudless.coordinator.store.store import Store
+from cloudless.coordinator.volumes.core.inventory import volumes_on
+from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS
+from cloudless.coordinator.volumes.core.table import TABLE, TRANSFER_SCHEMA
+from cloudless.coordinator.volumes.snapshots.plan_snapshots import plan_repository, plan_snapshots
+from cloudless.coordinator.volumes.snapshots.plan_transfers import plan_transfers
+from cloudless.coordinator.workloads.core.reconcile import Plan
+from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
+from cloudless.core.remembered import remembered
+from cloudless.resources.volume.model import PersistentVolume
+from cloudless.resources.volume.transfer import TransferPhase
+from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSnapshot
+
+# What is planned, and its key. Snapshots and transfers are apart, so that a refusal of one does not delay the other.
+Subject = tuple[str, str, str]
+_SNAPSHOTS, _TRANSFERS, _REPOSITORY = "snapshots", "transfers", "repository"
+_PLANNERS = {_SNAPSHOTS: plan_snapshots, _REPOSITORY: plan_repository}
+
+
+def reconcile(state: State, subject: Subject, *, index: int, now_ms: int, steadiness: Steadiness) -> Plan:
+    if schema_of_all(state) < TRANSFER_SCHEMA:
+        return Plan()
+    deadlines = Deadlines(now_ms, steadiness)
+    if subject[0] == _TRANSFERS:
+        commands = tuple(plan_transfers(state, subject[1:], deadlines, index=index))
+    else:
+        commands = tuple(_PLANNERS[subject[0]](state, subject[1:], deadlines))
+    return Plan(commands, deadlines.earliest_ms)
+
+
+def all_subjects(state: State) -> list[Subject]:
+    found = {subject for key in state.table(PersistentVolume) for subject in _of_volume(key)}
+    found.update((_SNAPSHOTS, key[0], each.spec.volume) for key, each in state.table(VolumeSnapshot).items())
+    found.update((_REPOSITORY, *key) for key in state.table(VolumeRepository))
+    return sorted(found)
+
+
+def dirty_subjects(changes: Iterable[Change], state: State) -> list[Subject]:
+    """Transfers are few, so each one that runs is marked by any change that may concern it."""
+    if not len(state.table(PersistentVolume)) + len(state.table(VolumeSnapshot)) + len(state.table(VolumeRepository)):
+        return []
+    found: set[Subject] = set()
+    running = _in_transfer(state.table(PersistentVolume))
+    for change in changes:
+        key = (change.namespace, change.key)
+        if change.kind == "coordinator":  # the last upgrade of a member allows these entries
+            return all_subjects(state)
+        if change.kind == TABLE.kind:
+            found.update(_of_volume(key))
+        elif change.kind == SNAPSHOTS.kind and (snapshot := state.table(VolumeSnapshot).get(key)) is not None:
+            found.update(_of_volume((key[0], snapshot.spec.volume)))
+        elif change.kind == SNAPSHOTS.kind:  # deleted, and the change does not name its volume
+            waiting = (each for each in state.table(VolumeSnapshot).values() if not each.status.id)
+            found.update((_SNAPSHOTS, each.metadata.namespace, each.spec.volume) for each in waiting)
+        elif change.kind == REPOSITORIES.kind:
+            found.add((_REPOSITORY, *key))
+        elif change.kind == "node":
+            found.update(subject for each in volumes_on(state, change.key) for subject in _of_volume(TABLE.key(each)))
+        if change.kind in (TABLE.kind, SNAPSHOTS.kind, "node", "replica", "workload"):
+            found.update((_TRANSFERS, *each) for each in running if change.namespace in ("", each[0]))
+    return sorted(found)
+
+
+def _of_volume(key: Key) -> Iterator[Subject]:
+    yield _SNAPSHOTS, *key
+    yield _TRANSFERS, *key
+
+
+@remembered
+def _in_transfer(volumes: Map[Key, PersistentVolume]) -> list[Key]:
+    over = (TransferPhase.DONE, TransferPhase.FAILED)
+    statuses = ((key, each.status) for key, each in volumes.items())
+    return [
+        key for key, status in statuses if status.copy_of or (status.transfer and status.transfer.phase not in over)
+    ]
+
+
+def volume_loop(store: Store[State], *, rng: random.Random) -> ReconcileLoop[State, Subject]:
+    """Takes and expires snapshots, prunes repositories, and moves, restores and fails over volumes."""
+    return ReconcileLoop(
+        store,
+        name="volumes",
+        dirty=lambda batch: dirty_subjects(batch.changes, batch.state),
+        all_keys=all_subjects,
+        reconcile=lambda state, subject, now_ms, _: reconcile(
+            state, subject, index=store.snapshot.index, now_ms=now_ms, steadiness=store.steadiness
+        ),
+        rng=rng,
+        actor="system/volumes",
+    )

@@ -1,0 +1,65 @@
+"""Decides which nodes may be given the key of a volume's snapshots, and the credentials of their bucket."""
+
+from __future__ import annotations
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core.inventory import takes_snapshots
+from cloudless.coordinator.volumes.core.snapshots import origin_of, stored_in
+from cloudless.coordinator.volumes.core.tasks import Job, is_withheld
+from cloudless.coordinator.volumes.snapshots import mounts
+from cloudless.coordinator.workloads.core.scheduler.volumes import broken_rule
+from cloudless.core.model import Node
+from cloudless.errors import FailedPrecondition
+from cloudless.resources.volume.model import PersistentVolume
+from cloudless.resources.volumesnapshot.model import VolumeRepository
+
+
+def obstacle(state: State, node: Node, namespace: str, name: str) -> str:
+    """Why the node may not read the data of this volume; empty if it may, or has the volume already."""
+    volume = state.table(PersistentVolume).get((namespace, name))
+    if volume is not None and volume.status.node_id == node.id:
+        return ""
+    return broken_rule(node, namespace, mounts.users(state, namespace, name))
+
+
+def pruners(state: State, repository: VolumeRepository) -> list[str]:
+    """The nodes that may prune it, Ready or not, the best first.
+
+    A node that has had the data is awaited. Without one, any node will do that could run the volume's users. If it has
+    no users, nothing says whom its owner trusts, and the data stays."""
+    namespace, snapshots = repository.metadata.namespace, stored_in(state, repository.metadata.name)
+    name = snapshots[-1].spec.volume if snapshots else ""
+    volume, known = state.table(PersistentVolume).get((namespace, name)), [repository.writer]
+    if volume is not None and volume.created_at_ms == snapshots[-1].status.volume_created_at_ms:
+        known.append(volume.status.node_id)
+
+    def permitted(node_id: str) -> bool:
+        node = state.nodes.get(node_id)
+        return node is not None and takes_snapshots(node) and not obstacle(state, node, namespace, name)
+
+    found = list(filter(permitted, known))
+    return found or (list(filter(permitted, sorted(state.nodes))) if mounts.users(state, namespace, name) else [])
+
+
+def require_trusted(state: State, node_id: str, job: Job) -> None:
+    """Rules may have changed since the task was assigned, and a user may name any node for a clone. Raises
+    FailedPrecondition (NodeNotPermitted)."""
+    namespace, why = job.key[0], ""
+    if job.task.prune is not None:
+        if is_withheld(state, job) or node_id not in pruners(state, state.table(VolumeRepository)[job.key]):
+            why = "it may no longer prune them"
+    elif job.task.restore is not None:
+        status = state.table(PersistentVolume)[job.key].status
+        assert status.fill is not None, "a restore task has a fill"
+        node, origin = state.nodes[node_id], origin_of(state, namespace, status.fill.snapshot)
+        if status.copy_of:
+            why = obstacle(state, node, namespace, status.copy_of)
+        else:
+            why = broken_rule(node, namespace, mounts.users(state, namespace, job.key[1]))
+        why = why or obstacle(state, node, namespace, origin)
+    if why:
+        raise FailedPrecondition(
+            f"node {node_id} may not read the snapshots: {why}",
+            reason="NodeNotPermitted",
+            remedy="use a node that the placement rules of the volume's workloads permit",
+        )

@@ -1,0 +1,56 @@
+"""Finds all that use a volume: workloads, whether they run or not, and the job steps of workflows."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from functools import lru_cache
+
+from cloudless.api.v1 import workflow_pb2
+from cloudless.api.v1.convert import decode
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core import transfers
+from cloudless.coordinator.volumes.core.inventory import claims, has_volumes, may_mount, mounting
+from cloudless.coordinator.workflows.core.records import WorkflowVersion
+from cloudless.core import step_jobs
+from cloudless.core.model import WorkloadRecord
+from cloudless.core.spec import Metadata, WorkloadSpec
+from cloudless.resources.volume.model import PersistentVolume
+from cloudless.resources.workflow.model import WorkflowSpec, WorkflowStep
+
+
+def users(state: State, namespace: str, volume: str) -> list[WorkloadRecord]:
+    """A step is given as the job that it would create."""
+    steps = (each for each in _steps(state, namespace) if may_mount(each.metadata.name, each.spec, volume))
+    return [*mounting(state, namespace, volume), *steps]
+
+
+def title(user: WorkloadRecord) -> str:
+    return f"workload {user.metadata.name}" if user.revision else user.metadata.name
+
+
+def companions(state: State, volume: PersistentVolume) -> list[PersistentVolume]:
+    """The bound volumes that must stay on one node with this one, and itself; by name."""
+    steps = _steps(state, volume.metadata.namespace)
+    return transfers.companions(state, volume, ({name for _, name in claims("", each.spec, None)} for each in steps))
+
+
+def _steps(state: State, namespace: str) -> Iterator[WorkloadRecord]:
+    """Of each version that can still start a job."""
+    versions = state.table(WorkflowVersion)
+    for key in sorted(key for key in versions if key[0] == namespace):
+        version = versions[key]
+        for path, job in _jobs(version.spec) if version.live_runs or not version.retired else ():
+            name = f"step {path} of version {version.generation} of workflow {version.name}"
+            yield WorkloadRecord(Metadata(name, namespace), job)
+
+
+@lru_cache(1024)
+def _jobs(spec: bytes) -> tuple[tuple[str, WorkloadSpec], ...]:
+    return tuple(_with_volumes(decode(spec, cls=WorkflowSpec, message_type=workflow_pb2.WorkflowSpec).steps, ""))
+
+
+def _with_volumes(steps: Sequence[WorkflowStep], prefix: str) -> Iterator[tuple[str, WorkloadSpec]]:
+    for step in steps:
+        if step.job is not None and has_volumes(step.job):
+            yield prefix + step.name, step_jobs.job_of(step.job)
+        yield from _with_volumes(step.steps, f"{prefix}{step.name}.")

@@ -1,0 +1,149 @@
+"""Decides the next entries for the snapshots of one volume name, and for one repository."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.volumes.core.inventory import volumes_on
+from cloudless.coordinator.volumes.core.snapshots import (
+    SNAPSHOTS,
+    capture_obstacle,
+    is_needed,
+    is_sealed,
+    latest_snapshot,
+    own_snapshots,
+    snapshots_of,
+    stored_in,
+    wanted_snapshots,
+)
+from cloudless.coordinator.volumes.snapshots import commands as c
+from cloudless.coordinator.volumes.snapshots import key_holders
+from cloudless.coordinator.workloads.core.reconcile.replica_groups import AHEAD_MS, Deadlines
+from cloudless.core import cron
+from cloudless.core.model import NodeState
+from cloudless.core.quantity import format_duration
+from cloudless.core.spec import Schedule
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+from cloudless.resources.volume.policy import KEEP, SnapshotPolicy
+from cloudless.resources.volume.transfer import TaskProgress
+from cloudless.resources.volumesnapshot.model import SnapshotPhase, SnapshotTrigger, VolumeRepository, VolumeSnapshot
+
+STALL_MS: Final = 600_000  # without progress, after which a task fails
+_RETRY_MS: Final = 60_000
+_RETRY_MS_MAX: Final = 6 * 3_600_000
+_POLL_MS: Final = 2_000  # for a change of another volume, which does not mark this one
+
+
+def plan_snapshots(state: State, key: Key, deadlines: Deadlines) -> Iterator[Command]:
+    """The volume may not exist: its snapshots outlive it, and may be asked for before it."""
+    volume, snapshots = state.table(PersistentVolume).get(key), snapshots_of(state, *key)
+    unwanted = {each.metadata.name for each in _expired(state, volume, deadlines)} if volume else set()
+    for each in snapshots:
+        temporary = each.status.trigger is SnapshotTrigger.MOVE and SNAPSHOTS.key(each) not in wanted_snapshots(state)
+        orphan = each.status.trigger is SnapshotTrigger.SCHEDULE and not each.status.id and volume is None
+        if each.deleting or temporary or orphan or each.metadata.name in unwanted:
+            if is_needed(state, each):
+                deadlines.passed(deadlines.now_ms + _POLL_MS)
+            else:
+                yield c.DeleteVolumeSnapshot(key[0], each.metadata.name, each.revision)
+    running = next((each for each in snapshots if each.status.phase is SnapshotPhase.CAPTURING), None)
+    if running is not None and (why := _capture_failure(state, running, volume, deadlines)):
+        yield c.FailVolumeSnapshot(key[0], running.metadata.name, running.status.id, why)
+    waiting = [each for each in snapshots if each.status.phase is SnapshotPhase.PENDING]
+    if waiting and not capture_obstacle(state, *key):
+        yield c.BeginVolumeSnapshot(key[0], waiting[0].metadata.name)
+    if volume is None or volume.deleting:
+        return
+    if not any(each.status.trigger is SnapshotTrigger.SCHEDULE for each in waiting):
+        yield from _scheduled(state, volume, deadlines)
+    fill = None if volume.status.copy_of else volume.status.fill  # a transfer fails instead
+    if fill and fill.failure and deadlines.passed(deadlines.since(fill.finished_at_ms) + _RETRY_MS):
+        yield c.RetryVolumeFill(*key)
+
+
+def schedule_of(policy: SnapshotPolicy | None) -> Schedule | None:
+    return Schedule(cron=policy.schedule, time_zone=policy.time_zone) if policy and policy.schedule else None
+
+
+def _scheduled(state: State, volume: PersistentVolume, deadlines: Deadlines) -> Iterator[Command]:
+    """The first one is due at once. Several that were missed become one."""
+    schedule, now_ms = schedule_of(volume.spec.snapshots), deadlines.now_ms
+    if schedule is None or volume.status.phase is not VolumePhase.READY:
+        return
+    begun = (
+        s.status.started_at_ms for s in own_snapshots(state, volume) if s.status.trigger is SnapshotTrigger.SCHEDULE
+    )
+    until_ms = max((volume.status.scheduled_until_ms, *(each for each in begun if each <= now_ms)))
+    due_ms = cron.next_due(schedule, until_ms) if 0 < until_ms <= now_ms + AHEAD_MS else now_ms
+    if due_ms is not None and deadlines.passed(due_ms):
+        yield c.ScheduleVolumeSnapshot(volume.metadata.namespace, volume.metadata.name, now_ms)
+
+
+def _expired(state: State, volume: PersistentVolume, deadlines: Deadlines) -> Iterator[VolumeSnapshot]:
+    """Retention: of the scheduled ones, and only while there is a schedule. The one that a failover needs stays."""
+    policy = volume.spec.snapshots
+    if policy is None or not policy.schedule:
+        return
+    scheduled = [each for each in own_snapshots(state, volume) if each.status.trigger is SnapshotTrigger.SCHEDULE]
+    ended = [each for each in scheduled if each.status.phase is not SnapshotPhase.CAPTURING]
+    yield from (each for each in ended[:-1] if each.status.phase is SnapshotPhase.FAILED)
+    ready = [each for each in ended if each.status.phase is SnapshotPhase.READY and not each.deleting]
+    latest = latest_snapshot(state, volume)
+    for newer, each in enumerate(reversed(ready)):
+        taken_at_ms = deadlines.since(each.status.started_at_ms, unknown_ms=deadlines.now_ms)
+        too_old = newer and policy.keep_for_ms and deadlines.passed(taken_at_ms + policy.keep_for_ms)
+        if each != latest and (too_old or newer >= (policy.keep or KEEP)):
+            yield each
+
+
+def _capture_failure(
+    state: State, snapshot: VolumeSnapshot, volume: PersistentVolume | None, deadlines: Deadlines
+) -> str:
+    status = snapshot.status
+    if volume is None or volume.deleting or volume.status.uid != status.volume_uid:
+        return "its volume was deleted"
+    if volume.status.phase is not VolumePhase.READY:
+        return f"its volume is {volume.status.phase}"
+    if state.nodes[status.node_id].state is NodeState.LOST:
+        return f"node {status.node_id} is Lost"
+    if not stalled(status.progress, status.started_at_ms, status.node_id, deadlines):
+        return ""
+    # A node runs few captures at a time, so this one may be waiting for others that advance.
+    others = (each.status for held in volumes_on(state, status.node_id) for each in own_snapshots(state, held))
+    moments = (
+        each.progress.advanced_at_ms if each.progress else each.finished_at_ms * bool(each.root) for each in others
+    )
+    return stalled(status.progress, max(status.started_at_ms, *moments), status.node_id, deadlines)
+
+
+def stalled(progress: TaskProgress | None, since_ms: int, node_id: str, deadlines: Deadlines) -> str:
+    """Why a task that could run from `since_ms` has failed; empty while it advances."""
+    if not deadlines.passed(deadlines.since(max(since_ms, progress.advanced_at_ms if progress else 0)) + STALL_MS):
+        return ""
+    cause = f": {progress.message}" if progress and progress.message else ""
+    return f"node {node_id} made no progress for {format_duration(STALL_MS)}{cause}"
+
+
+def plan_repository(state: State, key: Key, deadlines: Deadlines) -> Iterator[Command]:
+    repository = state.table(VolumeRepository).get(key)
+    if repository is None or not repository.horizon or is_sealed(repository, repository.horizon):
+        return
+    if repository.destination is None and not stored_in(state, key[1]):
+        yield c.PruneVolumeRepository(*key)
+        return
+    trusted = key_holders.pruners(state, repository)
+    ready = [each for each in trusted if state.nodes[each].state is NodeState.READY]
+    if repository.pruner in ready:
+        deadlines.passed(deadlines.now_ms + _RETRY_MS)
+        return
+    delay_ms = min(_RETRY_MS << repository.failures, _RETRY_MS_MAX)
+    if repository.failures and not deadlines.passed(deadlines.since(repository.failed_at_ms) + delay_ms):
+        return
+    if ready:
+        yield c.PruneVolumeRepository(*key, ready[0])
+    else:
+        deadlines.passed(deadlines.now_ms + _RETRY_MS)

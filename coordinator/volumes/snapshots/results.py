@@ -1,0 +1,186 @@
+"""Applies what nodes report of their tasks, and gives out the tasks that prune repositories and retry clones."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from cloudless.coordinator.access.core.quotas.limits import snapshot_excess
+from cloudless.coordinator.access.core.quotas.usage import snapshot_bytes
+from cloudless.coordinator.core.outcome import ApplyResult
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.transition import Transition
+from cloudless.coordinator.storage.buckets.state import remove_internal
+from cloudless.coordinator.volumes.core import table
+from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS, stored_in
+from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, Job, job_named
+from cloudless.coordinator.volumes.snapshots import captures
+from cloudless.coordinator.volumes.snapshots import commands as c
+from cloudless.core.model import Severity
+from cloudless.core.quantity import format_duration
+from cloudless.core.replacing import replace
+from cloudless.core.volume_tasks import CaptureTask, VolumeTaskState, VolumeTaskStatus
+from cloudless.errors import InvalidArgument, NotFound
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+from cloudless.resources.volume.transfer import TaskProgress, VolumeFill
+from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeRepository, VolumeSnapshot
+
+PRUNE_FAILURES_MAX: Final = 10  # in a row; then a repository without snapshots is left as it is
+MESSAGE_MAX: Final = 512
+WORDS_MAX: Final = 64
+_AMOUNT_MAX: Final = 2**53
+_ROOT: Final = re.compile(r"[!-~]{1,128}")
+
+
+def assigned_job(state: State, node_id: str, task_id: str) -> Job:
+    """Raises NotFound (TaskNotAssigned)."""
+    job = job_named(state, node_id, task_id)
+    if job is None:
+        raise NotFound(f"node {node_id} has no volume task {task_id[:128]!r}", reason="TaskNotAssigned")
+    return job
+
+
+def check_status(job: Job, status: VolumeTaskStatus) -> None:
+    """Raises InvalidArgument (BadTaskStatus)."""
+    amounts = (status.done_bytes, status.total_bytes, status.transferred_bytes, status.size_bytes, status.files)
+    rootless = job.task.capture and status.state is VolumeTaskState.DONE and not _ROOT.fullmatch(status.root)
+    if status.state is None or rootless or not all(0 <= each <= _AMOUNT_MAX for each in (*amounts, status.pause_ms)):
+        what = "a state, amounts that are not negative, and the root of a finished capture are required"
+        raise InvalidArgument(what, reason="BadTaskStatus")
+
+
+def is_fenced(capture: CaptureTask | None, status: VolumeTaskStatus) -> bool:
+    """A snapshot commits only under its volume's present epoch."""
+    return capture is not None and status.state is VolumeTaskState.DONE and status.epoch != capture.epoch
+
+
+def progress_of(state: State, job: Job) -> TaskProgress | None:
+    if job.task.capture is not None:
+        return state.table(VolumeSnapshot)[job.key].status.progress
+    fill = state.table(PersistentVolume)[job.key].status.fill if job.task.restore is not None else None
+    return fill.progress if fill else None
+
+
+def record_task(t: Transition, command: c.RecordVolumeTask) -> ApplyResult:
+    job, status = assigned_job(t.state, command.node_id, command.status.task_id), command.status
+    check_status(job, status)
+    before = t.state
+    if job.task.restore is not None:
+        _restored(t, job, status, snapshot_id=job.task.restore.snapshot.id)
+    elif job.task.prune is not None:
+        _pruned(t, t.state.table(VolumeRepository)[job.key], status)
+    elif not is_fenced(job.task.capture, status):
+        _captured(t, job, status)
+    return t.accepted("unchanged" if t.state is before else "updated")
+
+
+def _captured(t: Transition, job: Job, status: VolumeTaskStatus) -> None:
+    snapshot = t.state.table(VolumeSnapshot)[job.key]
+    if status.state is VolumeTaskState.FAILED:
+        captures.fail(t, snapshot, _cause(status))
+    elif status.state is VolumeTaskState.RUNNING:
+        snapshot = replace(snapshot, status=replace(snapshot.status, progress=_progress(t, job, status)))
+        t.rewrite(SNAPSHOTS, t.state.table(VolumeSnapshot).set(job.key, snapshot))
+    else:
+        volume = t.state.table(PersistentVolume)[job.key[0], snapshot.spec.volume]
+        done = replace(
+            snapshot.status,
+            phase=SnapshotPhase.READY,
+            root=status.root,
+            parent="",
+            volume_size_bytes=volume.status.size_bytes,  # it may have grown meanwhile
+            finished_at_ms=t.now_ms,
+            size_bytes=status.size_bytes,
+            files=status.files,
+            transferred_bytes=status.transferred_bytes,
+            pause_ms=status.pause_ms,
+            progress=None,
+        )
+        more_bytes = snapshot_bytes(t.state, replace(snapshot, status=done))
+        if why := snapshot_excess(t.state, job.key[0], more_bytes=more_bytes):
+            captures.fail(t, snapshot, f"it {why}; delete older snapshots, or ask an administrator to raise the quota")
+            return
+        t.put(SNAPSHOTS, replace(snapshot, status=done))
+        if (repository := t.state.table(VolumeRepository)[job.key[0], job.task.repository]).failures:
+            t.put(REPOSITORIES, replace(repository, failures=0))  # it is in reach again, so a prune need not wait
+        text = f"snapshot {snapshot.metadata.name} is ready; replicas paused for {format_duration(status.pause_ms)}"
+        captures.emit(t, snapshot, "snapshot_ready", text)
+
+
+def _restored(t: Transition, job: Job, status: VolumeTaskStatus, *, snapshot_id: int) -> None:
+    volume = t.state.table(PersistentVolume)[job.key]
+    fill, phase, is_clone = volume.status.fill, volume.status.phase, not volume.status.copy_of
+    assert fill is not None, "a restore task has a fill"
+    if status.state is VolumeTaskState.RUNNING:
+        fill = replace(fill, progress=_progress(t, job, status))
+        captures.note_volume(t, replace(volume, status=replace(volume.status, fill=fill)))
+        return
+    if status.state is VolumeTaskState.FAILED:
+        fill = replace(fill, failure=_cause(status))
+        if is_clone:
+            table.emit(t, volume, "problem", f"cannot restore {fill.snapshot}: {fill.failure}", Severity.WARNING)
+    else:
+        fill = replace(fill, snapshot_id=snapshot_id)
+        if is_clone:
+            phase = VolumePhase.READY
+            table.emit(t, volume, "restored", f"has the contents of snapshot {fill.snapshot}")
+    fill = replace(fill, finished_at_ms=t.now_ms, progress=None)
+    t.put(table.TABLE, replace(volume, status=replace(volume.status, phase=phase, fill=fill)))
+
+
+def _pruned(t: Transition, repository: VolumeRepository, status: VolumeTaskStatus) -> None:
+    namespace, name = key = REPOSITORIES.key(repository)
+    empty = not stored_in(t.state, name)
+    if status.state is VolumeTaskState.DONE and empty:
+        _remove(t, repository)
+    elif status.state is VolumeTaskState.DONE:
+        t.put(REPOSITORIES, replace(repository, horizon=0, pruner="", failures=0))
+    elif status.state is VolumeTaskState.FAILED:
+        given_up = empty and repository.failures + 1 >= PRUNE_FAILURES_MAX
+        text = f"cannot delete the data of deleted volume snapshots: {_cause(status)}"
+        text += f"; delete the objects below {name}/ by hand" if given_up else ""
+        resource = f"{REPOSITORIES.kind}/{namespace}/{name}"
+        t.emit("volume.prune_failed", resource, text, namespace=namespace, severity=Severity.WARNING)
+        if given_up:
+            t.remove(REPOSITORIES, key)
+        else:
+            failures = min(repository.failures + 1, PRUNE_FAILURES_MAX)
+            t.put(REPOSITORIES, replace(repository, pruner="", failed_at_ms=t.now_ms, failures=failures))
+
+
+def prune_repository(t: Transition, command: c.PruneVolumeRepository) -> ApplyResult:
+    repository = t.state.table(VolumeRepository).get((command.namespace, command.name))
+    if repository is not None and repository.horizon and command.node_id in t.state.nodes:
+        t.put(REPOSITORIES, replace(repository, pruner=command.node_id, prune_id=t.index))
+    elif repository is not None and repository.destination is None and not stored_in(t.state, command.name):
+        _remove(t, repository)
+    else:
+        return t.accepted("unchanged")
+    return t.accepted("updated")
+
+
+def retry_fill(t: Transition, command: c.RetryVolumeFill) -> ApplyResult:
+    volume = t.state.table(PersistentVolume).get((command.namespace, command.name))
+    if volume is None or volume.status.fill is None or not volume.status.fill.failure:
+        return t.accepted("unchanged")
+    fill = VolumeFill(volume.status.fill.snapshot, t.index, t.now_ms)
+    t.put(table.TABLE, replace(volume, status=replace(volume.status, fill=fill)))
+    return t.accepted("updated")
+
+
+def _remove(t: Transition, repository: VolumeRepository) -> None:
+    t.remove(REPOSITORIES, REPOSITORIES.key(repository))
+    if repository.destination is None:
+        remove_internal(t, repository.metadata.namespace, BUCKET_PREFIX + repository.metadata.name)
+
+
+def _progress(t: Transition, job: Job, status: VolumeTaskStatus) -> TaskProgress:
+    before, step = progress_of(t.state, job), status.step[:WORDS_MAX]
+    stalled = before is not None and (before.step, before.done_bytes) == (step, status.done_bytes)
+    advanced_at_ms = before.advanced_at_ms if before is not None and stalled else t.now_ms
+    message = status.message[:MESSAGE_MAX]
+    return TaskProgress(step, status.done_bytes, status.total_bytes, message, advanced_at_ms, t.now_ms)
+
+
+def _cause(status: VolumeTaskStatus) -> str:
+    return ": ".join(filter(None, (status.reason[:WORDS_MAX], status.message[:MESSAGE_MAX]))) or "no cause was given"

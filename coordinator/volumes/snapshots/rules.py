@@ -1,0 +1,121 @@
+"""The conditions for the steps of a transfer. The planner waits for them, and apply checks them again."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core.inventory import holders
+from cloudless.coordinator.volumes.core.transfers import undecided
+from cloudless.coordinator.workloads.core.disruption_budgets import Allowance
+from cloudless.core.model import NodeState, Replica, ReplicaPhase
+from cloudless.core.quantity import format_duration
+from cloudless.errors import FailedPrecondition
+from cloudless.resources.volume.model import PersistentVolume, VolumePhase
+from cloudless.resources.volume.transfer import (
+    PAUSED,
+    TransferKind,
+    TransferPhase,
+    VolumeTransfer,
+)
+
+MOVE, RESTORE, FAILOVER = TransferKind.MOVE, TransferKind.RESTORE, TransferKind.FAILOVER
+Members = Sequence[PersistentVolume]  # the volumes of one transfer
+
+
+def transfer_of(volume: PersistentVolume) -> VolumeTransfer:
+    assert volume.status.transfer is not None, f"volume {volume.metadata.name} has no transfer"
+    return volume.status.transfer
+
+
+def members_of(state: State, volume: PersistentVolume) -> list[PersistentVolume]:
+    """The volumes that still belong to this one's transfer."""
+    transfer, volumes = transfer_of(volume), state.table(PersistentVolume)
+    found = (volumes.get((volume.metadata.namespace, name)) for name in transfer.volumes)
+    return [each for each in found if each and each.status.transfer and each.status.transfer.id == transfer.id]
+
+
+def copy_of(state: State, volume: PersistentVolume) -> PersistentVolume | None:
+    """The record of the new copy, unless it is being deleted."""
+    copy = state.table(PersistentVolume).get((volume.metadata.namespace, transfer_of(volume).copy))
+    return copy if copy is not None and copy.status.copy_of == volume.metadata.name and not copy.deleting else None
+
+
+def is_filled(state: State, volume: PersistentVolume) -> bool:
+    """Whether the new copy has all of the transfer's present snapshot."""
+    copy, name = copy_of(state, volume), transfer_of(volume).snapshot
+    fill = copy.status.fill if copy is not None and copy.status.phase is VolumePhase.RESTORING else None
+    return fill is not None and fill.snapshot == name and fill.snapshot_id > 0
+
+
+def attached(state: State, members: Members) -> list[Replica]:
+    found = {replica.id: replica for volume in members for replica in holders(state, volume)}
+    return [found[each] for each in sorted(found)]
+
+
+def is_available(state: State, volume: PersistentVolume) -> bool:
+    """Whether its present copy can be used, so that a failover would lose data for nothing."""
+    return volume.status.phase is VolumePhase.READY and state.nodes[volume.status.node_id].state is NodeState.READY
+
+
+def stop_obstacle(state: State, members: Members) -> str:
+    """Why a move must not stop the replicas now; empty if it may. The rules are those of a drain."""
+    allowance, replicas = Allowance(state), [each for each in attached(state, members) if not each.stopping]
+    for replica in replicas:
+        if replica.run:
+            return f"waits for {replica.id} to complete"
+        if not allowance.take(replica, "NodeDraining"):
+            return f"a disruption budget keeps {replica.id} running"
+    serving = [each for each in replicas if each.status.phase is ReplicaPhase.READY and each.ordinal is not None]
+    for namespace, name in sorted({(each.namespace, each.workload) for each in serving}):
+        spec, peers = state.workloads[namespace, name].spec, state.replicas_of(namespace, name)
+        staying = sum(r.status.phase is ReplicaPhase.READY and not r.stopping and r not in serving for r in peers)
+        if staying < min(spec.replicas, spec.rollout.min_available):
+            return f"minAvailable of workload {name} keeps its replica running"
+        if any(key[0] == namespace and _pauses(other, name) for key, other in state.table(PersistentVolume).items()):
+            return f"waits for another replica of workload {name} to finish its move"
+    return ""
+
+
+def _pauses(volume: PersistentVolume, workload: str) -> bool:
+    transfer = volume.status.transfer
+    return bool(transfer and transfer.phase in (*PAUSED, TransferPhase.STARTING) and workload in transfer.workloads)
+
+
+def loss(transfer: VolumeTransfer, *, now_ms: int) -> str:
+    age = format_duration(max(0, now_ms - transfer.snapshot_at_ms) // 1000 * 1000)
+    return f"everything written after snapshot {transfer.snapshot}, taken {age} ago"
+
+
+def may_switch(state: State, members: Members) -> bool:
+    """The new copies are whole, and a failover is still needed."""
+    if transfer_of(members[0]).kind is FAILOVER and all(is_available(state, each) for each in members):
+        return False
+    return all(is_filled(state, each) for each in members)
+
+
+def require_startable(state: State, volume: PersistentVolume, kind: TransferKind | None) -> None:
+    """Raises FailedPrecondition (TransferInProgress, VolumeNotReady, VolumeAvailable)."""
+    name, status = volume.metadata.name, volume.status
+    resource = f"volume {volume.metadata.namespace}/{name}"
+    running = undecided(volume)
+    # A failover may replace one that still waits, to begin sooner or from another snapshot.
+    if running is not None and not (kind is FAILOVER and running.phase is TransferPhase.WAITING):
+        raise FailedPrecondition(
+            f"a {str(running.kind).lower()} of {resource} is in progress",
+            reason="TransferInProgress",
+            remedy=f"wait for it, or end it: cloudlessctl volume cancel {name}",
+        )
+    phases = (VolumePhase.READY,) if kind is MOVE else (VolumePhase.READY, VolumePhase.LOST)
+    if status.phase not in phases or status.copy_of:
+        raise FailedPrecondition(
+            f"{resource} is {status.phase}",
+            reason="VolumeNotReady",
+            remedy=f"see `cloudlessctl describe volume {name}`",
+        )
+    if kind is FAILOVER and is_available(state, volume):
+        raise FailedPrecondition(
+            f"{resource} is available on node {status.node_id}, so a failover would lose data for nothing",
+            reason="VolumeAvailable",
+            remedy=f"cloudlessctl volume move {name}",
+        )

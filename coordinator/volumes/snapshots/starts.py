@@ -1,0 +1,132 @@
+"""Builds the entry that starts a transfer, for a user or for the controller. One that is impossible has an
+`obstacle`."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core.inventory import takes_snapshots
+from cloudless.coordinator.volumes.core.snapshots import latest_snapshot
+from cloudless.coordinator.volumes.core.transfers import lease_ms
+from cloudless.coordinator.volumes.snapshots import rules
+from cloudless.coordinator.volumes.snapshots.commands import StartVolumeTransfer
+from cloudless.coordinator.volumes.snapshots.mounts import companions
+from cloudless.coordinator.volumes.snapshots.rules import FAILOVER, MOVE, RESTORE, Members
+from cloudless.coordinator.volumes.snapshots.targets import Target, choose
+from cloudless.core.model import NodeState
+from cloudless.core.replacing import replace
+from cloudless.resources.volume.model import STAY, PersistentVolume, VolumePhase
+from cloudless.resources.volume.transfer import TransferKind
+
+_STOP_MARGIN_MS: Final = 5_000  # beyond the lease and the grace period
+
+
+def group_of(state: State, volume: PersistentVolume) -> list[PersistentVolume]:
+    """The volume and those on its node that must stay together with it, by name."""
+    here = (each for each in companions(state, volume) if each.status.node_id == volume.status.node_id)
+    return [each for each in here if not each.status.copy_of] or [volume]
+
+
+def move(
+    state: State, volume: PersistentVolume, *, automatic: bool = False, to_node: str = "", avoid: str = ""
+) -> StartVolumeTransfer:
+    members, source = group_of(state, volume), state.nodes[volume.status.node_id]
+    if source.state is not NodeState.READY:
+        why = f"node {source.id} is {source.state}"
+    elif not takes_snapshots(source):
+        why = f"the agent of node {source.id} cannot take snapshots; upgrade it, or see `cloudless-agent doctor` there"
+    elif unready := [each for each in members if each.status.phase is not VolumePhase.READY]:
+        why = f"it must stay with volume {unready[0].metadata.name}, which is {unready[0].status.phase}"
+    elif automatic and (staying := [each for each in members if each.spec.on_drain == STAY]):
+        why = f"it must stay with volume {staying[0].metadata.name}, whose spec.onDrain is stay"
+    else:
+        others = [each for each in ([to_node] if to_node else state.nodes) if each != source.id]
+        elsewhere = [each.status.node_id for each in companions(state, volume)]
+        to_node, why = choose(state, members, among=others, prefer=elsewhere, avoid=avoid)
+    return _start([volume] if why else members, MOVE, automatic=automatic, to_node=to_node, obstacle=why)
+
+
+def restore(state: State, volume: PersistentVolume, snapshot: str, *, to_node: str = "") -> StartVolumeTransfer:
+    """The new copy is beside the old one. Only a volume that needs no other may go elsewhere, for lack of space."""
+    node_id = volume.status.node_id
+    together = [each.status.node_id for each in companions(state, volume) if each.metadata != volume.metadata]
+    among = [each for each in ([to_node] if to_node else together or state.nodes) if each in state.nodes]
+    if volume.status.phase is VolumePhase.READY and not rules.is_available(state, volume):
+        to_node, why = "", f"node {node_id} is {state.nodes[node_id].state}; use a failover with --snapshot instead"
+    elif to_node and together and to_node not in together:
+        why = f"it must stay with other volumes on {together[0]}"
+    else:
+        to_node, why = choose(
+            state, [volume], among=dict.fromkeys(among or state.nodes), prefer=[node_id], source=snapshot
+        )
+    return replace(_start([volume], RESTORE, to_node=to_node, obstacle=why), snapshots=() if why else (snapshot,))
+
+
+def failover(
+    state: State,
+    volume: PersistentVolume,
+    *,
+    now_ms: int,
+    automatic: bool = False,
+    to_node: str = "",
+    snapshot: str = "",
+    skip_lease: bool = False,
+) -> StartVolumeTransfer:
+    """Of the volume and the unavailable ones that go with it. `snapshot` is for this volume; the others use their
+    latest."""
+    members = [
+        each
+        for each in group_of(state, volume)
+        if each.metadata == volume.metadata
+        or (each.status.phase in (VolumePhase.READY, VolumePhase.LOST) and not rules.is_available(state, each))
+    ]
+    names = []
+    for each in members:
+        name, latest = each.metadata.name, latest_snapshot(state, each)
+        chosen = snapshot if each.metadata == volume.metadata and snapshot else latest and latest.metadata.name
+        if not chosen or (automatic and each.spec.failover is None):
+            why = f"volume {name} has no {'spec.failover' if chosen else 'snapshot'}"
+            return _start([volume], FAILOVER, automatic=automatic, obstacle=why)
+        names.append(chosen)
+    wait_ms = 0 if skip_lease else _fence_ms(state, members)
+    if automatic:
+        wait_ms = max(wait_ms, *(each.spec.failover.after_ms for each in members if each.spec.failover))
+    elif (node := state.nodes.get(volume.status.node_id)) is not None and node.state is not NodeState.READY:
+        wait_ms -= max(0, now_ms - node.state_since_ms)
+    command = _start(members, FAILOVER, automatic=automatic, to_node=to_node)
+    return replace(command, snapshots=tuple(names), wait_ms=max(0, wait_ms))
+
+
+def failover_target(state: State, members: Members, to_node: str) -> Target:
+    """A volume that was lost alone must stay with the others of its replicas, which could not start otherwise."""
+    names = {each.metadata.name for each in members}
+    others = (each for one in members for each in companions(state, one) if each.metadata.name not in names)
+    together = sorted({each.status.node_id for each in others if rules.is_available(state, each)})
+    if to_node and together and to_node not in together:
+        return Target("", f"it must stay with other volumes on {together[0]}")
+    return choose(state, members, among=[each for each in together or sorted(state.nodes) if to_node in ("", each)])
+
+
+def _fence_ms(state: State, members: Members) -> int:
+    """After how long an absence a node whose agent runs has stopped the replicas; 0: they have no volume lease."""
+    leased_ms = max(map(lease_ms, members))
+    specs = [spec for replica in rules.attached(state, members) if (spec := state.spec_of(replica)) is not None]
+    if not leased_ms or not specs:
+        return 0
+    return leased_ms + max(spec.termination.grace_period_ms for spec in specs) + _STOP_MARGIN_MS
+
+
+def _start(
+    members: Members, kind: TransferKind, *, automatic: bool = False, to_node: str = "", obstacle: str = ""
+) -> StartVolumeTransfer:
+    names, first = tuple(each.metadata.name for each in members), members[0]
+    return StartVolumeTransfer(
+        first.metadata.namespace,
+        names,
+        kind,
+        automatic,
+        first.status.node_id,
+        "" if obstacle else to_node,
+        obstacle=obstacle,
+    )

@@ -1,0 +1,26 @@
+"""Registers the tables and commands of volume snapshots and transfers."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.coordinator.core.command_type import CommandType
+from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS
+from cloudless.coordinator.volumes.snapshots import captures, results, transfers
+from cloudless.coordinator.volumes.snapshots import commands as c
+
+TABLE: Final = SNAPSHOTS
+TABLES: Final = (REPOSITORIES,)
+COMMANDS: Final = (
+    CommandType(c.PutVolumeSnapshot, captures.put_snapshot, since=16),
+    CommandType(c.DeleteVolumeSnapshot, captures.delete_snapshot, since=16),
+    CommandType(c.ScheduleVolumeSnapshot, captures.schedule_snapshot, since=16),
+    CommandType(c.BeginVolumeSnapshot, captures.begin_snapshot, since=16),
+    CommandType(c.FailVolumeSnapshot, captures.fail_snapshot, since=16),
+    CommandType(c.RecordVolumeTask, results.record_task, since=16),
+    CommandType(c.RetryVolumeFill, results.retry_fill, since=16),
+    CommandType(c.PruneVolumeRepository, results.prune_repository, since=16),
+    CommandType(c.StartVolumeTransfer, transfers.start_transfer, since=16),
+    CommandType(c.AdvanceVolumeTransfer, transfers.advance_transfer, since=16),
+    CommandType(c.KeepVolumeCopy, transfers.keep_copy, since=16),
+)

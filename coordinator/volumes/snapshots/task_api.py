@@ -1,0 +1,150 @@
+"""VolumeTaskService: gives a node the keys for its tasks, and takes its reports."""
+
+# ruff: noqa: N802 (gRPC names the handlers)
+
+from __future__ import annotations
+
+import asyncio
+import codecs
+import hashlib
+import hmac
+from collections.abc import Mapping
+from typing import Any, Final
+
+from prometheus_client import Counter
+
+from cloudless.api.v1 import volume_task_pb2 as pb
+from cloudless.api.v1.convert import from_proto
+from cloudless.coordinator.access.secrets.access_tokens import refuse_expired
+from cloudless.coordinator.access.secrets.encryption import Envelope
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.rpc.access import AGENT
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.call import current, note_for_audit
+from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
+from cloudless.coordinator.storage.buckets.internal import internal_bucket
+from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, Job
+from cloudless.coordinator.volumes.snapshots import key_holders, results
+from cloudless.coordinator.volumes.snapshots.commands import RecordVolumeTask
+from cloudless.core.replacing import replace
+from cloudless.core.secret import SecretRecord
+from cloudless.core.volume_tasks import VolumeTaskState, VolumeTaskStatus
+from cloudless.errors import FailedPrecondition
+from cloudless.remote_backup import PASSWORD_LENGTH_MIN
+from cloudless.resources.volume.policy import SnapshotDestination
+from cloudless.resources.volumesnapshot.model import VolumeRepository
+
+PROGRESS_INTERVAL_MS: Final = 1_500  # between two entries of one task that only update its progress
+_REGION: Final = "us-east-1"
+_REQUIRED: Final = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "PASSWORD")
+
+RESULTS = Counter("cloudless_volume_task_results_total", "Results of volume tasks.", ["task", "result"])
+
+
+def report_entry(state: State, node_id: str, status: VolumeTaskStatus, *, now_ms: int) -> RecordVolumeTask | None:
+    """The entry for a node's report; None if it is not worth one. Raises NotFound, InvalidArgument."""
+    job = results.assigned_job(state, node_id, status.task_id)
+    results.check_status(job, status)
+    status = replace(
+        status,
+        step=status.step[: results.WORDS_MAX],
+        root=status.root[:128],
+        reason=status.reason[: results.WORDS_MAX],
+        message=status.message[: results.MESSAGE_MAX],
+    )
+    if status.state is VolumeTaskState.RUNNING:
+        last = results.progress_of(state, job)
+        if job.task.prune is not None or (last and 0 <= now_ms - last.reported_at_ms < PROGRESS_INTERVAL_MS):
+            return None
+        if last and (last.step, last.done_bytes, last.message) == (status.step, status.done_bytes, status.message):
+            return None
+    return None if results.is_fenced(job.task.capture, status) else RecordVolumeTask(node_id, status)
+
+
+def external_key(password: bytes, repository: str) -> bytes:
+    """The key of a repository outside the fabric. It needs nothing from the coordinators, so it outlives them."""
+    return hashlib.scrypt(password, salt=repository.encode(), n=2**14, r=8, p=1, dklen=32)
+
+
+def credentials_of(data: Mapping[str, bytes], what: str, *, remedy: str) -> dict[str, bytes]:
+    """A secret's values without what editors add to a file, which must not change the key of the snapshots. Raises
+    FailedPrecondition."""
+    values = {key: value.removeprefix(codecs.BOM_UTF8).strip() for key, value in data.items()}
+    if lacking := [key for key in _REQUIRED if not values.get(key)]:
+        raise FailedPrecondition(f"{what} has no {', '.join(lacking)}", reason="BadCredentials", remedy=remedy)
+    if len(values["PASSWORD"]) < PASSWORD_LENGTH_MIN or values["PASSWORD"] == values["AWS_SECRET_ACCESS_KEY"]:
+        raise FailedPrecondition(
+            f"PASSWORD in {what} must have at least {PASSWORD_LENGTH_MIN} characters, and differ from the secret "
+            "access key",
+            reason="WeakPassword",
+            remedy="generate one with `openssl rand -hex 24`",
+        )
+    return values
+
+
+class VolumeTasks:
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self._envelope = Envelope.of(backend.keyring)
+
+    async def OpenVolumeTask(self, request: Any, context: Any) -> Any:
+        state = self._backend.state
+        job = results.assigned_job(state, current().caller.name, request.task_id)
+        namespace, name = job.key[0], job.task.repository
+        note_for_audit(detail=f"{_verb(job)} of {namespace}/{job.key[1]}")
+        key_holders.require_trusted(state, current().caller.name, job)
+        destination = state.table(VolumeRepository)[namespace, name].destination
+        if destination is not None:
+            return await self._external(state, namespace, name, destination)
+        key_id, secret, data_key = await internal_bucket(self._backend, namespace, BUCKET_PREFIX + name)
+        return pb.OpenVolumeTaskResponse(
+            repository_key=hmac.digest(data_key, b"cloudless volume repository v1", "sha256"),
+            region=_REGION,
+            bucket=BUCKET_PREFIX + name,
+            access_key_id=key_id,
+            secret_access_key=secret,
+        )
+
+    async def ReportVolumeTask(self, request: Any, context: Any) -> Any:
+        backend, node_id, status = self._backend, current().caller.name, from_proto(request.status, VolumeTaskStatus)
+        verb = _verb(results.assigned_job(backend.state, node_id, status.task_id))
+        command = report_entry(backend.state, node_id, status, now_ms=backend.store.now_ms())
+        recorded = command is not None and (await backend.write(command)).changed != "unchanged"
+        if recorded and status.state is not VolumeTaskState.RUNNING:
+            RESULTS.labels(verb, str(status.state).lower()).inc()
+        return pb.ReportVolumeTaskResponse(recorded=recorded)
+
+    async def _external(self, state: State, namespace: str, repository: str, to: SnapshotDestination) -> Any:
+        record, what = state.table(SecretRecord).get((namespace, to.secret)), f"secret {namespace}/{to.secret}"
+        remedy = f"cloudlessctl secret create generic {to.secret} -n {namespace}, with {', '.join(_REQUIRED)}"
+        if record is None:
+            raise FailedPrecondition(f"{what} does not exist", reason="SecretMissing", remedy=remedy)
+        if record.secret.audiences:
+            raise FailedPrecondition(f"{what} is only for its audiences", reason="SecretWrongAudience", remedy=remedy)
+        refuse_expired(record.secret, now_ms=self._backend.clock.now_ms())
+        values = credentials_of(self._envelope.open(record), what, remedy=remedy)
+        text = {key: values.get(key, b"").decode(errors="replace") for key in (*_REQUIRED[:2], "CA_PEM")}
+        return pb.OpenVolumeTaskResponse(
+            repository_key=await asyncio.to_thread(external_key, values["PASSWORD"], repository),
+            endpoint=to.endpoint.rstrip("/"),
+            region=to.region or _REGION,
+            bucket=to.bucket,
+            prefix=f"{to.prefix.rstrip('/')}/{repository}/".lstrip("/"),
+            access_key_id=text["AWS_ACCESS_KEY_ID"],
+            secret_access_key=text["AWS_SECRET_ACCESS_KEY"],
+            ca_pem=text["CA_PEM"],
+        )
+
+
+def _verb(job: Job) -> str:
+    return "capture" if job.task.capture else "restore" if job.task.restore else "prune"
+
+
+SERVICER: Final = Servicer(
+    pb.DESCRIPTOR.services_by_name["VolumeTaskService"],
+    VolumeTasks,
+    (
+        Method("OpenVolumeTask", AGENT, READ, None, audit=Audit.SECRET),
+        Method("ReportVolumeTask", AGENT, WRITE, None, audit=Audit.DENIALS),
+    ),
+)

@@ -1,0 +1,131 @@
+"""VolumeTransferService."""
+
+# ruff: noqa: N802 (gRPC names the handlers)
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from cloudless.api.v1 import volume_pb2, volumesnapshot_pb2
+from cloudless.api.v1.convert import from_proto, to_proto
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.rpc.access import in_namespace, namespace_or_default, operate
+from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
+from cloudless.coordinator.rpc.method import WRITE, Method, Servicer
+from cloudless.coordinator.volumes.core.transfers import shown, undecided
+from cloudless.coordinator.volumes.snapshots import rules, starts
+from cloudless.coordinator.volumes.snapshots.commands import AdvanceVolumeTransfer, StartVolumeTransfer, TransferStep
+from cloudless.core.quick import quick_frozen
+from cloudless.core.replacing import replace
+from cloudless.core.spec import Metadata
+from cloudless.core.validation import validate_metadata
+from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
+from cloudless.resources.volume.model import PersistentVolume
+from cloudless.resources.volume.transfer import TransferKind
+
+
+@quick_frozen
+class TransferVolumeRequest:
+    namespace: str = ""
+    name: str = ""
+    kind: TransferKind | None = None
+    to_node: str = ""
+    snapshot: str = ""
+    skip_lease: bool = False
+    dry_run: bool = False
+
+
+def start_for(state: State, asked: TransferVolumeRequest, *, now_ms: int) -> StartVolumeTransfer:
+    """The entry for a user's request. Raises InvalidArgument, NotFound, FailedPrecondition (TransferImpossible)."""
+    volume, to_node = _volume(state, asked.namespace, asked.name), asked.to_node
+    if asked.kind is None or (asked.snapshot and asked.kind is rules.MOVE):
+        raise InvalidArgument("a kind is required, and a move takes no snapshot", reason="BadTransfer")
+    if asked.skip_lease and asked.kind is not rules.FAILOVER:
+        raise InvalidArgument("only a failover waits for a lease", reason="BadTransfer")
+    if to_node and to_node not in state.nodes:
+        remedy = "list the nodes: cloudlessctl get nodes"
+        raise NotFound(f"node {to_node[:80]!r} does not exist", reason="NodeUnknown", remedy=remedy)
+    rules.require_startable(state, volume, asked.kind)
+    if asked.kind is rules.MOVE and to_node == volume.status.node_id:
+        raise FailedPrecondition(f"volume {asked.name} is on node {to_node} already", reason="TransferImpossible")
+    if asked.kind is rules.MOVE:
+        command = starts.move(state, volume, to_node=to_node)
+    elif asked.kind is rules.RESTORE:
+        command = starts.restore(state, volume, required(asked.snapshot, "snapshot")[:254], to_node=to_node)
+    else:
+        command = starts.failover(
+            state, volume, now_ms=now_ms, to_node=to_node, snapshot=asked.snapshot[:254], skip_lease=asked.skip_lease
+        )
+        members = [state.table(PersistentVolume)[command.namespace, name] for name in command.volumes]
+        why = command.obstacle or starts.failover_target(state, members, to_node).obstacle
+        command = replace(command, obstacle=why)
+    if command.obstacle:
+        verb = {rules.MOVE: "move", rules.RESTORE: "be restored", rules.FAILOVER: "fail over"}[asked.kind]
+        raise FailedPrecondition(
+            f"volume {asked.name} cannot {verb}: {command.obstacle}",
+            reason="TransferImpossible",
+            remedy=f"see `cloudlessctl describe volume {asked.name}` and `cloudlessctl get nodes`",
+        )
+    return command
+
+
+def _volume(state: State, namespace: str, name: str) -> PersistentVolume:
+    namespace = namespace_or_default(namespace)
+    refuse_violations(validate_metadata(Metadata(name, namespace), dotted=True))
+    volume = state.table(PersistentVolume).get((namespace, name))
+    if volume is None or volume.deleting:
+        raise NotFound(f"volume {name!r} was not found in namespace {namespace}", reason="VolumeNotFound")
+    return volume
+
+
+class Transfers:
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+
+    async def TransferVolume(self, request: Any, context: Any) -> Any:
+        backend, asked = self._backend, from_proto(request, TransferVolumeRequest)
+        await backend.store.read_barrier()
+        state = backend.state
+        if not backend.remembers():  # a retry would find its own transfer in the way
+            command = start_for(state, asked, now_ms=backend.store.now_ms())
+            state = backend.dry_run(command)[1]
+            if not asked.dry_run:
+                await backend.write(command)
+                state = backend.state
+        members = rules.members_of(state, _volume(state, asked.namespace, asked.name))
+        volumes = [to_proto(shown(state, each), volume_pb2.PersistentVolume) for each in members]
+        return volumesnapshot_pb2.TransferVolumeResponse(volumes=volumes)
+
+    async def CancelVolumeTransfer(self, request: Any, context: Any) -> Any:
+        backend = self._backend
+        await backend.store.read_barrier()
+        volume = _volume(backend.state, request.namespace, request.name)
+        if backend.remembers():
+            return volumesnapshot_pb2.CancelVolumeTransferResponse()
+        transfer = undecided(volume)
+        if transfer is not None and transfer.automatic:
+            remedy = f"cloudlessctl uncordon {transfer.from_node}, or set its spec.onDrain to stay"
+            raise FailedPrecondition(
+                f"the {str(transfer.kind).lower()} of volume {request.name} is automatic, and would start again",
+                reason="TransferAutomatic",
+                remedy=remedy if transfer.kind is rules.MOVE else "remove its spec.failover",
+            )
+        if transfer is not None:
+            step, message = TransferStep.FAIL, "it was cancelled"
+            key = volume.metadata.namespace, volume.metadata.name
+            result = await backend.write(AdvanceVolumeTransfer(*key, transfer.id, transfer.phase, step, "", message))
+        if transfer is None or result.changed == "unchanged":
+            raise FailedPrecondition(
+                f"volume {request.name} has no transfer that can be cancelled", reason="NoTransfer"
+            )
+        return volumesnapshot_pb2.CancelVolumeTransferResponse()
+
+
+SERVICER: Final = Servicer(
+    volumesnapshot_pb2.DESCRIPTOR.services_by_name["VolumeTransferService"],
+    Transfers,
+    (
+        Method("TransferVolume", operate(in_namespace), WRITE, "POST /v1/volumes/{name}:transfer"),
+        Method("CancelVolumeTransfer", operate(in_namespace), WRITE, "POST /v1/volumes/{name}:cancelTransfer"),
+    ),
+)

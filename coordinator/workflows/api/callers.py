@@ -1,0 +1,56 @@
+"""What the handlers take from the current call."""
+
+from __future__ import annotations
+
+from google.protobuf.message import Message
+
+from cloudless.coordinator.rpc.access import namespace_or_default
+from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.workflows.api import repeats
+from cloudless.coordinator.workflows.api.operations import Target
+from cloudless.coordinator.workflows.api.people import Person
+from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.core.model import Role
+from cloudless.core.workflow import limits
+from cloudless.errors import InvalidArgument
+from cloudless.identity.channel import REQUEST_ID_METADATA
+
+
+def repeat_of(engine: Engine, request: Message) -> repeats.Request | None:
+    """None if the caller gave no request id, and so cannot repeat the call."""
+    call = current()
+    if REQUEST_ID_METADATA not in call.metadata:
+        return None
+    named = (text.encode() for text in (call.caller.actor, call.method, call.request_id))
+    digest = repeats.digest(*named, request.SerializeToString(deterministic=True))
+    if call.sent_s is None:
+        return repeats.Request(digest)
+    return repeats.Request(digest, engine.store.now_ms() - int((engine.store.seconds() - call.sent_s) * 1000))
+
+
+def target_of(engine: Engine, request: Message, namespace: str, run_id: int) -> Target:
+    return Target(namespace_or_default(namespace), run_id, current().caller.actor, repeat_of(engine, request))
+
+
+def person_in(namespace: str) -> Person:
+    caller = current().caller
+    operator, admin, viewer = (caller.may(role, namespace) for role in (Role.OPERATOR, Role.ADMIN, Role.VIEWER))
+    return Person(caller.actor, caller.groups, operator, admin, viewer)
+
+
+def is_listed(namespace: str, *, asked: str, all_namespaces: bool, role: Role = Role.VIEWER) -> bool:
+    return current().caller.may(role, namespace) if all_namespaces else namespace == namespace_or_default(asked)
+
+
+def short_text(text: str, field: str) -> str:
+    if len(text) > limits.NAME_CHARS_MAX or not text.isprintable():
+        raise InvalidArgument(
+            f"{field} may have at most {limits.NAME_CHARS_MAX} printable characters", reason="BadValue"
+        )
+    return text
+
+
+def in_range(value: int, field: str, highest: int) -> int:
+    if not 0 <= value <= highest:
+        raise InvalidArgument(f"{field} must be 0 to {highest:,}", reason="BadValue")
+    return value

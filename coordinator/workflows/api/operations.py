@@ -1,0 +1,218 @@
+"""What operators do to runs. Each function returns the run afterwards; `advance` decides what is allowed."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Literal
+
+from cloudless.coordinator.workflows.api import reading, repeats
+from cloudless.coordinator.workflows.runs import starts
+from cloudless.coordinator.workflows.runs.decoding import graph_of
+from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.transaction import Outdated, Transaction
+from cloudless.core.workflow import events
+from cloudless.core.workflow.graph import Graph
+from cloudless.core.workflow.run import Role, Run, Status
+from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """A run, who acts on it, and under which request id."""
+
+    namespace: str
+    run_id: int
+    actor: str = ""
+    request: repeats.Request | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Done:
+    """`repeated`: an earlier request has done it."""
+
+    graph: Graph
+    run: Run
+    answer: str = ""
+    repeated: bool = False
+
+
+def _changed(transaction: Transaction, run_id: int, answer: str) -> Done | str:
+    pending = transaction.runs.get(run_id)
+    return answer if pending is None else Done(graph_of(pending.version), pending.run, answer)
+
+
+async def _done(engine: Engine, namespace: str, run_id: int, result: Done | str) -> Done:
+    if isinstance(result, Done):
+        return result
+    version, run = await reading.load(engine, namespace, run_id)
+    return Done(graph_of(version), run, result, repeated=True)
+
+
+async def start(
+    engine: Engine, request: starts.StartRequest, *, version: int = 0, repeat: repeats.Request | None = None
+) -> Done:
+    """Only a start with a key reads the disk: a key lasts as long as its run."""
+
+    def check(transaction: Transaction) -> None:
+        current = starts.require_version(transaction, request.namespace, request.workflow)
+        if version not in (0, current.uid):
+            raise FailedPrecondition(
+                f"version {version} of {request.workflow} is not the current one", reason="VersionNotCurrent"
+            )
+        graph = graph_of(current)
+        nodes = graph.nodes
+        internal = [each for each in request.at if each in nodes and (nodes[each].hidden or not each)]
+        if internal and request.cause != "inference":
+            raise InvalidArgument(f"the workflow has no top-level step {internal[0]!r}", reason="StepNotFound")
+        if any(graph.root.dag or nodes[each].host for each in request.at if each in nodes and each not in internal):
+            raise FailedPrecondition(
+                "a run cannot begin at a boundary event, or at a step that is ordered by `needs`",
+                reason="NotMovable",
+                remedy="leave out `at`, or rerun an earlier run from that step",
+            )
+
+    def begin(transaction: Transaction) -> str:
+        check(transaction)
+        return str(starts.start(transaction, request).id)
+
+    def without_key(transaction: Transaction) -> Done | str:
+        answer = repeats.once(transaction, repeat, lambda: begin(transaction))
+        return _changed(transaction, int(answer), answer)
+
+    def with_key(transaction: Transaction, found: int) -> Done | str:
+        if found:
+            return str(found)
+        check(transaction)
+        return _changed(transaction, starts.start_once(transaction, request, found)[0], "")
+
+    while True:
+        if request.key:
+            result = await engine.transact_on(
+                lambda view: starts.run_with_key(view, request), with_key, namespace=request.namespace
+            )
+        else:
+            result = await engine.transact(without_key, namespace=request.namespace)
+        try:
+            return await _done(engine, request.namespace, 0 if isinstance(result, Done) else int(result), result)
+        except NotFound:
+            if not request.key:  # else its run was deleted just now, which has freed the key
+                raise
+
+
+async def change(engine: Engine, target: Target, act: Callable[[Transaction, Run], str | None]) -> Done:
+    """Calls `act` with the live run, once for each request. Raises FailedPrecondition (RunFinished), NotFound."""
+
+    def live(transaction: Transaction) -> str:
+        run = transaction.run(target.namespace, target.run_id)
+        if run is None:
+            raise NotFound("the run is not live", reason="RunNotLive")
+        return act(transaction, run) or ""
+
+    def decide(transaction: Transaction) -> Done | str:
+        answer = repeats.once(transaction, target.request, lambda: live(transaction))
+        return _changed(transaction, target.run_id, answer)
+
+    try:
+        result = await engine.transact(decide, namespace=target.namespace)
+    except NotFound as error:
+        if error.reason != "RunNotLive":
+            raise
+        _, run = await reading.load(engine, target.namespace, target.run_id)
+        raise FailedPrecondition(f"run {run.id} has ended: {run.header.phase}", reason="RunFinished") from None
+    return await _done(engine, target.namespace, target.run_id, result)
+
+
+async def send(engine: Engine, target: Target, event: events.Event) -> Done:
+    def act(transaction: Transaction, _: Run) -> None:
+        transaction.send(target.namespace, target.run_id, event)
+
+    return await change(engine, target, act)
+
+
+async def cancel(engine: Engine, target: Target, event: events.Cancel) -> Done:
+    """A run that has ended in the wanted phase stays as it is."""
+    try:
+        return await send(engine, target, event)
+    except FailedPrecondition as error:
+        done = await _done(engine, target.namespace, target.run_id, "")
+        if error.reason != "RunFinished" or done.run.header.phase is not event.phase:
+            raise
+        return done
+
+
+async def rerun(engine: Engine, target: Target, event: events.Rerun) -> Done:
+    namespace, run_id = target.namespace, target.run_id
+
+    def act(transaction: Transaction, found: reading.Archived | None) -> str:
+        if transaction.run(namespace, run_id) is not None:
+            transaction.send(namespace, run_id, event)
+        elif found is None:
+            raise Outdated  # it has finished since the lookup
+        else:
+            transaction.revive(found.version, found.parts, event)
+        return ""
+
+    def decide(transaction: Transaction, found: reading.Archived | None) -> Done | str:
+        return _changed(transaction, run_id, repeats.once(transaction, target.request, lambda: act(transaction, found)))
+
+    await engine.store.read_barrier()  # the lookup raises if it does not know the run
+    result = await engine.transact_on(
+        lambda view: reading.archived(view, namespace, run_id), decide, namespace=namespace
+    )
+    return await _done(engine, namespace, run_id, result)
+
+
+async def resolve(
+    engine: Engine,
+    target: Target,
+    action: Literal["retry", "skip", "fail"],
+    *,
+    token: int = 0,
+    step: str = "",
+    sequence: int = 0,
+) -> Done:
+    """Resolves the incidents that match. The answer is their number, which is smaller if one entry cannot hold all."""
+
+    def act(transaction: Transaction, run: Run) -> str:
+        chosen = [
+            each
+            for each in run.tokens.values()
+            if each.status is Status.INCIDENT
+            if token in (0, each.id) and step in ("", each.node) and sequence in (0, each.incident)
+        ]
+        if not chosen:
+            which = "such incident" if token or step or sequence else "incident"
+            raise FailedPrecondition(f"run {run.id} has no {which}", reason="NoIncident")
+        resolved = 0
+        for each in chosen:
+            now = run.tokens.get(each.id)  # resolving one may end others
+            if now is not None and now.incident == each.incident and not (resolved and transaction.full):
+                run = transaction.send(target.namespace, run.id, events.Resolve(each.id, action, actor=target.actor))
+                resolved += 1
+        return str(resolved)
+
+    return await change(engine, target, act)
+
+
+async def move(
+    engine: Engine, target: Target, event: events.Move, *, cancel_steps: Sequence[str] = (), variables: str = ""
+) -> Done:
+    """As `event`, which also cancels every token at `cancel_steps`. `variables` are set first."""
+
+    def act(transaction: Transaction, run: Run) -> None:
+        cancelled = dict.fromkeys(event.cancel)
+        for step in cancel_steps:
+            there = [each.id for each in run.tokens.values() if each.node == step and each.role in _OF_A_STEP]
+            if not there:
+                raise FailedPrecondition(f"run {run.id} has no token at step {step[:60]!r}", reason="NoTokenThere")
+            cancelled |= dict.fromkeys(there)
+        if variables:
+            transaction.send(target.namespace, run.id, events.SetVariables(variables, actor=event.actor))
+        whole = events.Move(tuple(cancelled), event.start, event.scope, actor=event.actor)
+        transaction.send(target.namespace, run.id, whole)
+
+    return await change(engine, target, act)
+
+
+_OF_A_STEP = (Role.STEP, Role.BODY)

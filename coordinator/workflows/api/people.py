@@ -1,0 +1,216 @@
+"""The tasks of people: who may act on one, and what their answer becomes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+from typing import Any, Final
+
+from cloudless.coordinator.workflows.api import operations
+from cloudless.coordinator.workflows.api.operations import Done, Target
+from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.transaction import Transaction
+from cloudless.core.workflow import events, json_values, limits
+from cloudless.core.workflow.graph import Executor, Graph
+from cloudless.core.workflow.run import Run, Status, Token
+from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
+
+APPROVAL: Final = "approval"
+GROUP: Final = "group/"
+_PERSONAL: Final = ("user/", "oidc/")
+
+
+@dataclass(frozen=True, slots=True)
+class Person:
+    """`operator`, `admin` and `viewer`: their roles in the task's namespace."""
+
+    actor: str
+    groups: Collection[str] = ()
+    operator: bool = False
+    admin: bool = False
+    viewer: bool = False
+
+    def is_named(self, name: str) -> bool:
+        """A name without a prefix, as BPMN has them, stands for a user or a login of that name."""
+        if name.startswith(GROUP):
+            return name.removeprefix(GROUP) in self.groups
+        return name == self.actor or ("/" not in name and any(self.actor == kind + name for kind in _PERSONAL))
+
+    def is_candidate(self, token: Token) -> bool:
+        return any(map(self.is_named, token.candidates)) if token.candidates else self.operator
+
+    def may_see(self, token: Token) -> bool:
+        return self.viewer or self.is_candidate(token) or self.may_complete(token)
+
+    def may_complete(self, token: Token) -> bool:
+        if not token.holder:
+            return self.is_candidate(token)
+        # An admin may hand a form to anybody, but cannot make an approver.
+        restricted = token.task_type == APPROVAL and bool(token.candidates)
+        return self.is_named(token.holder) and (not restricted or self.is_candidate(token))
+
+    def may_release(self, graph: Graph, token: Token) -> bool:
+        """Without candidates, a task that the author assigned would be open to every operator."""
+        work = graph.nodes[token.node].work
+        assigned = not token.candidates and work is not None and work.assignee is not None
+        return self.admin or (self.may_complete(token) and not assigned)
+
+
+@dataclass(frozen=True, slots=True)
+class Choice:
+    """Chooses one of the open tasks of a run that a person may see. Empty fields match all."""
+
+    token: int = 0
+    step: str = ""
+    key: str = ""
+
+    def of(self, graph: Graph, run: Run, person: Person) -> Token:
+        found = [
+            token
+            for token in run.tokens.values()
+            if token.status is Status.WAITING and self.token in (0, token.id) and self.step in ("", token.node)
+            if (work := graph.nodes[token.node].work) is not None and work.executor is Executor.HUMAN
+            if self.key in ("", run.step_key(token)) and person.may_see(token)
+        ]
+        if not found:
+            raise self.missing(run.header.origin.namespace, run.id)
+        if len(found) > 1:
+            some = ", ".join(f"{token.node} (token {token.id})" for token in found[:5])
+            raise InvalidArgument(
+                f"run {run.id} has {len(found)} open tasks: {some}{', ...' if len(found) > 5 else ''}",
+                reason="TaskAmbiguous",
+                remedy="name the task's step, token or key",
+            )
+        return found[0]
+
+    def missing(self, namespace: str, run_id: int) -> NotFound:
+        return NotFound(
+            f"run {run_id} has no {'such ' if self.token or self.step or self.key else ''}open task for a person",
+            reason="TaskNotFound",
+            remedy=f"list them with: cloudlessctl task list -n {namespace}",
+        )
+
+
+def _refusal(person: Person, token: Token) -> PermissionDenied | FailedPrecondition:
+    if token.holder and token.candidates and person.is_candidate(token):
+        return FailedPrecondition(
+            f"{token.holder} has claimed task {token.node}",
+            reason="TaskClaimed",
+            remedy="they or an admin can release it",
+        )
+    names = (token.holder,) if token.holder and not person.is_named(token.holder) else token.candidates
+    whom = ", ".join(names[:10]) or "operators of its namespace"
+    return PermissionDenied(f"task {token.node} is for {whom}, not for {person.actor}", reason="NotYourTask")
+
+
+async def _act(
+    engine: Engine, target: Target, choice: Choice, person: Person, decide: Callable[[Token], events.Event]
+) -> Done:
+    """The answer is the task's token and step, with a space between them."""
+
+    def act(transaction: Transaction, run: Run) -> str:
+        token = choice.of(transaction.graph(run), run, person)
+        transaction.send(target.namespace, run.id, decide(token))
+        return f"{token.id} {token.node}"
+
+    return await operations.change(engine, target, act)
+
+
+async def claim(
+    engine: Engine, target: Target, choice: Choice, person: Person, *, assignee: str = "", force: bool = False
+) -> Done:
+    if len(assignee) > limits.NAME_CHARS_MAX or not assignee.isprintable() or assignee.startswith(GROUP):
+        raise InvalidArgument("the assignee must be the name of one person, such as user/alice", reason="BadAssignee")
+    own = not assignee or person.is_named(assignee)
+    if not own and not person.admin:
+        raise PermissionDenied("only an admin may assign a task to somebody else", reason="NotYourTask")
+
+    def decide(token: Token) -> events.Event:
+        name = assignee or person.actor
+        if own and person.may_complete(token):
+            name = token.holder if token.holder and not token.holder.startswith(GROUP) else name
+        elif not person.admin:
+            raise _refusal(person, token)
+        elif token.holder not in ("", name) and not force:
+            raise FailedPrecondition(f"{token.holder} has task {token.node}", reason="TaskClaimed", remedy="force it")
+        elif token.task_type == APPROVAL and token.candidates and not _may_approve(name, token, person, own=own):
+            raise FailedPrecondition(f"{name} is not an approver of {token.node}", reason="NotAnApprover")
+        return events.Assign(token.id, name, actor=person.actor)
+
+    return await _act(engine, target, choice, person, decide)
+
+
+def _may_approve(name: str, token: Token, person: Person, *, own: bool) -> bool:
+    """The groups of somebody else are not known here: `may_complete` checks them when they answer."""
+    if own:
+        return person.is_candidate(token)
+    others = [Person(kind + name) for kind in ("", *_PERSONAL)]
+    return any(each.startswith(GROUP) or any(other.is_named(each) for other in others) for each in token.candidates)
+
+
+async def release(engine: Engine, target: Target, choice: Choice, person: Person) -> Done:
+    def act(transaction: Transaction, run: Run) -> str:
+        graph = transaction.graph(run)
+        token = choice.of(graph, run, person)
+        if not person.admin and not person.may_complete(token):
+            raise _refusal(person, token)
+        if not person.may_release(graph, token):
+            raise FailedPrecondition(
+                f"task {token.node} has no candidates to give it back to",
+                reason="NoCandidates",
+                remedy="ask an admin to assign it to somebody else",
+            )
+        transaction.send(target.namespace, run.id, events.Assign(token.id, "", actor=person.actor))
+        return f"{token.id} {token.node}"
+
+    return await operations.change(engine, target, act)
+
+
+async def complete(
+    engine: Engine,
+    target: Target,
+    choice: Choice,
+    person: Person,
+    output: str,
+    comment: str = "",
+    *,
+    approval: bool = False,
+) -> Done:
+    """`output` is canonical JSON. With `approval`, no other type of task is accepted."""
+    _check_comment(comment)
+
+    def decide(token: Token) -> events.Event:
+        if not person.may_complete(token):
+            raise _refusal(person, token)
+        if token.task_type == APPROVAL:
+            answer = _decision(json_values.decode(output), comment, person)
+            return events.Complete(token.id, 0, json_values.encode(answer), actor=person.actor)
+        if approval:
+            raise FailedPrecondition(
+                f"task {token.node} is not an approval", reason="NotAnApproval", remedy="complete it instead"
+            )
+        info = json_values.encode({"comment": comment}) if comment else json_values.NULL
+        return events.Complete(token.id, 0, output, info, actor=person.actor)
+
+    return await _act(engine, target, choice, person, decide)
+
+
+def _decision(given: Any, comment: str, person: Person) -> dict[str, Any]:
+    if not isinstance(given, dict) or not isinstance(given.get("approved"), bool) or given.keys() - _DECIDED:
+        raise InvalidArgument(
+            "the answer to an approval has `approved`, which is true or false, and may have a `comment`",
+            reason="InvalidOutput",
+        )
+    comment = given.get("comment", comment)
+    _check_comment(comment)
+    return {"approved": given["approved"], "by": person.actor, "comment": comment}
+
+
+_DECIDED: Final = frozenset({"approved", "comment"})
+
+
+def _check_comment(comment: object) -> None:
+    if not isinstance(comment, str) or len(comment) > limits.MESSAGE_CHARS_MAX:
+        raise InvalidArgument(
+            f"a comment is text of at most {limits.MESSAGE_CHARS_MAX:,} characters", reason="BadComment"
+        )

@@ -1,0 +1,111 @@
+"""Finds one run, live or finished, and its history. Pass a read barrier first for a linearizable answer."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+import msgspec
+
+from cloudless.coordinator.tables.view import View
+from cloudless.coordinator.workflows.api.progress import Progress
+from cloudless.coordinator.workflows.core.records import WorkflowVersion
+from cloudless.coordinator.workflows.runs import tables
+from cloudless.coordinator.workflows.runs.commands import StoredRun
+from cloudless.coordinator.workflows.runs.decoding import graph_of
+from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.core.workflow import run as runs
+from cloudless.core.workflow.history import HistoryRecord
+from cloudless.core.workflow.run import Run
+from cloudless.errors import NotFound
+
+_PAGE_BYTES_MAX: Final = 2**20  # the record that crosses it is the last
+_FOLDED_AT_ONCE: Final = 2000
+_COLUMNS: Final = "sequence, time_ms, type, node, token, parent, item, attempt, since_ms, actor"
+_WITHOUT_OUTPUT: Final = (
+    "CASE WHEN type = 'step.succeeded' AND detail != '' THEN json_remove(detail, '$.output') ELSE detail END"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Archived:
+    version: WorkflowVersion
+    parts: dict[str, str]
+
+
+def not_found(namespace: str, run_id: int) -> NotFound:
+    return NotFound(
+        f"run {run_id} does not exist in namespace {namespace}, or its retention has ended",
+        reason="RunNotFound",
+        remedy=f"list them with: cloudlessctl get runs -n {namespace}",
+    )
+
+
+def stored(view: View, namespace: str, run_id: int) -> StoredRun | None:
+    row = view.get(tables.RUNS, (run_id,))
+    found = None if row is None else StoredRun(*row)
+    return found if found is not None and found.namespace == namespace else None
+
+
+def archived(view: View, namespace: str, run_id: int) -> Archived | None:
+    """None: the run is live. Raises NotFound."""
+    found = stored(view, namespace, run_id)
+    if found is None:
+        raise not_found(namespace, run_id)
+    state = view.get(tables.STATES, (run_id,))
+    if state is None:
+        return None
+    version = view.get(tables.VERSIONS, (found.version,))
+    assert version is not None, "a kept run keeps its version"
+    return Archived(WorkflowVersion(*version), msgspec.json.decode(state[1], type=dict[str, str]))
+
+
+async def load(engine: Engine, namespace: str, run_id: int) -> tuple[WorkflowVersion, Run]:
+    """Raises NotFound (RunNotFound)."""
+    while (live := engine.live(namespace, run_id)) is None:
+        found = await engine.store.tables.read(lambda view: archived(view, namespace, run_id))
+        if found is not None:  # else it has begun meanwhile
+            return found.version, runs.decode(found.parts)
+    return live
+
+
+async def load_with_progress(
+    engine: Engine, namespace: str, run_id: int, progress: Progress | None = None
+) -> tuple[Run, Progress]:
+    """`progress` is that of an earlier call, which is continued."""
+    version, run = await load(engine, namespace, run_id)
+    folded = progress or Progress(graph_of(version))
+
+    def read(view: View) -> list[tuple[object, ...]]:
+        return view.query(
+            f"SELECT {_COLUMNS}, {_WITHOUT_OUTPUT} FROM workflow_history "  # noqa: S608  constants
+            "WHERE run = ? AND sequence > ? AND sequence <= ? ORDER BY sequence LIMIT ?",
+            (run_id, folded.sequence, run.header.sequence, _FOLDED_AT_ONCE),
+        )
+
+    while folded.sequence < run.header.sequence and (rows := await engine.store.tables.read(read)):
+        for row in rows:
+            folded.add(HistoryRecord(*row))  # type: ignore[arg-type]
+    return run, folded
+
+
+def history_page(view: View, run_id: int, *, after: int, step: str, limit: int) -> tuple[list[HistoryRecord], bool]:
+    """The records after a sequence number, and whether more follow. The caller has checked the run's namespace."""
+    where = "FROM workflow_history WHERE run = ? AND sequence > ? AND (? = '' OR node = ?) ORDER BY sequence LIMIT ?"
+    sizes = view.query(f"SELECT length(CAST(detail AS BLOB)) {where}", (run_id, after, step, step, limit + 1))
+    count = total = 0
+    while count < min(limit, len(sizes)) and total < _PAGE_BYTES_MAX:
+        total += sizes[count][0]
+        count += 1
+    rows = view.query(f"SELECT {_COLUMNS}, detail {where}", (run_id, after, step, step, count))
+    return [HistoryRecord(*row) for row in rows], len(sizes) > count
+
+
+def token_history(view: View, run_id: int, token: int) -> list[HistoryRecord]:
+    """Without outputs. The caller has checked the run's namespace."""
+    rows = view.query(
+        f"SELECT {_COLUMNS}, {_WITHOUT_OUTPUT} FROM workflow_history "  # noqa: S608  constants
+        "WHERE run = ? AND token = ? ORDER BY sequence",
+        (run_id, token),
+    )
+    return [HistoryRecord(*row) for row in rows]

@@ -1,0 +1,223 @@
+# ruff: noqa: N802 (gRPC names the handlers)
+"""The handlers of `WorkflowRunService`."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import aclosing
+from typing import Any, Final
+
+from cloudless import work_pool
+from cloudless.api.v1 import run_pb2 as pb
+from cloudless.coordinator.rpc.access import namespace_or_default
+from cloudless.coordinator.rpc.backend import Backend, required
+from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.workflows.api import callers, listing, operations, payloads, reading, retention, views
+from cloudless.coordinator.workflows.api.watching import Watches
+from cloudless.coordinator.workflows.runs import index
+from cloudless.coordinator.workflows.runs.decoding import graph_of
+from cloudless.coordinator.workflows.runs.engine import engine_of
+from cloudless.coordinator.workflows.runs.starts import StartRequest
+from cloudless.core.model import Role
+from cloudless.core.workflow import events, limits
+from cloudless.core.workflow.graph import Graph
+from cloudless.core.workflow.masking import Mask, mask_of
+from cloudless.core.workflow.run import ROOT_TOKEN, Phase, Run, Token
+from cloudless.errors import InvalidArgument
+from cloudless.identity.channel import IDEMPOTENCY_KEY_METADATA
+from cloudless.observe import tracing
+
+_DATE_MS_MAX: Final = 253_402_214_400_000  # in the year 9999
+_PHASES: Final = {phase.value.lower(): phase for phase in Phase}
+
+
+def _phase(text: str, allowed: Sequence[Phase] = tuple(Phase)) -> Phase:
+    if (phase := _PHASES.get(text.lower())) is None or phase not in allowed:
+        raise InvalidArgument(f"the phase must be one of {', '.join(allowed)}, not {text[:40]!r}", reason="BadValue")
+    return phase
+
+
+def _few(values: Sequence[Any], field: str) -> tuple[Any, ...]:
+    if len(values) > limits.TOKENS_MAX:
+        raise InvalidArgument(f"{field} may have at most {limits.TOKENS_MAX} entries", reason="BadValue")
+    return tuple(dict.fromkeys(values))
+
+
+def _brief(done: operations.Done) -> pb.WorkflowRun:
+    return views.brief(done.graph, done.run)
+
+
+class RunService:
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self._engine = engine_of(backend)
+        self._watches = Watches(self._engine)
+
+    def _target(self, request: Any) -> operations.Target:
+        return callers.target_of(self._engine, request, request.namespace, request.id)
+
+    async def StartWorkflowRun(self, request: pb.StartWorkflowRunRequest, _: Any) -> pb.StartWorkflowRunResponse:
+        call, dated = current(), request.HasField("date_ms")
+        start = StartRequest(
+            namespace_or_default(request.namespace),
+            required(request.workflow, "workflow"),
+            await payloads.canonical(request.namespace, request.input_json, "the input"),
+            actor=call.caller.actor,
+            key=callers.short_text(request.key or call.metadata.get(IDEMPOTENCY_KEY_METADATA, ""), "key"),
+            date_ms=callers.in_range(request.date_ms, "date_ms", _DATE_MS_MAX) if dated else None,
+            traceparent=tracing.traceparent(),
+            at=_few(request.at, "at"),
+        )
+        repeat = None if start.key else callers.repeat_of(self._engine, request)
+        done = await operations.start(self._engine, start, version=request.version, repeat=repeat)
+        return pb.StartWorkflowRunResponse(run=_brief(done), created=not (start.key and done.repeated))
+
+    async def GetWorkflowRun(self, request: pb.GetWorkflowRunRequest, _: Any) -> pb.GetWorkflowRunResponse:
+        namespace = namespace_or_default(request.namespace)
+        run, progress = await reading.load_with_progress(self._engine, namespace, request.id)
+        return pb.GetWorkflowRunResponse(
+            run=await work_pool.compute(namespace, views.detailed, progress.graph, run, progress)
+        )
+
+    async def ListWorkflowRuns(self, request: pb.ListWorkflowRunsRequest, _: Any) -> pb.ListWorkflowRunsResponse:
+        caller = current().caller
+        wanted = listing.RunFilter(
+            "" if request.all_namespaces else namespace_or_default(request.namespace),
+            lambda namespace: caller.may(Role.VIEWER, namespace),
+            workflow=request.workflow,
+            version=request.version,
+            phases=[_phase(each) for each in request.phases],
+            key=request.key,
+            cause=request.cause,
+            parent=request.parent,
+            since_ms=request.since_ms,
+            until_ms=request.until_ms,
+        )
+        limit, after = listing.page_size(request.page_size), listing.position(request.page_token, 2)
+        rows, total = await self._engine.store.tables.read(
+            lambda view: (
+                listing.runs(view, wanted, after=after, limit=limit + 1, oldest_first=request.oldest_first),
+                listing.count(view, wanted) if request.count else 0,
+            )
+        )
+        response = pb.ListWorkflowRunsResponse(runs=map(views.listed, rows[:limit]), total=total)
+        for shown in response.runs:
+            if not shown.expires_ms and (live := self._engine.live(shown.namespace, shown.id)) is not None:
+                shown.incidents = len(views.incidents_of(live[1]))
+        if len(rows) > limit:
+            response.next_page_token = f"{rows[limit - 1].created_ms}.{rows[limit - 1].id}"
+        return response
+
+    async def WatchWorkflowRun(
+        self, request: pb.WatchWorkflowRunRequest, _: Any
+    ) -> AsyncIterator[pb.WatchWorkflowRunResponse]:
+        namespace = namespace_or_default(request.namespace)
+        if request.outcome_only:
+            graph, run = await self._watches.outcome(namespace, request.id)
+            yield pb.WatchWorkflowRunResponse(run=await work_pool.compute(namespace, views.detailed, graph, run, None))
+            return
+        async with aclosing(self._watches.states(namespace, request.id)) as states:
+            async for run, progress in states:
+                yield pb.WatchWorkflowRunResponse(run=views.detailed(progress.graph, run, progress))
+
+    async def ListWorkflowRunHistory(
+        self, request: pb.ListWorkflowRunHistoryRequest, _: Any
+    ) -> pb.ListWorkflowRunHistoryResponse:
+        limit, (after,) = listing.page_size(request.page_size, 500), listing.position(request.page_token, 1) or (0,)
+        namespace = namespace_or_default(request.namespace)
+        version, run = await reading.load(self._engine, namespace, request.id)
+        records, more = await self._engine.store.tables.read(
+            lambda view: reading.history_page(view, run.id, after=after, step=request.step, limit=limit)
+        )
+        if graph_of(version).definition.mask:  # its mask must know the values of the newest record
+            version, run = await reading.load(self._engine, namespace, request.id)
+        return pb.ListWorkflowRunHistoryResponse(
+            records=await work_pool.compute(namespace, views.history, graph_of(version), run, records),
+            next_page_token=str(records[-1].sequence) if more else "",
+        )
+
+    async def GetWorkflowRunContext(
+        self, request: pb.GetWorkflowRunContextRequest, _: Any
+    ) -> pb.GetWorkflowRunContextResponse:
+        version, run = await reading.load(self._engine, namespace_or_default(request.namespace), request.id)
+        share, graph = version.namespace, graph_of(version)
+        context = await work_pool.compute(share, views.context, graph, run, request.token or ROOT_TOKEN)
+        if request.scopes:
+            context.scopes_json = await work_pool.compute(share, views.scopes, graph, run)
+        return context
+
+    async def CancelWorkflowRun(self, request: pb.CancelWorkflowRunRequest, _: Any) -> pb.CancelWorkflowRunResponse:
+        target = self._target(request)
+        phase = _phase(request.phase or Phase.CANCELLED, [each for each in Phase if each.finished])
+        event = events.Cancel(request.reason, phase, actor=target.actor)
+        return pb.CancelWorkflowRunResponse(run=_brief(await operations.cancel(self._engine, target, event)))
+
+    async def RerunWorkflowRun(self, request: pb.RerunWorkflowRunRequest, _: Any) -> pb.RerunWorkflowRunResponse:
+        target = self._target(request)
+        event = events.Rerun(_few(request.steps, "steps"), not request.only, actor=target.actor)
+        return pb.RerunWorkflowRunResponse(run=_brief(await operations.rerun(self._engine, target, event)))
+
+    async def DeleteWorkflowRun(self, request: pb.DeleteWorkflowRunRequest, _: Any) -> pb.DeleteWorkflowRunResponse:
+        namespace = namespace_or_default(request.namespace)
+        await retention.delete_run(self._engine, namespace, request.id, self._backend.write)
+        return pb.DeleteWorkflowRunResponse()
+
+    async def ListIncidents(self, request: pb.ListIncidentsRequest, _: Any) -> pb.ListIncidentsResponse:
+        masks: dict[int, Mask] = {}
+
+        def show(graph: Graph, run: Run, token: Token) -> pb.Incident:
+            if run.id not in masks:
+                masks[run.id] = mask_of(graph, run)
+            return views.incident(run, token, masks[run.id])
+
+        found, next_page_token = await listing.tokens(
+            self._engine,
+            index.INCIDENT,
+            show,
+            visible=lambda each: callers.is_listed(
+                each, asked=request.namespace, all_namespaces=request.all_namespaces
+            ),
+            workflow=request.workflow,
+            run_id=request.run_id,
+            limit=listing.page_size(request.page_size),
+            page_token=request.page_token,
+        )
+        return pb.ListIncidentsResponse(incidents=found, next_page_token=next_page_token)
+
+    async def ResolveIncident(self, request: pb.ResolveIncidentRequest, _: Any) -> pb.ResolveIncidentResponse:
+        action: Any = request.action or "retry"
+        if action not in ("retry", "skip", "fail"):
+            raise InvalidArgument(f"the action must be retry, skip or fail, not {action[:40]!r}", reason="BadValue")
+        done = await operations.resolve(
+            self._engine,
+            self._target(request),
+            action,
+            token=request.token,
+            step=request.step,
+            sequence=request.sequence,
+        )
+        return pb.ResolveIncidentResponse(run=_brief(done), resolved=int(done.answer))
+
+    async def SetWorkflowRunVariables(
+        self, request: pb.SetWorkflowRunVariablesRequest, _: Any
+    ) -> pb.SetWorkflowRunVariablesResponse:
+        target = self._target(request)
+        variables = await payloads.canonical(request.namespace, request.variables_json, "the variables")
+        event = events.SetVariables(variables, request.token or ROOT_TOKEN, request.local, actor=target.actor)
+        return pb.SetWorkflowRunVariablesResponse(run=_brief(await operations.send(self._engine, target, event)))
+
+    async def MoveWorkflowRun(self, request: pb.MoveWorkflowRunRequest, _: Any) -> pb.MoveWorkflowRunResponse:
+        if not (request.cancel_tokens or request.cancel_steps or request.start_steps):
+            raise InvalidArgument("name a token or step to cancel, or a step to start", reason="FieldRequired")
+        target = self._target(request)
+        _few(request.start_steps, "start_steps")
+        cancelled = _few(request.cancel_tokens, "cancel_tokens")
+        done = await operations.move(
+            self._engine,
+            target,
+            events.Move(cancelled, tuple(request.start_steps), request.scope, actor=target.actor),
+            cancel_steps=_few(request.cancel_steps, "cancel_steps"),
+            variables=request.variables_json
+            and await payloads.canonical(request.namespace, request.variables_json, "the variables"),
+        )
+        return pb.MoveWorkflowRunResponse(run=_brief(done))

@@ -1,0 +1,225 @@
+# ruff: noqa: N802 (gRPC names the handlers)
+"""The handlers of `HumanTaskService` and `WorkerService`."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from cloudless import work_pool
+from cloudless.api.v1 import task_pb2 as pb
+from cloudless.api.v1 import workflow_pb2
+from cloudless.api.v1.convert import from_proto
+from cloudless.coordinator.rpc.access import namespace_or_default
+from cloudless.coordinator.rpc.backend import Backend, required
+from cloudless.coordinator.rpc.call import current, note_for_audit
+from cloudless.coordinator.workflows.api import callers, listing, payloads, people, reading, views, workers
+from cloudless.coordinator.workflows.api.callers import in_range, person_in, short_text
+from cloudless.coordinator.workflows.api.operations import Done, Target
+from cloudless.coordinator.workflows.core.records import WorkflowVersion, find_version
+from cloudless.coordinator.workflows.runs import index
+from cloudless.coordinator.workflows.runs.decoding import graph_of
+from cloudless.coordinator.workflows.runs.engine import engine_of
+from cloudless.coordinator.workflows.runs.polling import Poll
+from cloudless.core.model import Role
+from cloudless.core.workflow import events, json_values
+from cloudless.core.workflow.graph import Graph
+from cloudless.core.workflow.masking import Mask, mask_of
+from cloudless.core.workflow.run import Failure, Run, Token
+from cloudless.errors import InvalidArgument
+from cloudless.resources.workflow.model import WorkflowSpec
+
+LEASE_MS: Final = 30_000
+LEASE_MS_MAX: Final = 7 * 86_400_000
+WAIT_MS_MAX: Final = 60_000
+TASKS_MAX: Final = 1000
+RETRIES_MAX: Final = 100_000
+_WAIT_WITHOUT_DEADLINE_S: Final = 25  # such a call is ended after 30 s
+_ANSWER_S: Final = 0.5  # that a poll leaves of its deadline
+
+
+def _choice(request: Any) -> people.Choice:
+    return people.Choice(request.token, request.step, request.key)
+
+
+def _shown(graph: Graph, run: Run, token: Token, *, whole: bool, masks: dict[int, Mask] | None = None) -> pb.HumanTask:
+    """`masks` keeps the mask of each run for its other tasks: making one reads all the run's values."""
+    person, masks = person_in(run.header.origin.namespace), {} if masks is None else masks
+    may_complete = person.may_complete(token)
+    if not may_complete and run.id not in masks:
+        masks[run.id] = mask_of(graph, run)
+    task = views.human_task(graph, run, token, whole=whole, mask=None if may_complete else masks[run.id])
+    task.may_complete, task.may_release = may_complete, bool(token.holder) and person.may_release(graph, token)
+    return task
+
+
+def _camunda_schema(spec: bytes, headers: dict[str, str]) -> str:
+    from cloudless.resources.workflow.bpmn.forms import schema_text
+
+    return schema_text(from_proto(workflow_pb2.WorkflowSpec.FromString(spec), WorkflowSpec), headers)
+
+
+def _camunda_form(spec: bytes, headers: dict[str, str]) -> str:
+    from cloudless.resources.workflow.bpmn.files import form_of
+
+    return form_of(from_proto(workflow_pb2.WorkflowSpec.FromString(spec), WorkflowSpec), headers) or ""
+
+
+def _process(version: WorkflowVersion) -> pb.HumanTaskProcess:
+    spec = workflow_pb2.WorkflowSpec.FromString(version.spec)
+    return pb.HumanTaskProcess(
+        id=spec.bpmn.process_id or version.name, name=spec.description, generation=version.generation
+    )
+
+
+def _task_of(done: Done) -> pb.HumanTask | None:
+    """None: it has ended since an earlier copy of the request."""
+    token = done.run.tokens.get(int(done.answer.partition(" ")[0]))
+    return None if token is None else _shown(done.graph, done.run, token, whole=True)
+
+
+class HumanTaskService:
+    def __init__(self, backend: Backend) -> None:
+        self._engine = engine_of(backend)
+
+    def _acting(self, request: Any) -> tuple[Target, people.Choice, people.Person]:
+        target = callers.target_of(self._engine, request, request.namespace, request.run_id)
+        return target, _choice(request), person_in(target.namespace)
+
+    async def ListHumanTasks(self, request: pb.ListHumanTasksRequest, _: Any) -> pb.ListHumanTasksResponse:
+        masks: dict[int, Mask] = {}
+        processes: dict[int, pb.HumanTaskProcess] = {}
+
+        def show(graph: Graph, run: Run, token: Token) -> pb.HumanTask | None:
+            origin, work = run.header.origin, graph.nodes[token.node].work
+            if request.undelivered and not views.undelivered_code(run, token):
+                return None
+            person = person_in(origin.namespace)
+            if not (person.may_complete(token) if request.mine else person.may_see(token)):
+                return None
+            task = _shown(graph, run, token, whole=False, masks=masks)
+            if request.with_process:
+                if origin.version not in processes:
+                    state = self._engine.store.snapshot.state
+                    if (version := find_version(state, origin.namespace, origin.workflow, origin.version)) is None:
+                        return None  # its last run has ended meanwhile
+                    processes[origin.version] = _process(version)
+                task.process.CopyFrom(processes[origin.version])
+                task.headers.update(work.headers if work else {})
+            return task
+
+        found, next_page_token = await listing.tokens(
+            self._engine,
+            index.HUMAN,
+            show,
+            visible=lambda each: callers.is_listed(
+                each, asked=request.namespace, all_namespaces=request.all_namespaces, role=Role.TASKS
+            ),
+            workflow=request.workflow,
+            run_id=request.run_id,
+            limit=listing.page_size(request.page_size),
+            page_token=request.page_token,
+        )
+        return pb.ListHumanTasksResponse(tasks=found, next_page_token=next_page_token)
+
+    async def GetHumanTask(self, request: pb.GetHumanTaskRequest, _: Any) -> pb.GetHumanTaskResponse:
+        version, run = await reading.load(self._engine, namespace_or_default(request.namespace), request.run_id)
+        graph = graph_of(version)
+        task = _shown(graph, run, _choice(request).of(graph, run, person_in(version.namespace)), whole=True)
+        if task.type == "user" and task.headers:  # an embedded form needs the whole file parsed
+            task.schema_json = await work_pool.run(version.namespace, _camunda_schema, version.spec, dict(task.headers))
+        if request.with_process:
+            task.process.CopyFrom(_process(version))
+            task.process.form = await work_pool.run(version.namespace, _camunda_form, version.spec, dict(task.headers))
+        return pb.GetHumanTaskResponse(task=task)
+
+    async def ClaimHumanTask(self, request: pb.ClaimHumanTaskRequest, _: Any) -> pb.ClaimHumanTaskResponse:
+        done = await people.claim(self._engine, *self._acting(request), assignee=request.assignee, force=request.force)
+        return pb.ClaimHumanTaskResponse(task=_task_of(done))
+
+    async def ReleaseHumanTask(self, request: pb.ReleaseHumanTaskRequest, _: Any) -> pb.ReleaseHumanTaskResponse:
+        return pb.ReleaseHumanTaskResponse(task=_task_of(await people.release(self._engine, *self._acting(request))))
+
+    async def CompleteHumanTask(self, request: pb.CompleteHumanTaskRequest, _: Any) -> pb.CompleteHumanTaskResponse:
+        output = await payloads.canonical(request.namespace, request.output_json, "the output")
+        done = await people.complete(self._engine, *self._acting(request), output, request.comment)
+        return pb.CompleteHumanTaskResponse(step=done.answer.partition(" ")[2], phase=done.run.header.phase.value)
+
+    async def DecideHumanTask(self, request: pb.DecideHumanTaskRequest, _: Any) -> pb.DecideHumanTaskResponse:
+        if not request.HasField("approved"):
+            raise InvalidArgument("approved is required: true or false", reason="FieldRequired")
+        note_for_audit(detail="approved" if request.approved else "rejected")
+        output = json_values.encode({"approved": request.approved})
+        done = await people.complete(self._engine, *self._acting(request), output, request.comment, approval=True)
+        return pb.DecideHumanTaskResponse(step=done.answer.partition(" ")[2], phase=done.run.header.phase.value)
+
+
+def _attempt(request: Any) -> workers.Attempt:
+    task = request.id
+    number = in_range(task.attempt, "attempt", 2**31)
+    return workers.Attempt(namespace_or_default(request.namespace), task.run_id, task.token, number, task.key)
+
+
+def _poll(request: pb.PollTasksRequest, namespace: str) -> Poll:
+    actor = current().caller.actor
+    return Poll(
+        (index.WORKER, namespace, short_text(required(request.type, "type"), "type")),
+        short_text(request.worker, "worker") or actor,
+        in_range(request.lease_ms, "lease_ms", LEASE_MS_MAX) or LEASE_MS,
+        in_range(request.limit, "limit", TASKS_MAX) or 1,
+        actor,
+    )
+
+
+def _optional(request: Any, field: str, highest: int) -> int | None:
+    return in_range(getattr(request, field), field, highest) if request.HasField(field) else None
+
+
+class WorkerService:
+    def __init__(self, backend: Backend) -> None:
+        self._engine = engine_of(backend)
+
+    async def PollTasks(self, request: pb.PollTasksRequest, context: Any) -> pb.PollTasksResponse:
+        poll, remaining_s = _poll(request, namespace_or_default(request.namespace)), context.time_remaining()
+        wait_s = in_range(request.wait_ms, "wait_ms", WAIT_MS_MAX) / 1000
+        wait_s = min(wait_s, _WAIT_WITHOUT_DEADLINE_S if remaining_s is None else max(0, remaining_s - _ANSWER_S))
+        if not wait_s:  # it has one look, which must show what was started on another coordinator
+            await self._engine.store.read_barrier()
+        return pb.PollTasksResponse(tasks=map(views.worker_task, await self._engine.polls.poll(poll, wait_s)))
+
+    async def RenewTask(self, request: pb.RenewTaskRequest, _: Any) -> pb.RenewTaskResponse:
+        retries = _optional(request, "retries", RETRIES_MAX)
+        lease_ms = in_range(request.lease_ms, "lease_ms", LEASE_MS_MAX) or (LEASE_MS if retries is None else 0)
+        until_ms = await workers.renew(self._engine, _attempt(request), lease_ms=lease_ms, retries=retries)
+        return pb.RenewTaskResponse(lease_until_ms=until_ms)
+
+    async def CompleteTask(self, request: pb.CompleteTaskRequest, _: Any) -> pb.CompleteTaskResponse:
+        task, then = _attempt(request), None
+        if request.HasField("next"):
+            if request.next.namespace not in ("", task.namespace) or request.next.wait_ms:
+                raise InvalidArgument("next can have no other namespace, and cannot wait", reason="BadValue")
+            then = _poll(request.next, task.namespace)
+        output = await payloads.canonical(request.namespace, request.output_json, "the output")
+        failure, leased = await workers.complete(self._engine, task, output, actor=current().caller.actor, then=then)
+        rejection = "" if failure is None else f"{failure.code}: {failure.message}"
+        return pb.CompleteTaskResponse(tasks=map(views.worker_task, leased), rejection=rejection)
+
+    async def FailTask(self, request: pb.FailTaskRequest, _: Any) -> pb.FailTaskResponse:
+        task = _attempt(request)
+        if request.business and (request.HasField("retries") or request.HasField("delay_ms")):
+            raise InvalidArgument(
+                "a business error is never retried: leave out retries and delay_ms", reason="BadValue"
+            )
+        event = events.Fail(
+            task.token,
+            task.attempt,
+            Failure(short_text(request.code, "code") or "WorkerError", request.message, request.business),
+            retries=_optional(request, "retries", RETRIES_MAX),
+            delay_ms=_optional(request, "delay_ms", LEASE_MS_MAX),
+            payload=await payloads.canonical(request.namespace, request.payload_json, "the payload"),
+            actor=current().caller.actor,
+        )
+        variables = request.variables_json and await payloads.canonical(
+            request.namespace, request.variables_json, "the variables"
+        )
+        await workers.fail(self._engine, task, event, variables=variables)
+        return pb.FailTaskResponse()

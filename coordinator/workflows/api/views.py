@@ -1,0 +1,305 @@
+"""The messages that show runs and tasks. Pure. Values are masked, except for who has to do a task."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from cloudless.api.v1 import run_pb2, task_pb2
+from cloudless.coordinator.workflows.api.progress import Progress, Step
+from cloudless.coordinator.workflows.runs.commands import StoredRun
+from cloudless.coordinator.workflows.runs.decoding import graph_of
+from cloudless.coordinator.workflows.runs.polling import Leased
+from cloudless.coordinator.workflows.runs.summaries import NOT_DELIVERED
+from cloudless.core.workflow import json_values
+from cloudless.core.workflow.graph import ROOT, Graph, Node
+from cloudless.core.workflow.history import HistoryRecord
+from cloudless.core.workflow.masking import Mask, mask_of
+from cloudless.core.workflow.run import (
+    INPUT,
+    ROOT_TOKEN,
+    STEP_ERROR,
+    STEP_OUTPUT,
+    STEP_STATE,
+    VARIABLE,
+    Failure,
+    Phase,
+    Role,
+    Run,
+    Status,
+    Token,
+    ancestry,
+    output_of,
+    task_input,
+    visible_variables,
+)
+from cloudless.core.workflow.variables import run_facts
+from cloudless.errors import NotFound
+
+_TITLE_CHARS_MAX: Final = 500
+_LISTED_MESSAGE_CHARS_MAX: Final = 500  # a run may show a thousand errors; the history has them whole
+_NO_MASK: Final = Mask(())
+
+
+def listed(row: StoredRun) -> run_pb2.WorkflowRun:
+    error = run_pb2.StepError(code=row.error_code) if row.error_code else None
+    undelivered = row.error_code == NOT_DELIVERED and row.phase != Phase.FAILED
+    return run_pb2.WorkflowRun(
+        namespace=row.namespace,
+        id=row.id,
+        workflow=row.workflow,
+        generation=row.generation,
+        version=row.version,
+        phase=row.phase,
+        cause=row.cause,
+        actor=row.actor,
+        key=row.start_key,
+        parent=row.parent,
+        date_ms=row.date_ms,
+        created_ms=row.created_ms,
+        started_ms=row.started_ms,
+        ended_ms=row.ended_ms,
+        expires_ms=row.expires_ms,
+        error=None if undelivered else error,
+        undelivered=[error] if error and undelivered else (),
+        warnings=row.warnings,
+    )
+
+
+def incidents_of(run: Run) -> list[Token]:
+    return [token for token in run.tokens.values() if token.status is Status.INCIDENT]
+
+
+def brief(graph: Graph, run: Run) -> run_pb2.WorkflowRun:
+    """Without steps and values."""
+    header, origin = run.header, run.header.origin
+    mask = mask_of(graph, run) if header.failure or header.undelivered else _NO_MASK
+    return run_pb2.WorkflowRun(
+        namespace=origin.namespace,
+        id=origin.id,
+        uid=origin.uid,
+        workflow=origin.workflow,
+        generation=origin.generation,
+        version=origin.version,
+        phase=header.phase.value,
+        cause=origin.cause,
+        actor=origin.actor,
+        key=origin.key,
+        parent=origin.parent.run if origin.parent else 0,
+        date_ms=origin.date_ms,
+        created_ms=header.created_ms,
+        started_ms=header.started_ms,
+        ended_ms=header.ended_ms,
+        expires_ms=header.ended_ms + graph.definition.retention_ms if run.done else 0,
+        error=_error(header.failure, mask),
+        undelivered=filter(None, (_error(each, mask) for each in header.undelivered)),
+        warnings=header.warnings,
+        incidents=len(incidents_of(run)),
+        sequence=header.sequence,
+    )
+
+
+def detailed(graph: Graph, run: Run, progress: Progress | None) -> run_pb2.WorkflowRun:
+    """With its values, and with its steps if there is `progress`."""
+    shown, mask = brief(graph, run), mask_of(graph, run)
+    shown.input_json = mask.json(run.value(ROOT_TOKEN, INPUT) or json_values.NULL)
+    if run.header.phase is Phase.SUCCEEDED:
+        shown.output_json = mask.json(output_of(run))
+    if progress is not None:
+        shown.steps.extend(_step(node, step, mask) for node, step in progress.steps(run))
+        live = (token for token in run.tokens.values() if token.node != ROOT or token.status is Status.INCIDENT)
+        shown.tokens.extend(_token(graph, run, token, mask) for token in live)
+    return shown
+
+
+def outline(graph: Graph) -> list[run_pb2.WorkflowRunStep]:
+    """The author's steps, before any run."""
+    return [_step(node, Step(), _NO_MASK) for node in graph.definition.nodes if node.id != ROOT and not node.hidden]
+
+
+def _error(failure: Failure | None, mask: Mask, chars_max: int | None = None) -> run_pb2.StepError | None:
+    if failure is None:
+        return None
+    return run_pb2.StepError(code=failure.code, message=mask.text(failure.message)[:chars_max], step=failure.node)
+
+
+def _step(node: Node, step: Step, mask: Mask) -> run_pb2.WorkflowRunStep:
+    targets = (*(edge.to for edge in node.edges), *(catch.to for catch in node.catches if catch.to))
+    return run_pb2.WorkflowRunStep(
+        id=node.id,
+        name=node.name,
+        type=node.element or node.kind.value,
+        scope=node.scope,
+        needs=node.needs,
+        next=dict.fromkeys(targets),
+        host=node.host,
+        state=step.state,
+        visits=step.visits,
+        token=step.token,
+        attempt=step.attempt,
+        started_ms=step.started_ms,
+        ended_ms=step.ended_ms,
+        due_ms=step.due_ms,
+        error=_error(step.failure, mask, _LISTED_MESSAGE_CHARS_MAX),
+        items=step.items,
+        items_done=step.items_done,
+        holder=step.holder,
+        child=step.child,
+        info_json="" if step.info is None else mask.json(json_values.encode(step.info)),
+        warnings=step.warnings,
+    )
+
+
+def _token(graph: Graph, run: Run, token: Token, mask: Mask) -> run_pb2.WorkflowRunToken:
+    work = None if token.role is Role.BODY else graph.nodes[token.node].work
+    return run_pb2.WorkflowRunToken(
+        id=token.id,
+        step=token.node,
+        parent=token.parent,
+        role=token.role.value,
+        status=token.status.value,
+        key=run.step_key(token) if token.visit else "",
+        index=token.index,
+        attempt=token.attempt,
+        since_ms=token.since_ms,
+        due_ms=token.due_ms,
+        deadline_ms=token.deadline_ms,
+        executor=work.executor.value if work else "",
+        task_type=token.task_type,
+        correlation_key=mask.text(token.key),
+        holder=token.holder,
+        candidates=token.candidates,
+        child=token.child,
+        error=_error(token.failure, mask, _LISTED_MESSAGE_CHARS_MAX),
+    )
+
+
+def history(graph: Graph, run: Run, records: Sequence[HistoryRecord]) -> list[run_pb2.WorkflowRunRecord]:
+    mask = mask_of(graph, run)
+    for record in records:
+        mask.learn(record.detail)
+    return [
+        run_pb2.WorkflowRunRecord(
+            sequence=record.sequence,
+            time_ms=record.time_ms,
+            type=record.type,
+            step=record.node,
+            token=record.token,
+            parent=record.parent,
+            index=record.index,
+            attempt=record.attempt,
+            since_ms=record.since_ms,
+            actor=record.actor,
+            detail_json=mask.json(record.detail) or "{}",
+        )
+        for record in records
+    ]
+
+
+def context(graph: Graph, run: Run, token_id: int = ROOT_TOKEN) -> run_pb2.GetWorkflowRunContextResponse:
+    if token_id != ROOT_TOKEN and token_id not in run.tokens:
+        raise NotFound(f"token {token_id} of run {run.id} has ended, or never existed", reason="TaskNotFound")
+    mask, origin = mask_of(graph, run), run.header.origin
+    steps: dict[str, Any] = {}
+    for owner in ancestry(run.tokens, token_id):
+        scope = run.tokens.get(owner) or Token(ROOT_TOKEN, ROOT)
+        if scope.role is not Role.BODY and graph.nodes[scope.node].keeps_steps:
+            for node in graph.members.get(scope.node, ()):
+                steps.setdefault(node.name, _result(run, owner, node, mask))
+    token = run.tokens.get(token_id)
+    at_task = token is not None and token.attempt and token.role is not Role.BODY and graph.nodes[token.node].work
+    return run_pb2.GetWorkflowRunContextResponse(
+        task_input_json=mask.json(task_input(run, token)) if token and at_task else "",
+        input_json=mask.json(run.value(ROOT_TOKEN, INPUT) or json_values.NULL),
+        vars_json=mask.json(json_values.encode(visible_variables(run, token_id))),
+        steps_json=json_values.encode(steps),
+        run_json=json_values.encode(run_facts(origin)),
+    )
+
+
+def scopes(graph: Graph, run: Run) -> str:
+    """JSON: the variables that each token holds itself."""
+    mask, found = mask_of(graph, run), {}
+    for owner, values in run.values.items():
+        own = {name.removeprefix(VARIABLE): text for name, text in values.items() if name.startswith(VARIABLE)}
+        if own:
+            variables = {name: json_values.decode(text) for name, text in own.items()}
+            found[str(owner)] = mask.value(variables) if mask else variables
+    return json_values.encode(found)
+
+
+def _result(run: Run, owner: int, node: Node, mask: Mask) -> dict[str, Any]:
+    def value(prefix: str) -> Any:
+        return json_values.decode(mask.json(run.value(owner, prefix + node.id) or json_values.NULL))
+
+    state = run.value(owner, STEP_STATE + node.id) or "pending"
+    return {"state": state, "output": value(STEP_OUTPUT), "error": value(STEP_ERROR)}
+
+
+def incident(run: Run, token: Token, mask: Mask) -> run_pb2.Incident:
+    origin = run.header.origin
+    return run_pb2.Incident(
+        namespace=origin.namespace,
+        run_id=origin.id,
+        workflow=origin.workflow,
+        token=token.id,
+        step=token.node,
+        error=_error(token.failure, mask),
+        sequence=token.incident,
+        version=origin.version,
+        business=token.failure is not None and token.failure.business,
+    )
+
+
+def undelivered_code(run: Run, token: Token) -> str:
+    return next((each.code for each in run.header.undelivered if each.node == token.node), "")
+
+
+def human_task(graph: Graph, run: Run, token: Token, *, whole: bool, mask: Mask | None) -> task_pb2.HumanTask:
+    """Without a `mask`, it has the real values."""
+    origin, node = run.header.origin, graph.nodes[token.node]
+    assert node.work is not None
+    mask = mask or _NO_MASK
+    task = task_pb2.HumanTask(
+        namespace=origin.namespace,
+        run_id=origin.id,
+        token=token.id,
+        key=run.step_key(token),
+        workflow=origin.workflow,
+        step=node.id,
+        name=node.name,
+        type=token.task_type,
+        assignee=token.holder,
+        candidates=token.candidates,
+        created_ms=token.since_ms,
+        version=origin.version,
+        deadline_ms=token.deadline_ms,
+        undelivered=undelivered_code(run, token),
+    )
+    given = json_values.decode(run.value(token.id, INPUT) or json_values.NULL)
+    if isinstance(given, dict) and isinstance(given.get("title"), str):
+        task.title = mask.text(given["title"])[:_TITLE_CHARS_MAX]
+    if whole:
+        task.input_json, task.schema_json = mask.json(task_input(run, token)), node.schema
+        task.headers.update(node.work.headers)
+    return task
+
+
+def worker_task(leased: Leased) -> task_pb2.WorkerTask:
+    run, token, origin = leased.run, leased.token, leased.run.header.origin
+    work = graph_of(leased.version).nodes[token.node].work
+    assert work is not None
+    return task_pb2.WorkerTask(
+        id=task_pb2.TaskAttempt(run_id=origin.id, token=token.id, attempt=token.attempt, key=run.step_key(token)),
+        type=token.task_type,
+        workflow=origin.workflow,
+        step=token.node,
+        input_json=task_input(run, token),
+        headers=work.headers,
+        retries=token.retries,
+        lease_until_ms=token.due_ms,
+        deadline_ms=token.deadline_ms,
+        traceparent=origin.traceparent,
+        generation=origin.generation,
+        version=origin.version,
+    )

@@ -1,0 +1,200 @@
+"""The leader's loop that keeps a built-in worker in each namespace that has tasks for one.
+
+The worker is admitted and placed like any workload. If it cannot start, its tasks become incidents that say why. A
+workload of its name that a user applied is neither changed nor removed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Collection
+from dataclasses import dataclass
+from typing import Final
+
+import structlog
+
+from cloudless.coordinator.access.core.policy.admission import admitted
+from cloudless.coordinator.core.commands import DeleteWorkload, PutWorkload
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.index import BUILTIN, LEASED, Entry, bucket_of
+from cloudless.coordinator.workflows.runs.transaction import Transaction
+from cloudless.core import defaults
+from cloudless.core import spec as s
+from cloudless.core.model import Role, WorkloadRecord
+from cloudless.core.workflow import builtin, events
+from cloudless.core.workflow.graph import Executor
+from cloudless.core.workflow.run import Failure
+from cloudless.errors import CloudlessError, PermissionDenied
+
+log = structlog.get_logger(__name__)
+
+ACTOR: Final = "system/workflows"
+MANAGED: Final = "cloudless.dev/managed-by"  # a label
+UNAVAILABLE: Final = "WorkerUnavailable"
+IDLE_MS: Final = 300_000
+PATIENCE_MS: Final = 600_000  # for a worker that may still come: its node may be asleep or full
+OBSTACLE_MS: Final = 30_000  # for one that has no suitable node, or is refused
+PERIOD_S: Final = 1.0
+_NOBODY: Final = 65534
+
+SPEC: Final = defaults.spec_of(
+    s.WorkloadSpec(
+        replicas=1,
+        containers=(
+            s.Container(
+                name="worker",
+                image=builtin.IMAGE,
+                image_pull_policy=s.ImagePullPolicy.NEVER,
+                resources=s.Resources(
+                    requests=s.ResourceAmounts(cpu_millis=50, memory_bytes=64 * 2**20),
+                    limits=s.ResourceAmounts(cpu_millis=500, memory_bytes=256 * 2**20),
+                ),
+            ),
+        ),
+        security_context=s.SecurityContext(
+            run_as_non_root=True,
+            run_as_user=_NOBODY,
+            run_as_group=_NOBODY,
+            read_only_root_filesystem=True,
+            capabilities=s.Capabilities(drop=("ALL",)),
+        ),
+        disruption=s.Disruption(offline_grace_ms=10_000),  # it has no state, and leases make a second one harmless
+        termination=s.Termination(grace_period_ms=30_000),
+        service_account=builtin.NAME,
+    )
+)
+
+
+@dataclass(slots=True)
+class _Namespace:
+    busy_ms: int  # when it last had a task
+    served_ms: int  # when it last had a leased task, or no queued one
+
+
+class WorkerController:
+    def __init__(self, engine: Engine) -> None:
+        self._engine, self._store = engine, engine.store
+        self._wake = asyncio.Event()
+        self._namespaces: dict[str, _Namespace] = {}  # with tasks or a worker; only on the leader
+        self._survey = True
+        engine.index.on_run.append(self._on_run)
+
+    def _on_leadership(self, _leading: bool) -> None:
+        self._survey = True
+        self._wake.set()
+
+    def _on_run(self, namespace: str, _run_id: int, added: Collection[Entry]) -> None:
+        for bucket, _ in added:
+            if bucket in (_queued(namespace), _leased(namespace)) and self._store.leading:
+                now_ms = self._store.now_ms()
+                if namespace not in self._namespaces:
+                    self._namespaces[namespace] = _Namespace(now_ms, now_ms)
+                    self._wake.set()
+                self._namespaces[namespace].busy_ms = now_ms
+                if bucket[0] == LEASED:
+                    self._namespaces[namespace].served_ms = now_ms
+
+    async def run(self) -> None:
+        self._store.on_leadership(self._on_leadership)
+        while True:
+            await self._engine.index.settle()
+            self._wake.clear()
+            if self._survey:
+                self._survey, now_ms = False, self._store.now_ms()
+                self._namespaces = {name: _Namespace(now_ms, now_ms) for name in self._concerned()}
+            for namespace, known in list(self._namespaces.items()):
+                try:
+                    await self._reconcile(namespace, known)
+                except CloudlessError as error:  # the next period decides again
+                    log.warning("workflows.worker_delayed", namespace=namespace, cause=error.message)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(PERIOD_S if self._namespaces else None):
+                    await self._wake.wait()
+
+    def _concerned(self) -> list[str]:
+        if not self._store.leading:
+            return []
+        workloads = self._store.snapshot.state.workloads
+        workers = (key[0] for key in workloads if key[1] == builtin.NAME and _is_managed(workloads[key]))
+        return sorted({*workers, *(bucket[1] for bucket in self._engine.index.buckets(BUILTIN))})
+
+    async def _reconcile(self, namespace: str, known: _Namespace) -> None:
+        state, now_ms, index = self._store.snapshot.state, self._store.now_ms(), self._engine.index
+        queued, leased = bool(index.members(_queued(namespace))), bool(index.members(_leased(namespace)))
+        record = state.workloads.get((namespace, builtin.NAME))
+        if queued or leased:
+            known.busy_ms = now_ms
+        if leased or not queued:
+            known.served_ms = now_ms
+        if queued:
+            waited_ms = now_ms - known.served_ms
+            if waited_ms >= OBSTACLE_MS and not _has_capable_node(state):
+                await self._give_up(namespace, f"it needs a node that runs containers and has {builtin.FEATURE}")
+            elif waited_ms >= PATIENCE_MS and record is not None:
+                await self._give_up(namespace, _status(state, record))
+            if record is None:
+                await self._create(state, namespace, known)
+        elif record is None or not _is_managed(record):
+            del self._namespaces[namespace]
+        elif now_ms - known.busy_ms >= IDLE_MS and not record.deleting:
+            await self._store.propose(DeleteWorkload(namespace, builtin.NAME), actor=ACTOR, term=self._store.term)
+
+    async def _create(self, state: State, namespace: str, known: _Namespace) -> None:
+        metadata = s.Metadata(builtin.NAME, namespace, labels={"app": builtin.NAME, MANAGED: "workflows"})
+        try:
+            put = admitted(state, PutWorkload(metadata, SPEC, 0), ACTOR, lambda: Role.OPERATOR, self._store.now_ms)
+            await self._store.propose(put, actor=ACTOR, term=self._store.term)
+        except CloudlessError as error:
+            if not isinstance(error, PermissionDenied) and self._store.now_ms() - known.served_ms < OBSTACLE_MS:
+                raise
+            await self._give_up(namespace, error.message)
+
+    async def _give_up(self, namespace: str, cause: str) -> None:
+        failure = Failure(UNAVAILABLE, f"the built-in worker cannot start: {cause}")
+
+        def decide(transaction: Transaction) -> None:
+            for _, run_id, token_id in self._engine.index.members(_queued(namespace)):
+                if transaction.full:
+                    break
+                run = transaction.run(namespace, run_id)
+                if run is None or (token := run.tokens.get(token_id)) is None:
+                    continue
+                if bucket_of(transaction.graph(run), namespace, token) == _queued(namespace):
+                    transaction.send(namespace, run_id, events.Fail(token_id, token.attempt, failure, incident=True))
+
+        await self._engine.transact(decide, namespace=namespace, linearizable=False)
+
+
+def _queued(namespace: str) -> tuple[str, ...]:
+    return BUILTIN, namespace
+
+
+def _leased(namespace: str) -> tuple[str, ...]:
+    return LEASED, namespace, Executor.BUILTIN.value
+
+
+def _is_managed(record: WorkloadRecord) -> bool:
+    return record.metadata.labels.get(MANAGED) == "workflows"
+
+
+def _has_capable_node(state: State) -> bool:
+    features = (feature for node in state.nodes.values() for feature in node.device.features)
+    return any(feature.name == builtin.FEATURE and feature.available for feature in features)
+
+
+def _status(state: State, record: WorkloadRecord) -> str:
+    namespace = record.metadata.namespace
+    if not builtin.is_worker(builtin.NAME, record.spec):
+        return f"workload {builtin.NAME} lacks the image {builtin.IMAGE} or the serviceAccount {builtin.NAME}"
+    said = (
+        text
+        for replica in state.replicas_of(namespace, builtin.NAME)
+        for text in (
+            *(container.message or container.reason for container in replica.status.containers),
+            replica.status.message if replica.node_id else replica.placement.summary,
+        )
+    )
+    cause = next(filter(None, said), "it takes no tasks")
+    return f"{cause}; see `cloudlessctl describe workload {builtin.NAME} -n {namespace}`"

@@ -1,0 +1,142 @@
+"""AirflowService."""
+# ruff: noqa: N802
+
+from __future__ import annotations
+
+import itertools
+from typing import Any, Final
+
+from cloudless.api.v1 import airflow_pb2 as pb
+from cloudless.api.v1 import workflow_pb2
+from cloudless.coordinator.rpc.access import in_namespace, namespace_or_default, view
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.listing import PAGE_BYTES_MAX
+from cloudless.coordinator.rpc.method import READ, Method, Servicer
+from cloudless.coordinator.workflows.api import reading, views
+from cloudless.coordinator.workflows.compat.airflow import search
+from cloudless.coordinator.workflows.compat.airflow.instances import Instance, Instances
+from cloudless.coordinator.workflows.core.records import WorkflowVersion
+from cloudless.coordinator.workflows.definitions.state import StoredWorkflow
+from cloudless.coordinator.workflows.runs import starts
+from cloudless.coordinator.workflows.runs.decoding import graph_of
+from cloudless.coordinator.workflows.runs.engine import engine_of
+from cloudless.coordinator.workflows.triggers.api import triggers_of
+from cloudless.core.workflow import json_values
+from cloudless.core.workflow.graph import Executor, Graph
+from cloudless.core.workflow.masking import mask_of
+from cloudless.core.workflow.run import INPUT, ROOT_TOKEN, Run
+from cloudless.errors import InvalidArgument, NotFound
+
+INSTANCES_MAX: Final = 20_000  # of one run
+
+
+class Airflow:
+    def __init__(self, backend: Backend) -> None:
+        self._backend, self._engine = backend, engine_of(backend)
+
+    async def ListDags(self, request: Any, context: Any) -> Any:
+        namespace, state = namespace_or_default(request.namespace), self._backend.state
+        names = [request.name] if request.name else sorted(b for a, b in state.table(StoredWorkflow) if a == namespace)
+        dags = [self._dag(starts.version_in(state, namespace, name), state) for name in names]
+        last = await self._backend.store.tables.read(lambda view: [search.last_run(view, namespace, n) for n in names])
+        for dag, (run_state, started_ms) in zip(dags, last, strict=True):
+            dag.last_run_state, dag.last_run_started_ms = run_state, started_ms
+        return pb.ListDagsResponse(dags=dags)
+
+    def _dag(self, version: WorkflowVersion, state: Any) -> pb.Dag:
+        spec, triggers = workflow_pb2.WorkflowSpec.FromString(version.spec), triggers_of(self._backend, version)
+        return pb.Dag(
+            name=version.name,
+            description=spec.description,
+            labels=state.table(StoredWorkflow)[version.namespace, version.name].metadata.labels,
+            author=version.author,
+            updated_at_ms=version.created_at_ms,
+            cron=spec.schedule.cron,
+            time_zone=spec.schedule.time_zone,
+            paused=triggers.paused or triggers.suspended,
+            next_due_ms=triggers.next_due_ms,
+            max_active_runs=spec.max_active_runs,
+        )
+
+    async def SearchDagRuns(self, request: Any, context: Any) -> Any:
+        namespace, size_bytes = namespace_or_default(request.namespace), 0
+        search.check(request)
+        if request.workflow:
+            starts.version_in(self._backend.state, namespace, request.workflow)
+        rows, total = await self._backend.store.tables.read(lambda view: search.search(view, namespace, request))
+        response = pb.SearchDagRunsResponse(total=total)
+        for found in rows:
+            try:
+                version, run = await reading.load(self._engine, namespace, found.row.id)
+            except NotFound:  # it was deleted just now
+                continue
+            shown = views.listed(found.row)
+            shown.uid = run.header.origin.uid
+            if request.with_input:
+                shown.input_json = mask_of(graph_of(version), run).json(run.value(ROOT_TOKEN, INPUT) or "null")
+            if (size_bytes := size_bytes + shown.ByteSize()) > PAGE_BYTES_MAX:
+                cause = "the inputs of these runs exceed 3 MiB"
+                raise InvalidArgument(cause, reason="PageTooLarge", remedy=f"set limit to {len(response.runs)}")
+            response.runs.add(
+                run=shown,
+                run_id=found.run_id,
+                run_type=found.run_type,
+                state=found.state,
+                logical_date_ms=found.logical_date_ms,
+                version_created_ms=version.created_at_ms,
+            )
+        return response
+
+    async def ListTaskInstances(self, request: Any, context: Any) -> Any:
+        namespace = namespace_or_default(request.namespace)
+        folded = Instances(graph_of((await reading.load(self._engine, namespace, request.run))[0]))
+        run, _ = await reading.load_with_progress(self._engine, namespace, request.run, folded)
+        if request.step:
+            named = [x for x in folded.of(run) if (x.node.id, x.map_index) == (request.step, request.map_index)]
+            return pb.ListTaskInstancesResponse(instances=[await self._whole(folded.graph, run, x) for x in named])
+        found = list(itertools.islice(folded.of(run), INSTANCES_MAX + 1))
+        if len(found) > INSTANCES_MAX:
+            raise InvalidArgument(f"the run has more than {INSTANCES_MAX:,} task instances", reason="PageTooLarge")
+        return pb.ListTaskInstancesResponse(instances=map(_instance, found))
+
+    async def _whole(self, graph: Graph, run: Run, instance: Instance) -> pb.TaskInstance:
+        shown, failure = _instance(instance), instance.step.failure
+        shown.tries.extend(pb.TaskTry(token=token, attempt=attempt) for token, attempt in instance.tries)
+        if failure is not None:
+            shown.error = f"{failure.code}: {mask_of(graph, run).text(failure.message)}"
+        if instance.state == "success":
+            records, _ = await self._backend.store.tables.read(
+                lambda view: reading.history_page(view, run.id, after=instance.success - 1, step="", limit=1)
+            )
+            for record in views.history(graph, run, records):
+                shown.output_json = json_values.encode(json_values.decode(record.detail_json).get("output"))
+        return shown
+
+
+def _instance(instance: Instance) -> pb.TaskInstance:
+    node, step = instance.node, instance.step
+    return pb.TaskInstance(
+        step=node.id,
+        map_index=instance.map_index,
+        name=node.name,
+        type=node.element or node.kind.value,
+        scope=node.scope,
+        state=instance.state,
+        try_number=len(instance.tries) or step.visits,
+        max_tries=instance.max_tries,
+        started_ms=step.started_ms or step.ended_ms,  # as in Airflow, a skipped task starts when it ends
+        ended_ms=step.ended_ms,
+        holder=step.holder,
+        job=node.work is not None and node.work.executor is Executor.JOB,
+    )
+
+
+SERVICERS: Final = (
+    Servicer(
+        pb.DESCRIPTOR.services_by_name["AirflowService"],
+        Airflow,
+        tuple(
+            Method(name, view(in_namespace), READ, None) for name in ("ListDags", "SearchDagRuns", "ListTaskInstances")
+        ),
+    ),
+)

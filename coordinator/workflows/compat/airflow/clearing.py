@@ -1,0 +1,144 @@
+"""The routes that clear a run or task instances. They name the steps of a rerun; the engine decides if it can be."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from cloudless.api.v1 import run_pb2
+from cloudless.coordinator.rpc.gateway.foreign import Exchange, Reply
+from cloudless.coordinator.workflows.compat.airflow import dag_runs, dags, parameters, tasks, views
+from cloudless.coordinator.workflows.compat.airflow.parameters import ALL, Condition
+from cloudless.coordinator.workflows.compat.airflow.refusals import Refusal, unsupported
+from cloudless.core.workflow.graph import ROOT, Graph
+
+_FAILED: Final = ("failed", "upstream_failed")
+_UNSUPPORTED: Final = {"note": None, "run_on_latest_version": False}
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """`task_ids` None and empty `states` mean all."""
+
+    task_ids: Sequence[str] | None = None
+    states: Collection[str] = ()
+    upstream: bool = False
+    downstream: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Cleared:
+    found: Any
+    instances: list[Any]
+    steps: list[str]
+
+
+def _reached(start: Iterable[str], successors: Mapping[str, Sequence[str]]) -> set[str]:
+    found, todo = set(start), list(start)
+    while todo:
+        new = set(successors.get(todo.pop(), ())) - found
+        found |= new
+        todo += new
+    return found
+
+
+def _named(graph: Graph, selection: Selection) -> set[str]:
+    """The top-level steps that the selection names, whatever their state."""
+    top = graph.members.get(ROOT, [])
+    if selection.task_ids is None:
+        return {node.id for node in top}
+    if nested := [each for each in selection.task_ids if each in graph.nodes and graph.nodes[each].scope != ROOT]:
+        raise unsupported("body", "task_ids", f"{nested[0]} is inside another step; clear that one")
+    after = {node.id: views.downstream(graph, node) for node in top}
+    before = {node.id: node.needs for node in top}
+    named = set(selection.task_ids) & after.keys()
+    return _reached(named, after if selection.downstream else {}) | _reached(
+        named, before if selection.upstream else {}
+    )
+
+
+async def _plan(exchange: Exchange, found: Any, selection: Selection, graphs: dict[int, Graph]) -> Cleared:
+    if found.run.version not in graphs:
+        graphs[found.run.version], _ = await dags.graph_of(exchange, found.run.version)
+    graph, instances = graphs[found.run.version], await tasks.instances_of(exchange, found)
+    named = _named(graph, selection)
+    chosen = (each for each in instances if each.step in named and each.state in (selection.states or (each.state,)))
+    steps = list(dict.fromkeys(each.step for each in chosen))
+    # A step runs again as a whole, with its items and the steps inside it.
+    whole = {node.id for node in graph.nodes.values() if {node.id, *(x.id for x in graph.scopes_of(node))} & {*steps}}
+    cleared = [each for each in instances if each.step in whole]
+    if graph.root.dag or not steps:
+        return Cleared(found, cleared, steps)
+    if selection.task_ids is None and not selection.states:
+        return Cleared(found, cleared, list(graph.root.starts))
+    if selection.task_ids is None and selection.states == _FAILED:
+        return Cleared(found, cleared, [])  # the engine knows where the run failed
+    if selection.task_ids is None or selection.upstream or not selection.downstream or selection.states:
+        why = "a workflow with `next` runs again from a step: set task_ids and include_downstream, and no other filter"
+        raise unsupported("body", "task_ids", why)
+    return Cleared(found, cleared, [each for each in steps if each in selection.task_ids])
+
+
+async def _rerun(exchange: Exchange, plan: Cleared) -> None:
+    if plan.instances:
+        request = run_pb2.RerunWorkflowRunRequest(id=plan.found.run.id, steps=plan.steps, only=True)
+        await dags.call(exchange, "WorkflowRunService/RerunWorkflowRun", request)
+
+
+async def clear_run(exchange: Exchange) -> Reply:
+    types = {"dry_run": bool, "only_failed": bool}
+    given = await parameters.body(exchange, types, fixed={**_UNSUPPORTED, "only_new": False})
+    selection = Selection(states=_FAILED if given.get("only_failed") else ())
+    plan = await _plan(exchange, await dag_runs.one(exchange), selection, {})
+    if given.get("dry_run", True):
+        listed = [views.instance(plan.found, each) for each in plan.instances]
+        return Reply({"task_instances": listed, "total_entries": len(listed)})
+    await _rerun(exchange, plan)
+    return await dag_runs.get_run(exchange)
+
+
+async def clear_instances(exchange: Exchange) -> Reply:
+    flags = ("dry_run", "only_failed", "only_running", "include_upstream", "include_downstream")
+    types = dict.fromkeys(flags, bool) | dict.fromkeys(("dag_run_id", "start_date", "end_date"), str)
+    fixed = dict.fromkeys(("include_past", "include_future", "prevent_running_task"), False) | {"reset_dag_runs": True}
+    given = await parameters.body(exchange, {**types, "task_ids": list}, fixed={**_UNSUPPORTED, **fixed})
+    selection, graphs = _selection(given), dict[int, Graph]()
+    plans = [await _plan(exchange, found, selection, graphs) for found in await _runs(exchange, given)]
+    if sum(len(plan.instances) for plan in plans) > tasks.ROWS_MAX:
+        raise Refusal(400, f"More than {tasks.ROWS_MAX} task instances match; narrow the dates")
+    listed = []
+    for plan in plans:
+        instances = plan.instances
+        if instances and not given.get("dry_run", True):
+            await _rerun(exchange, plan)
+            steps = {each.step for each in instances}
+            instances = [each for each in await tasks.instances_of(exchange, plan.found) if each.step in steps]
+        listed += [views.instance(plan.found, each) for each in instances]
+    return Reply({"task_instances": listed, "total_entries": len(listed), **views.NO_CURSORS})
+
+
+def _selection(given: Mapping[str, Any]) -> Selection:
+    failed, running = given.get("only_failed", True), given.get("only_running", False)
+    if failed and running:
+        raise unsupported("body", "only_running", "only_failed and only_running both are set to True")
+    task_ids = given.get("task_ids")
+    if task_ids is not None and not (task_ids and all(isinstance(each, str) for each in task_ids)):
+        raise unsupported("body", "task_ids", "list at least one task id, without a map index")
+    states = _FAILED if failed else ("running",) if running else ()
+    return Selection(task_ids, states, given.get("include_upstream", False), given.get("include_downstream", False))
+
+
+async def _runs(exchange: Exchange, given: Mapping[str, Any]) -> list[Any]:
+    if exchange.variables["dag_id"] == ALL:
+        raise unsupported("path", "dag_id", "name one DAG")
+    conditions = [
+        Condition("logical_date", operator, [parameters.time_ms("body", name, given[name])])
+        for name, operator in (("start_date", "gte"), ("end_date", "lte"))
+        if name in given
+    ]
+    if "dag_run_id" not in given:
+        return await dag_runs.several(exchange, conditions)
+    if conditions or not given["dag_run_id"]:
+        raise unsupported("body", "dag_run_id", "give either the id of a run or dates")
+    return [await dag_runs.one(exchange, given["dag_run_id"])]

@@ -1,0 +1,94 @@
+"""The task instances of a run: one for each step, or for each item of a step that fans out. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from cloudless.coordinator.workflows.api.progress import Progress, Step
+from cloudless.core.workflow import json_values
+from cloudless.core.workflow.graph import Executor, Graph, Node
+from cloudless.core.workflow.history import HistoryRecord, Type
+from cloudless.core.workflow.run import Failure, Role, Run, Status
+
+UNMAPPED: Final = -1
+
+_STATES: Final = {
+    "pending": "",
+    "queued": "queued",
+    "running": "running",
+    "waiting": "deferred",
+    "retrying": "up_for_retry",
+    "incident": "failed",  # as in Airflow, clearing it runs it again
+    "succeeded": "success",
+    "failed": "failed",
+    "cancelled": "failed",
+    "skipped": "skipped",
+    "upstreamFailed": "upstream_failed",
+}
+_LIVE: Final = {
+    Status.QUEUED: "queued",
+    Status.WAITING: "waiting",
+    Status.BACKOFF: "retrying",
+    Status.INCIDENT: "incident",
+}
+_ENDS: Final = (Type.STEP_SUCCEEDED, Type.STEP_FAILED, Type.STEP_SKIPPED, Type.STEP_CANCELLED)
+
+
+@dataclass(frozen=True, slots=True)
+class Instance:
+    node: Node
+    map_index: int
+    step: Step
+    tries: list[tuple[int, int]]  # token and attempt
+    success: int  # the sequence number of the history record with its last output
+
+    @property
+    def state(self) -> str:
+        human = self.node.work is not None and self.node.work.executor is Executor.HUMAN
+        return "awaiting_input" if human and self.step.state == "waiting" else _STATES[self.step.state]
+
+    @property
+    def max_tries(self) -> int:
+        """As in Airflow, the tries before the last clear count too."""
+        earlier = len(self.tries) - (self.tries[-1][1] if self.tries and self.step.started_ms else 0)
+        return earlier + self.node.retry.max_retries
+
+
+class Instances(Progress):
+    def __init__(self, graph: Graph) -> None:
+        super().__init__(graph)
+        self._items: dict[str, dict[int, Step]] = {}
+        self._tries: dict[tuple[str, int], list[tuple[int, int]]] = {}
+        self._successes: dict[tuple[str, int], int] = {}
+
+    def add(self, record: HistoryRecord) -> None:
+        super().add(record)
+        detail = json_values.decode(record.detail or "{}")
+        mapped = detail.get("role") == Role.ITEM and self.graph.nodes[record.node].each is not None
+        key = (record.node, record.index if mapped else UNMAPPED)
+        if record.type == Type.ATTEMPT_STARTED:
+            self._tries.setdefault(key, []).append((record.token, record.attempt))
+        elif record.type == Type.STEP_SUCCEEDED:
+            self._successes[key] = record.sequence
+        elif record.type == Type.STEP_STARTED and detail.get("role") == Role.BODY:
+            self._items.pop(record.node, None)
+        if mapped and record.type == Type.STEP_STARTED:
+            self._items.setdefault(record.node, {})[record.index] = Step("running", started_ms=record.time_ms)
+        elif mapped and (item := self._items.get(record.node, {}).get(record.index)) is not None:
+            item.holder = detail.get("holder", item.holder)
+            if error := detail.get("error"):
+                item.failure = Failure(error["code"], error["message"])
+            if record.type in _ENDS:
+                item.state, item.ended_ms = record.type.removeprefix("step."), record.time_ms
+
+    def of(self, run: Run) -> Iterator[Instance]:
+        for token in run.tokens.values():
+            if token.role is Role.ITEM and (item := self._items.get(token.node, {}).get(token.index)) is not None:
+                item.state, item.holder = _LIVE.get(token.status, "running"), token.holder
+        for node, step in self.steps(run):
+            items = self._items.get(node.id) if step.started_ms else None
+            for index, each in (items or {UNMAPPED: step}).items():
+                key = (node.id, index)
+                yield Instance(node, index, each, self._tries.get(key, []), self._successes.get(key, 0))

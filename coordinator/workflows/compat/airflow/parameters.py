@@ -1,0 +1,215 @@
+"""Reads query parameters and bodies as Airflow does, and filters, orders and pages the rows of small lists."""
+
+from __future__ import annotations
+
+import fnmatch
+import operator
+import re
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from cloudless.coordinator.rpc.gateway.foreign import Exchange
+from cloudless.coordinator.workflows.compat.airflow.refusals import Refusal, invalid, unsupported
+
+LIMIT_DEFAULT: Final = 50
+LIMIT_MAX: Final = 100  # a larger one is lowered to it, as in Airflow
+ORDERS_MAX: Final = 10
+VALUES_MAX: Final = 32  # of one parameter
+TEXT_CHARS_MAX: Final = 256
+ALL: Final = "~"
+
+Parser: TypeAlias = Callable[[str, str], Sequence[Any]]  # from a parameter's name and one of its values
+
+_BOOLEANS: Final = dict.fromkeys(("true", "1", "yes", "on"), True) | dict.fromkeys(("false", "0", "no", "off"), False)
+_is_integer = re.compile(r"[+-]?\d{1,9}", re.ASCII).fullmatch
+
+
+def text(_: str, value: str) -> list[str]:
+    return [value]
+
+
+def integer(name: str, value: str) -> list[int]:
+    if not _is_integer(value):
+        raise invalid("query", name, "int_parsing", "Input should be a valid integer, of at most 9 digits")
+    return [int(value)]
+
+
+def boolean(name: str, value: str) -> list[bool]:
+    if value.lower() not in _BOOLEANS:
+        raise invalid("query", name, "bool_parsing", "Input should be a valid boolean, unable to interpret input")
+    return [_BOOLEANS[value.lower()]]
+
+
+def seconds(name: str, value: str) -> list[int]:
+    try:
+        return [max(-(2**62), min(round(float(value) * 1000), 2**62))]
+    except (ValueError, OverflowError):
+        raise invalid("query", name, "float_parsing", "Input should be a valid number") from None
+
+
+def time_ms(where: str, name: str, value: str) -> int:
+    try:
+        found = datetime.fromisoformat(value)
+        return round((found if found.tzinfo else found.replace(tzinfo=UTC)).timestamp() * 1000)
+    except (ValueError, OverflowError):
+        raise invalid(where, name, "datetime_from_date_parsing", "Input should be a valid datetime or date") from None
+
+
+def instant(name: str, value: str) -> list[int]:
+    return [time_ms("query", name, value)]
+
+
+def one_of(*choices: str, none: bool = False) -> Parser:
+    def parse(name: str, value: str) -> list[str | None]:
+        if none and value in ("none", "no_status"):
+            return [None]
+        if value not in choices:
+            raise Refusal(422, f"Invalid value for {name}. Valid values are {', '.join(choices)}")
+        return [value]
+
+    return parse
+
+
+def _alternatives(_: str, value: str) -> list[str]:
+    return [""] if value == ALL else [term.strip() for term in value.split("|") if term.strip()] or [value]
+
+
+class Filter(NamedTuple):
+    field: str
+    operator: str
+    parse: Parser
+
+
+class Condition(NamedTuple):
+    """It holds if it does for any of its values."""
+
+    field: str
+    operator: str
+    values: list[Any]
+
+
+def equal(field: str, parse: Parser = text, *, name: str = "") -> dict[str, Filter]:
+    return {name or field: Filter(field, "eq", parse)}
+
+
+def ranges(*fields: str, parse: Parser = instant) -> dict[str, Filter]:
+    return {f"{field}_{end}": Filter(field, end, parse) for field in fields for end in ("gt", "gte", "lt", "lte")}
+
+
+def patterns(*fields: str) -> dict[str, Filter]:
+    kinds = {"pattern": "like", "prefix_pattern": "prefix"}
+    return {f"{field}_{name}": Filter(field, kind, _alternatives) for field in fields for name, kind in kinds.items()}
+
+
+def _like(value: str, pattern: str) -> bool:
+    glob = "".join({"%": "*", "_": "?"}.get(each, f"[{each}]" if each in "*?[" else each) for each in pattern)
+    return fnmatch.fnmatchcase(value.lower(), f"*{glob.lower()}*")  # unlike a plain regex, it does not backtrack
+
+
+_TESTS: Final[Mapping[str, Callable[[Any, Any], bool]]] = {
+    "gt": operator.gt,
+    "gte": operator.ge,
+    "lt": operator.lt,
+    "lte": operator.le,
+    "like": _like,
+    "prefix": str.startswith,
+}
+
+
+def _holds(condition: Condition, value: Any) -> bool:
+    if condition.operator == "eq":
+        return any(each in condition.values for each in (value if isinstance(value, list) else [value]))
+    return value is not None and any(_TESTS[condition.operator](value, each) for each in condition.values)
+
+
+def single(exchange: Exchange, name: str, parse: Parser, default: Any) -> Any:
+    return parse(name, exchange.query.getall(name)[-1])[0] if name in exchange.query else default
+
+
+@dataclass(frozen=True, slots=True)
+class Query:
+    conditions: list[Condition]
+    order: list[str]  # fields; a leading minus reverses one
+    limit: int
+    offset: int
+
+    def page(self, rows: Sequence[Mapping[str, Any]]) -> tuple[list[Mapping[str, Any]], int]:
+        """The page and the number of all matches. Ties keep their order, in the direction of the first field."""
+        found = [row for row in rows if all(_holds(each, row[each.field]) for each in self.conditions)]
+        if self.order[0].startswith("-"):
+            found.reverse()
+        for name in reversed(self.order):
+            field = name.removeprefix("-")
+            found.sort(key=lambda row: (row[field] is not None, row[field]), reverse=name != field)
+        return found[self.offset : self.offset + self.limit], len(found)
+
+
+@dataclass(frozen=True, slots=True)
+class Listing:
+    """The parameters of one list. `orders` are the values of `order_by`, the default first; `aliases` has the field of
+    those that are not its name."""
+
+    filters: Mapping[str, Filter]
+    orders: tuple[str, ...]
+    aliases: Mapping[str, str] | None = None
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        return ("limit", "offset", "order_by", *self.filters)
+
+    def read(self, exchange: Exchange) -> Query:
+        conditions = []
+        for name, (field, test, parse) in self.filters.items():
+            given = exchange.query.getall(name, [])
+            values = [each for value in (given if test == "eq" else given[-1:]) for each in parse(name, value)]
+            if len(values) > VALUES_MAX or any(len(value) > TEXT_CHARS_MAX for value in given):
+                raise unsupported("query", name, f"give at most {VALUES_MAX} values of {TEXT_CHARS_MAX} characters")
+            if values:
+                conditions.append(Condition(field, test, values))
+        limit, offset = _count(exchange, "limit", LIMIT_DEFAULT), _count(exchange, "offset", 0)
+        return Query(conditions, self.order(exchange), min(limit, LIMIT_MAX), offset)
+
+    def order(self, exchange: Exchange) -> list[str]:
+        names, order = exchange.query.getall("order_by", [self.orders[0]]), []
+        if len(names) > ORDERS_MAX:
+            raise Refusal(400, f"Ordering with more than {ORDERS_MAX} parameters is not allowed.")
+        for name in names:
+            if (bare := name.removeprefix("-")) not in self.orders:
+                raise Refusal(400, f"Ordering with '{bare}' is disallowed or the attribute does not exist on the model")
+            order.append(name.removesuffix(bare) + (self.aliases or {}).get(bare, bare))
+        return order
+
+
+def _count(exchange: Exchange, name: str, default: int) -> int:
+    if (value := int(single(exchange, name, integer, default))) < 0:
+        raise invalid("query", name, "greater_than_equal", "Input should be greater than or equal to 0")
+    return value
+
+
+_TYPE_NAMES: Final = {bool: "bool", str: "string", dict: "dict", list: "list"}
+
+
+async def body(
+    exchange: Exchange,
+    types: Mapping[str, type],
+    *,
+    required: Collection[str] = (),
+    fixed: Mapping[str, Any] | None = None,
+) -> dict[str, Any]:
+    """The fields of `types` that are not null. `fixed` has the fields that Airflow knows and this API supports with
+    only one value: clients send their defaults."""
+    given, fixed = await exchange.json(), fixed or {}
+    for name in required:
+        if name not in given:
+            raise invalid("body", name, "missing", "Field required")
+    for name, value in given.items():
+        if name not in types and name not in fixed:
+            raise invalid("body", name, "extra_forbidden", "Extra inputs are not permitted")
+        if value is not None and name in fixed and value != fixed[name]:
+            raise unsupported("body", name)
+        if name in types and not isinstance(value, types[name]) and (value is not None or name in required):
+            kind = _TYPE_NAMES[types[name]]
+            raise invalid("body", name, f"{kind}_type", f"Input should be a valid {kind}")
+    return {name: value for name, value in given.items() if name in types and value is not None}

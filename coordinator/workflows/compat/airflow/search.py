@@ -1,0 +1,118 @@
+"""Searches the table of runs by the fields of an Airflow DAG run."""
+
+from __future__ import annotations
+
+import re
+from typing import Any, Final, NamedTuple
+
+from cloudless.coordinator.tables.view import View
+from cloudless.coordinator.workflows.runs import tables
+from cloudless.coordinator.workflows.runs.commands import StoredRun
+from cloudless.errors import InvalidArgument
+
+LIMIT_MAX: Final = 200
+TERMS_MAX: Final = 100  # values of all conditions, and fields to order by
+TEXT_CHARS_MAX: Final = 256
+
+_TYPE: Final = (
+    "CASE WHEN cause IN ('schedule', 'timer') THEN 'scheduled' WHEN cause = 'backfill' THEN 'backfill' "
+    "WHEN cause = 'call' THEN 'operator_triggered' WHEN cause = 'message' THEN 'asset_triggered' ELSE 'manual' END"
+)
+_CREATED: Final = "strftime('%Y-%m-%dT%H:%M:%S+00:00', created_ms / 1000, 'unixepoch')"
+FIELDS: Final = {
+    "id": "created_ms",  # Airflow's ids follow creation; ours only on one coordinator
+    "dag_id": "workflow",
+    "run_id": f"CASE WHEN start_key != '' THEN start_key ELSE {_TYPE} || '__' || {_CREATED} || '_' || id END",
+    "run_type": _TYPE,
+    "state": "CASE phase WHEN 'Succeeded' THEN 'success' WHEN 'Cancelled' THEN 'failed' ELSE lower(phase) END",
+    "logical_date": "CASE WHEN date_ms != created_ms OR cause IN ('schedule', 'timer', 'backfill') THEN date_ms END",
+    "run_after": "CASE WHEN cause IN ('schedule', 'timer', 'backfill') THEN date_ms ELSE created_ms END",
+    "start_date": "nullif(started_ms, 0)",
+    "end_date": "nullif(ended_ms, 0)",
+    "updated_at": "max(created_ms, started_ms, ended_ms)",
+    "duration": "nullif(ended_ms, 0) - nullif(started_ms, 0)",
+    "dag_version": "generation",
+    "triggering_user_name": "actor",
+}
+_OPERATORS: Final = {
+    "eq": "({}) = ?",
+    "gt": "({}) > ?",
+    "gte": "({}) >= ?",
+    "lt": "({}) < ?",
+    "lte": "({}) <= ?",
+    "like": "({}) LIKE '%' || ? || '%'",
+    "prefix": "instr(({}), ?) = 1",
+}
+_SELECT: Final = "SELECT {}, {} FROM workflow_runs".format(  # noqa: S608  constants
+    ", ".join(FIELDS[name] for name in ("run_id", "run_type", "state", "logical_date")), ", ".join(tables.RUNS.columns)
+)
+_NUMBERED: Final = re.compile(r".*\+00:00_(\d{1,18})", re.ASCII)
+
+
+class Found(NamedTuple):
+    run_id: str
+    run_type: str
+    state: str
+    logical_date_ms: int | None
+    row: StoredRun
+
+
+def check(request: Any) -> None:
+    if not 0 <= request.limit <= LIMIT_MAX or request.offset < 0:
+        raise _bad(f"limit is 0 to {LIMIT_MAX}, and offset is not negative")
+    texts = [text for each in request.conditions for text in each.texts]
+    terms = len(texts) + sum(len(each.numbers) + 1 for each in request.conditions) + len(request.order_by)
+    if terms > TERMS_MAX or any(len(text) > TEXT_CHARS_MAX for text in texts):
+        raise _bad(f"a search has at most {TERMS_MAX} terms of {TEXT_CHARS_MAX} characters")
+    fields = {*(each.field for each in request.conditions), *(name.removeprefix("-") for name in request.order_by)}
+    if not fields <= FIELDS.keys() or any(each.operator not in _OPERATORS for each in request.conditions):
+        raise _bad(f"the fields are {', '.join(FIELDS)}; the operators are {', '.join(_OPERATORS)}")
+    if request.run_id and not request.workflow:
+        raise _bad("run_id needs a workflow")
+
+
+def _bad(cause: str) -> InvalidArgument:
+    return InvalidArgument(cause, reason="BadSearch")
+
+
+def search(view: View, namespace: str, request: Any) -> tuple[list[Found], int]:
+    """One page, and the number of all matches. `request` has passed `check`."""
+    clauses, values = ["namespace = ?", "cause != 'inference'"], [namespace]
+    if request.workflow:
+        clauses.append("workflow = ?")
+        values.append(request.workflow)
+    if request.run_id:
+        clauses.append("id = ?")
+        values.append(_id_of(view, namespace, request.workflow, request.run_id))
+    for each in request.conditions:
+        terms = [*each.texts, *each.numbers]
+        clauses.append(f"({' OR '.join([_OPERATORS[each.operator].format(FIELDS[each.field])] * len(terms)) or 0})")
+        values += terms
+    where, names = " AND ".join(clauses), list(request.order_by) or ["id"]
+    # As in Airflow, ties go by id, in the direction of the first field.
+    last = " DESC" if names[0].startswith("-") else ""
+    order = [FIELDS[name.removeprefix("-")] + (" DESC" if name.startswith("-") else "") for name in names]
+    order = list(dict.fromkeys([*order, f"created_ms{last}", f"id{last}"]))
+    statement = f"{_SELECT} WHERE {where} ORDER BY {', '.join(order)} LIMIT ? OFFSET ?"
+    rows = view.query(statement, (*values, request.limit, request.offset))
+    total = view.query(f"SELECT count(*) FROM workflow_runs WHERE {where}", values)  # noqa: S608  constants
+    return [Found(row[0], row[1], row[2], row[3], StoredRun(*row[4:])) for row in rows], total[0][0] if total else 0
+
+
+def _id_of(view: View, namespace: str, workflow: str, run_id: str) -> Any:
+    """A run's id in Airflow is its key. Without one, it ends in the run's number. 0: there is no such run."""
+    where = "SELECT id FROM workflow_runs WHERE namespace = ? AND workflow = ? AND"
+    rows = view.query(f"{where} start_key = ? LIMIT 1", (namespace, workflow, run_id))
+    if not rows and (numbered := _NUMBERED.fullmatch(run_id)):
+        rows = view.query(f"{where} id = ? AND {FIELDS['run_id']} = ?", (namespace, workflow, int(numbered[1]), run_id))
+    return rows[0][0] if rows else 0
+
+
+def last_run(view: View, namespace: str, workflow: str) -> tuple[str, int]:
+    """Its state and its start."""
+    rows = view.query(
+        f"SELECT {FIELDS['state']}, started_ms FROM workflow_runs WHERE namespace = ? AND workflow = ? "  # noqa: S608
+        "AND cause != 'inference' ORDER BY created_ms DESC LIMIT 1",
+        (namespace, workflow),
+    )
+    return (rows[0][0], rows[0][1]) if rows else ("", 0)

@@ -1,0 +1,187 @@
+"""The routes of task instances, with their logs and XComs."""
+
+from __future__ import annotations
+
+import json
+from contextlib import aclosing
+from typing import Any, Final
+
+from cloudless.api.v1 import airflow_pb2, step_job_pb2
+from cloudless.coordinator.rpc.gateway.foreign import Exchange, Reply
+from cloudless.coordinator.workflows.compat.airflow import dag_runs, parameters, views
+from cloudless.coordinator.workflows.compat.airflow.dags import call
+from cloudless.coordinator.workflows.compat.airflow.instances import UNMAPPED
+from cloudless.coordinator.workflows.compat.airflow.parameters import (
+    ALL,
+    Listing,
+    equal,
+    integer,
+    one_of,
+    patterns,
+    ranges,
+)
+from cloudless.coordinator.workflows.compat.airflow.refusals import Refusal, invalid, unsupported
+from cloudless.core.workflow import json_values
+
+XCOM_KEY: Final = "return_value"
+NDJSON: Final = "application/x-ndjson"
+LOG_LINES_MAX: Final = 50_000  # the last ones
+LOG_BYTES_MAX: Final = 8 * 2**20
+ROWS_MAX: Final = 50_000  # that one list looks at
+
+_STATES: Final = (
+    *("removed", "scheduled", "queued", "running", "success", "restarting", "failed", "up_for_retry"),
+    *("up_for_reschedule", "upstream_failed", "skipped", "deferred", "awaiting_input"),
+)
+_OF_RUN: Final = ("run_after", "logical_date", "dag_id", "run_id", "dag_version")
+INSTANCES: Final = Listing(
+    equal("state", one_of(*_STATES, none=True))
+    | equal("task_id")
+    | equal("operator")
+    | equal("try_number", integer)
+    | equal("map_index", integer)
+    | equal("dag_version", integer, name="version_number")
+    | ranges("run_after", "logical_date", "start_date", "end_date")
+    | ranges("duration", parse=parameters.seconds)
+    | patterns("task_display_name", "dag_id", "run_id"),
+    (
+        "map_index",
+        "id",
+        "state",
+        "duration",
+        "start_date",
+        "end_date",
+        "try_number",
+        "logical_date",
+        "run_after",
+        "operator",
+    ),
+)
+XCOMS: Final = Listing(
+    equal("key", name="xcom_key"), ("key", "dag_id", "run_id", "task_id", "map_index", "timestamp", "run_after")
+)
+
+
+async def instances_of(exchange: Exchange, found: Any, **fields: Any) -> list[Any]:
+    request = airflow_pb2.ListTaskInstancesRequest(run=found.run.id, **fields)
+    return list((await call(exchange, "AirflowService/ListTaskInstances", request)).instances)
+
+
+async def list_instances(exchange: Exchange) -> Reply:
+    query = INSTANCES.read(exchange)
+    if exchange.variables["dag_run_id"] == ALL:
+        runs = await dag_runs.several(exchange, [each for each in query.conditions if each.field in _OF_RUN])
+    else:
+        runs = [await dag_runs.one(exchange)]
+    rows: list[dict[str, Any]] = []
+    for found in runs:
+        rows += [_row(found, each, len(rows) + at) for at, each in enumerate(await instances_of(exchange, found))]
+        if len(rows) > ROWS_MAX:
+            raise Refusal(400, f"The runs have more than {ROWS_MAX} task instances; narrow the dates")
+    page, total = query.page(rows)
+    listed = [views.instance(*row["of"]) for row in page]
+    return Reply({"task_instances": listed, "total_entries": total, **views.NO_CURSORS})
+
+
+def _row(found: Any, each: Any, position: int) -> dict[str, Any]:
+    return {
+        "of": (found, each),
+        "id": position,
+        "dag_id": found.run.workflow,
+        "run_id": found.run_id,
+        "dag_version": found.run.generation,
+        "run_after": views.run_after_ms(found),
+        "logical_date": views.logical_date_ms(found),
+        "task_id": each.step,
+        "task_display_name": each.name or each.step,
+        "operator": each.type,
+        "state": each.state or None,
+        "try_number": each.try_number,
+        "map_index": each.map_index,
+        "start_date": each.started_ms or None,
+        "end_date": each.ended_ms or None,
+        "duration": views.duration_ms(each),
+    }
+
+
+async def _instance(exchange: Exchange) -> tuple[Any, Any]:
+    """The run, and the instance of the path and of the parameter `map_index`."""
+    index, step = parameters.single(exchange, "map_index", integer, UNMAPPED), exchange.variables["task_id"]
+    found = await dag_runs.one(exchange)
+    for each in await instances_of(exchange, found, step=step, map_index=index):
+        return found, each
+    if index == UNMAPPED and await instances_of(exchange, found, step=step, map_index=0):
+        raise Refusal(404, "Task instance is mapped, add the map_index value to the URL")
+    names = f"dag_id: `{found.run.workflow}`, run_id: `{found.run_id}` and task_id: `{step[:250]}`"
+    raise Refusal(404, f"The Task Instance with {names} was not found")
+
+
+async def get_instance(exchange: Exchange) -> Reply:
+    return Reply(views.instance(*await _instance(exchange)))
+
+
+async def get_log(exchange: Exchange) -> Reply:
+    parameters.single(exchange, "full_content", parameters.boolean, False)  # an answer is never one part of several
+    text = exchange.variables["try_number"]
+    if not (text.isascii() and text.isdigit() and len(text) < 10):
+        raise invalid("path", "try_number", "int_parsing", "Input should be a valid integer")
+    found, each = await _instance(exchange)
+    number = int(text)
+    if number > each.try_number or (each.try_number and not number):
+        raise Refusal(404, "TaskInstance not found")
+    if not number:
+        lines = [f"Task did not run; its state is {each.state or 'none'}."]
+    elif each.job and each.tries:
+        lines = await _job_log(exchange, found, each.tries[number - 1])
+    else:
+        lines = [f"This is a step of type {each.type}; only jobs have a log."]
+    if each.error and number == each.try_number:
+        lines.append(each.error)
+    content = [{"event": line} for line in lines]
+    if exchange.headers.get("Accept", "").startswith(NDJSON):
+        return Reply("".join(json.dumps(line) + "\n" for line in content).encode(), content_type=NDJSON)
+    return Reply({"content": content, "continuation_token": None})
+
+
+async def _job_log(exchange: Exchange, found: Any, wanted: Any) -> list[str]:
+    request = step_job_pb2.GetStepLogsRequest(
+        namespace=exchange.namespace,
+        run=found.run.id,
+        token=wanted.token,
+        attempt=wanted.attempt,
+        tail_lines=LOG_LINES_MAX,
+    )
+    data, notes, cut = bytearray(), [], False
+    async with aclosing(exchange.stream("StepJobService/GetStepLogs", request)) as pieces:
+        async for piece in pieces:
+            notes += [piece.note] if piece.note else []
+            data += piece.data
+            cut = cut or len(data) > LOG_BYTES_MAX
+            del data[:-LOG_BYTES_MAX]
+    lines = data.decode(errors="replace").removesuffix("\n").split("\n") if data else []
+    if cut or len(lines) >= LOG_LINES_MAX:
+        notes.append(f"Only the end of the log is shown; see: cloudlessctl logs run/{found.run.id}")
+    return [*notes, *lines[-LOG_LINES_MAX:]]
+
+
+def _has_xcom(each: Any) -> bool:
+    return each.output_json not in ("", json_values.NULL)
+
+
+async def list_xcoms(exchange: Exchange) -> Reply:
+    query, step = XCOMS.read(exchange), exchange.variables["task_id"]
+    if step == ALL:
+        raise unsupported("path", "task_id", "name one task")
+    found, each = await _instance(exchange)
+    page, total = query.page([views.xcom(found, each, XCOM_KEY)] if _has_xcom(each) else [])
+    return Reply({"xcom_entries": page, "total_entries": total})
+
+
+async def get_xcom(exchange: Exchange) -> Reply:
+    parameters.single(exchange, "deserialize", parameters.boolean, False)  # JSON is its own deserialized form
+    as_text, key = parameters.single(exchange, "stringify", parameters.boolean, False), exchange.variables["xcom_key"]
+    found, each = await _instance(exchange)
+    if key != XCOM_KEY or not _has_xcom(each):
+        raise Refusal(404, f"XCom entry with key: `{key[:250]}` not found")
+    value = json_values.decode(each.output_json)
+    return Reply({**views.xcom(found, each, key), "value": str(value) if as_text else value})

@@ -1,0 +1,1 @@
+"""The Workflow kind: storage and API. Its runs are in `workflows.runs`."""

@@ -1,0 +1,100 @@
+"""Turns a put request into its command: compiles the spec, and asks the policies about its job steps."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from typing import Any
+
+from cloudless import work_pool
+from cloudless.api.v1 import convert, workflow_pb2
+from cloudless.coordinator.access.core.policy.admission import Denied
+from cloudless.coordinator.core.commands import PutWorkload
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.rpc.access import namespace_or_default
+from cloudless.coordinator.rpc.backend import Backend, refuse_violations
+from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.rpc.request_reading import check_parts
+from cloudless.coordinator.rpc.services.admission import Admissions, role_in
+from cloudless.coordinator.workflows.definitions.state import PutWorkflow, StoredWorkflow
+from cloudless.coordinator.workflows.jobs.jobs import WORKFLOW_LABEL
+from cloudless.core import defaults, step_jobs
+from cloudless.core.quick import replace
+from cloudless.core.service import Service
+from cloudless.core.spec import Metadata
+from cloudless.core.workflow import graph, limits
+from cloudless.errors import AlreadyExists, InvalidArgument, PermissionDenied
+from cloudless.resources.workflow.bpmn.names import workflow_name
+from cloudless.resources.workflow.job_steps import walk
+from cloudless.resources.workflow.model import WorkflowSpec
+
+
+class Preparation:
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self._admissions = Admissions(backend)
+
+    async def command(self, request: Any) -> tuple[PutWorkflow, list[str]]:
+        """The command, and warnings for the author. Raises InvalidArgument and PermissionDenied."""
+        if (size := request.spec.ByteSize()) > limits.DEFINITION_BYTES_MAX:
+            raise InvalidArgument(
+                f"the workflow has {size:,} bytes; the limit is {limits.DEFINITION_BYTES_MAX // 2**20} MiB",
+                reason="DefinitionTooLarge",
+                remedy="split it into workflows that call each other",
+            )
+        namespace = namespace_or_default(request.metadata.namespace)
+        put, spec, warnings = await work_pool.run(namespace, _compiled, request, size_bytes=size)
+        _refuse_other_process(self._backend.state, put.metadata, spec)
+        await self._admit(put.metadata, spec)
+        put = replace(put, author_role=role_in(current().caller, put.metadata.namespace))
+        return put, [*warnings, *_missing(self._backend.state, put.metadata.namespace, spec)]
+
+    async def _admit(self, metadata: Metadata, spec: WorkflowSpec) -> None:
+        """An early answer for the author. Each attempt is admitted again, with its values and the policies of then."""
+        for path, node, step in walk(spec.steps):
+            if step.job is not None:
+                job = Metadata(f"{metadata.name[:50]}-step", metadata.namespace, {WORKFLOW_LABEL: metadata.name})
+                put = PutWorkload(job, step_jobs.job_of(step.job, step.timeout_ms))
+                try:
+                    await self._admissions.decided(self._backend.state, put, metadata.namespace)
+                except Denied as denial:
+                    message = f"{path}.job: step {node}: {denial.message}"
+                    raise PermissionDenied(message, reason=denial.reason, remedy=denial.remedy) from None
+                await asyncio.sleep(0)
+
+
+def _compiled(request: Any) -> tuple[PutWorkflow, WorkflowSpec, tuple[str, ...]]:
+    from cloudless.resources.workflow.compiler import compile_workflow  # a fabric without workflows never loads it
+
+    check_parts(request)
+    metadata = defaults.metadata_of(convert.from_proto(request.metadata, Metadata))
+    spec = convert.from_proto(request.spec, WorkflowSpec)
+    compiled = compile_workflow(metadata, spec)
+    refuse_violations(compiled.violations)
+    assert compiled.definition is not None
+    expected = request.expected_revision if request.HasField("expected_revision") else None
+    put = PutWorkflow(
+        metadata, convert.encode(spec, workflow_pb2.WorkflowSpec), expected, graph.encode(compiled.definition)
+    )
+    return put, spec, compiled.warnings
+
+
+def _refuse_other_process(state: State, metadata: Metadata, spec: WorkflowSpec) -> None:
+    """Two process ids may give the same name. One must not replace the other unnoticed."""
+    stored = state.table(StoredWorkflow).get((metadata.namespace, metadata.name))
+    if stored is None or spec.bpmn is None:
+        return
+    old, new = workflow_pb2.WorkflowSpec.FromString(stored.spec).bpmn.process_id, spec.bpmn.process_id
+    if old != new and workflow_name(old) == workflow_name(new) == metadata.name:
+        raise AlreadyExists(
+            f"workflow {metadata.namespace}/{metadata.name} is the process {old}, not {new}",
+            reason="ProcessIdConflict",
+            remedy="change the id of the new process, or delete the workflow first",
+        )
+
+
+def _missing(state: State, namespace: str, spec: WorkflowSpec) -> Iterator[str]:
+    declared = {"mock", *(provider.name for provider in spec.providers)}
+    for name in sorted({step.ai.provider for _, _, step in walk(spec.steps) if step.ai} - declared):
+        if (namespace, name) not in state.table(Service):
+            yield f"provider {name!r} is not in spec.providers, and namespace {namespace} has no service of that name"

@@ -1,0 +1,74 @@
+"""StepJobService: the logs of attempts for users; inputs, results and logs for the nodes that run them."""
+
+# ruff: noqa: N802 (gRPC names the handlers)
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from typing import Any, Final
+
+from cloudless.api.v1 import step_job_pb2 as pb
+from cloudless.api.v1.convert import from_proto
+from cloudless.coordinator.rpc.access import AGENT, in_namespace, operate
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
+from cloudless.coordinator.workflows.jobs import jobs, logs, reports
+from cloudless.coordinator.workflows.jobs.results import StepResult, attempt_on
+from cloudless.coordinator.workflows.jobs.state import StepLog
+from cloudless.coordinator.workflows.runs.engine import engine_of
+from cloudless.errors import FailedPrecondition
+
+
+class StepJobs:
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+
+    async def GetStepLogs(self, request: Any, context: Any) -> AsyncIterator[Any]:
+        async for response in logs.step_logs(self._backend, request):
+            yield response
+
+    async def GetStepInput(self, request: Any, context: Any) -> Any:
+        node_id = await self._node(request)
+        replica, step = attempt_on(self._backend.state, node_id, request.replica_id)
+        live = engine_of(self._backend).live(replica.namespace, step.run)
+        token = None if live is None else live[1].tokens.get(step.token)
+        if live is None or token is None or token.attempt != step.attempt:
+            raise FailedPrecondition("the attempt has ended", reason="AttemptEnded")
+        return pb.GetStepInputResponse(input=jobs.step_input(live[1], token))
+
+    async def ReportStepResult(self, request: Any, context: Any) -> Any:
+        await reports.report(engine_of(self._backend), await self._node(request), from_proto(request, StepResult))
+        return pb.ReportStepResultResponse()
+
+    async def SaveStepLogs(self, request: Any, context: Any) -> Any:
+        node_id, sent = await self._node(request), [from_proto(each, StepLog) for each in request.logs]
+        await self._backend.write(reports.logs_entry(self._backend.state, node_id, request.replica_id, sent))
+        return pb.SaveStepLogsResponse()
+
+    async def _node(self, request: Any) -> str:
+        """The caller, once this coordinator knows of its replica: a node takes NotFound as final."""
+        node_id, replica = current().caller.name, self._backend.state.replicas.get(request.replica_id)
+        if replica is None or replica.node_id != node_id:
+            await self._backend.store.read_barrier()
+        return node_id
+
+
+SERVICERS: Final = (
+    Servicer(
+        pb.DESCRIPTOR.services_by_name["StepJobService"],
+        StepJobs,
+        (
+            Method(
+                "GetStepLogs",
+                operate(in_namespace),
+                READ,
+                "GET /v1/executions/{run}/logs",
+                http_content_type="text/plain; charset=utf-8",
+            ),
+            Method("GetStepInput", AGENT, READ, None, own_barrier=True),
+            Method("ReportStepResult", AGENT, WRITE, None, audit=Audit.DENIALS),
+            Method("SaveStepLogs", AGENT, WRITE, None, audit=Audit.DENIALS),
+        ),
+    ),
+)

@@ -1,0 +1,196 @@
+"""The leader's loop that keeps one job for each running attempt of a `job` step, and no other.
+
+It is level-triggered: a change only marks a run, whose plan is then made from the current state. Nodes send results
+to `reports`, so this loop is not on the path from a result to its run.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+from collections import Counter, OrderedDict
+from collections.abc import Collection
+from typing import Final
+
+import structlog
+
+from cloudless.coordinator.access.core.quotas import limits, writes
+from cloudless.coordinator.core.commands import DeleteWorkload
+from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
+from cloudless.coordinator.core.state import State, WorkloadKey
+from cloudless.coordinator.store.watch import Watch
+from cloudless.coordinator.workflows.jobs import jobs, plan
+from cloudless.coordinator.workflows.jobs.reports import end_attempt
+from cloudless.coordinator.workflows.runs.committer import ACTOR
+from cloudless.coordinator.workflows.runs.decoding import graph_of
+from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.index import JOB, Entry
+from cloudless.core import shares
+from cloudless.core.workflow import events, json_values
+from cloudless.core.workflow.run import Failure
+from cloudless.errors import CloudlessError, Compacted, InvalidArgument, NotFound, PermissionDenied, WatchLagged
+
+log = structlog.get_logger(__name__)
+
+IN_FLIGHT_MAX: Final = 64
+RETRY_S: Final = 1.0
+_REFUSED: Final = ("QuotaNeedsLimit", "HostPortInUse")  # by the log, for as long as the job's spec is what it is
+
+RunKey = tuple[str, int]
+
+
+class StepJobController:
+    def __init__(self, engine: Engine) -> None:
+        self._engine, self._store = engine, engine.store
+        self._wake = asyncio.Event()
+        self._term: int | None = None  # in which the following were read from the state
+        self._jobs: dict[RunKey, dict[str, None]] = {}  # names
+        self._runs: dict[WorkloadKey, RunKey] = {}
+        self._dirty = shares.FairQueue[RunKey]()
+        self._over_quota: dict[str, OrderedDict[RunKey, None]] = {}  # by namespace: runs that wait to create a job
+        self._busy: dict[WorkloadKey, plan.Action] = {}
+        self._watch: Watch[State] | None = None  # open only while there is work, so that other fabrics pay nothing
+        self._in_doubt = False  # a failed proposal may still create a job, so the watch stays open
+        engine.index.on_run.append(self._on_run)
+
+    def _on_run(self, namespace: str, run_id: int, added: Collection[Entry]) -> None:
+        key = (namespace, run_id)
+        if self._term is not None and (key in self._jobs or any(bucket == (JOB,) for bucket, _ in added)):
+            self._dirty.add(namespace, key)
+            self._wake.set()
+
+    async def run(self) -> None:
+        self._store.on_leadership(lambda _: self._wake.set())
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                while True:
+                    await self._engine.index.settle()
+                    self._wake.clear()
+                    self._catch_up()
+                    self._start(tasks)
+                    await self._wait()
+        finally:
+            self._close_watch()
+
+    async def _wait(self) -> None:
+        if not (self._jobs or self._busy or self._over_quota or self._in_doubt):
+            self._close_watch()
+        if self._watch is None:
+            await self._wake.wait()
+            return
+        changed = asyncio.ensure_future(self._watch.wait())
+        changed.add_done_callback(lambda done: None if done.cancelled() else self._wake.set())
+        try:
+            await self._wake.wait()
+        finally:
+            if not changed.cancel():
+                changed.exception()  # `_catch_up` gets it again
+
+    def _close_watch(self) -> None:
+        if self._watch is not None:
+            self._watch.close()
+            self._watch = None
+
+    def _catch_up(self) -> None:
+        """Brings `_jobs` up to the current state."""
+        state = self._store.snapshot.state
+        if self._store.leading and self._term == self._store.term:
+            self._watch = self._watch or self._store.watch()
+            with contextlib.suppress(Compacted, WatchLagged):
+                while (batch := self._watch.ready()) is not None:
+                    for change in (each for each in batch.changes if each.kind == "workload"):
+                        self._note_workload(state, (change.namespace, change.key))
+                return
+        self._close_watch()
+        for each in (self._jobs, self._runs, self._dirty, self._over_quota):
+            each.clear()
+        self._term = self._store.term if self._store.leading else None
+        if self._term is not None:
+            self._watch = self._store.watch()
+            for key in sorted(key for key, record in state.workloads.items() if record.spec.step is not None):
+                self._note_workload(state, key)
+            for namespace, run_id, _ in self._engine.index.members((JOB,)):
+                self._dirty.add(namespace, (namespace, run_id))
+
+    def _note_workload(self, state: State, key: WorkloadKey) -> None:
+        if (run := self._runs.pop(key, None)) is not None:
+            self._dirty.add(key[0], run)
+            del self._jobs[run][key[1]]
+            if not self._jobs[run]:
+                del self._jobs[run]
+        if (record := state.workloads.get(key)) is not None and record.spec.step is not None:
+            run = self._runs[key] = (key[0], record.spec.step.run)
+            self._dirty.add(key[0], run)
+            self._jobs.setdefault(run, {})[key[1]] = None
+
+    def _start(self, tasks: asyncio.TaskGroup) -> None:
+        """Begins actions within each namespace's share of the slots. Runs that have waited for a quota come first."""
+        state = self._store.snapshot.state
+        creating = Counter(key[0] for key, action in self._busy.items() if isinstance(action, plan.Create))
+        left = functools.cache(lambda namespace: limits.workloads_left(state, namespace))
+
+        busy = Counter(key[0] for key in self._busy)
+        has_slot = functools.partial(shares.has_room, IN_FLIGHT_MAX, busy)
+
+        def has_room(namespace: str) -> bool:
+            return (allowed := left(namespace)) is None or creating[namespace] < allowed
+
+        def begin(key: RunKey) -> None:
+            namespace, found = key[0], self._engine.live(*key)
+            live = None if found is None else (graph_of(found[0]), found[1])
+            for action in plan.plan(state, namespace, live, self._jobs.get(key, ())):
+                if not has_slot(namespace):
+                    self._dirty.add(namespace, key)
+                    return
+                if (namespace, action.name) in self._busy:
+                    continue
+                if isinstance(action, plan.Create) and not has_room(namespace):
+                    self._over_quota.setdefault(namespace, OrderedDict())[key] = None
+                    continue
+                creating[namespace] += isinstance(action, plan.Create)
+                self._busy[namespace, action.name] = action
+                busy[namespace] += 1
+                tasks.create_task(self._work(key, action, self._store.term))
+
+        for namespace, waiting in list(self._over_quota.items()):
+            while waiting and has_room(namespace) and has_slot(namespace):
+                begin(waiting.popitem(last=False)[0])
+            if not waiting:
+                del self._over_quota[namespace]
+        while run := self._dirty.pop_if(has_slot):
+            begin(run)
+
+    async def _work(self, key: RunKey, action: plan.Action, term: int) -> None:
+        try:
+            match action:
+                case plan.Create():
+                    await self._create(key, action, term)
+                case plan.GiveUp():
+                    await end_attempt(self._engine, *key, action.event)
+                case plan.Remove():
+                    with contextlib.suppress(NotFound):
+                        await self._store.propose(DeleteWorkload(key[0], action.name), actor=ACTOR, term=term)
+        except CloudlessError as error:
+            if error.reason not in (DECIDED_BEFORE, writes.REASON):
+                log.warning("workflows.job_delayed", job=action.name, reason=error.reason, cause=error.message)
+            self._in_doubt |= error.retryable
+            await asyncio.sleep(RETRY_S)
+        finally:
+            del self._busy[key[0], action.name]
+            self._dirty.add(key[0], key)
+            self._wake.set()
+
+    async def _create(self, key: RunKey, action: plan.Create, term: int) -> None:
+        store, token, found = self._store, action.token, self._engine.live(*key)
+        if found is None or found[1].tokens.get(token.id) != token:
+            return
+        try:
+            put = jobs.put_job(store.snapshot.state, *found, token, now_ms=store.now_ms())
+            await store.propose(put, actor=ACTOR, term=term)
+        except CloudlessError as error:
+            if not isinstance(error, InvalidArgument | PermissionDenied) and error.reason not in _REFUSED:
+                raise
+            failure = Failure(error.reason, "; ".join(filter(None, (error.message, error.remedy))))
+            info = json_values.encode({"job": action.name})
+            await end_attempt(self._engine, *key, events.Fail(token.id, token.attempt, failure, info=info))

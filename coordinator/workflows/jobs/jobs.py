@@ -1,0 +1,112 @@
+"""Builds the job of an attempt. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from functools import lru_cache, partial
+from typing import Final
+
+from cloudless.api.v1 import spec_pb2, workflow_pb2
+from cloudless.api.v1.convert import decode, encode
+from cloudless.coordinator.access.core.policy.admission import admitted
+from cloudless.coordinator.core.commands import PutWorkload
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workflows.core.records import WorkflowVersion
+from cloudless.core import step_jobs, validation
+from cloudless.core.quick import replace
+from cloudless.core.spec import Container, Metadata, StepAttempt, Substitution, WorkloadSpec, all_containers
+from cloudless.core.workflow import json_values
+from cloudless.core.workflow.run import Run, Token, task_input
+from cloudless.errors import InvalidArgument
+from cloudless.request_size import WORKLOAD_BYTES_MAX
+from cloudless.resources.workflow import job_steps
+from cloudless.resources.workflow.model import WorkflowSpec
+
+WORKFLOW_LABEL: Final = "cloudless.dev/workflow"
+RUN_LABEL: Final = "cloudless.dev/run"
+_NAME_LENGTH_MAX: Final = 52  # leaves room for the suffix of a replica's id
+
+
+def job_name(workflow: str, node: str, *, run: int, token: int, attempt: int) -> str:
+    """The numbers at its end make it unique."""
+    numbers = f"{run}-{token}-{attempt}"
+    words = re.sub(r"[^a-z0-9]+", "-", f"{workflow[:20]}-{node}".lower())
+    return f"{words[: _NAME_LENGTH_MAX - len(numbers) - 1].strip('-')}-{numbers}"
+
+
+def name_of(run: Run, token: Token) -> str:
+    return job_name(run.header.origin.workflow, token.node, run=run.id, token=token.id, attempt=token.attempt)
+
+
+def put_job(state: State, version: WorkflowVersion, run: Run, token: Token, *, now_ms: int) -> PutWorkload:
+    """The command that creates the job, admitted for the workflow's author. Raises InvalidArgument (InvalidJob) if the
+    run's values make it invalid, and PermissionDenied (PolicyDenied)."""
+    workflow = _workflow_spec(version.spec)
+    step, values = job_steps.find_step(workflow, token.node), json_values.decode(task_input(run, token))
+    assert step.job is not None, "only a job step has the executor JOB"
+    filled = job_steps.filled(step.job, values)
+    spec = step_jobs.job_of(_with_plain_arguments(step.job, filled), step.timeout_ms)
+    _check(spec)
+    attempt = StepAttempt(
+        run=run.id,
+        token=token.id,
+        attempt=token.attempt,
+        key=run.step_key(token),
+        has_input=values["input"] is not None,
+        bucket=workflow.bucket,
+        prefix=f"{version.name}/{run.id}/{token.node}/{token.visit}/" if workflow.bucket else "",
+        verbatim=tuple(_filled_variables(step.job, filled)),
+    )
+    labels = {WORKFLOW_LABEL: version.name, RUN_LABEL: str(run.id)}
+    put = PutWorkload(Metadata(name_of(run, token), version.namespace, labels), replace(spec, step=attempt), 0)
+    return admitted(state, put, version.author, lambda: version.author_role, lambda: now_ms)
+
+
+def step_input(run: Run, token: Token) -> str:
+    return json_values.encode(json_values.decode(task_input(run, token))["input"])
+
+
+_workflow_spec: Final = lru_cache(64)(partial(decode, cls=WorkflowSpec, message_type=workflow_pb2.WorkflowSpec))
+
+
+def _check(spec: WorkloadSpec) -> None:
+    if (size_bytes := len(encode(spec, spec_pb2.WorkloadSpec))) > WORKLOAD_BYTES_MAX:
+        raise InvalidArgument(
+            f"with the run's values the job has {size_bytes:,} bytes; the limit is {WORKLOAD_BYTES_MAX // 1024} KiB",
+            reason="InvalidJob",
+            remedy="pass large values as the step's input",
+        )
+    for violation in validation.validate_spec(spec):
+        where = violation.path.replace("spec", "job", 1)
+        raise InvalidArgument(f"{where}: {violation.message}", reason="InvalidJob", remedy=violation.remedy)
+
+
+def _filled_variables(written: WorkloadSpec, filled: WorkloadSpec) -> Iterator[str]:
+    """A value of the run must not be able to name a secret variable with $(NAME)."""
+    for before, after in zip(all_containers(written), all_containers(filled), strict=True):
+        yield from (f"{after.name}/{new.name}" for old, new in zip(before.env, after.env, strict=True) if old != new)
+
+
+def _with_plain_arguments(written: WorkloadSpec, filled: WorkloadSpec) -> WorkloadSpec:
+    """The same for arguments, which only `substitution: Kubernetes` expands."""
+    return replace(
+        filled,
+        containers=tuple(map(_escaped, written.containers, filled.containers)),
+        init_containers=tuple(map(_escaped, written.init_containers, filled.init_containers)),
+    )
+
+
+def _escaped(written: Container, filled: Container) -> Container:
+    if filled.substitution is not Substitution.KUBERNETES:
+        return filled
+
+    def word(old: str, new: str) -> str:
+        return new if new == old else new.replace("$", "$$")
+
+    return replace(
+        filled,
+        process=tuple(map(word, written.process, filled.process)),
+        command=tuple(map(word, written.command, filled.command)),
+        args=tuple(map(word, written.args, filled.args)),
+    )

@@ -1,0 +1,55 @@
+"""Takes what nodes report about the attempts that they ran."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from prometheus_client import Counter
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workflows.jobs.results import StepResult, attempt_on, event_of
+from cloudless.coordinator.workflows.jobs.state import RecordStepLogs, StepLog
+from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.core import step_jobs
+from cloudless.core.quick import replace
+from cloudless.core.workflow import events
+from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
+
+JOBS = Counter("cloudless_workflow_jobs_total", "Attempts of job steps that have ended, by result.", ["result"])
+_RESULTS: Final = {events.Complete: "succeeded", events.Fail: "failed", events.Lose: "lost"}
+_ENDED: Final = ("RunNotLive", "TaskNotFound", "AttemptEnded")
+
+
+async def report(engine: Engine, node_id: str, result: StepResult) -> None:
+    """Repeatable. Raises NotFound (StepNotAssigned) once the job is gone."""
+    replica, step = attempt_on(engine.store.snapshot.state, node_id, result.replica_id)
+    await end_attempt(engine, replica.namespace, step.run, event_of(replica, step, result))
+
+
+async def end_attempt(engine: Engine, namespace: str, run_id: int, event: events.Event) -> None:
+    """Does nothing if the attempt has ended already."""
+    try:
+        await engine.send(namespace, run_id, event)
+    except (NotFound, FailedPrecondition) as error:
+        if error.reason not in _ENDED:
+            raise
+    else:
+        JOBS.labels(_RESULTS[type(event)]).inc()
+
+
+def logs_entry(state: State, node_id: str, replica_id: str, logs: Sequence[StepLog]) -> RecordStepLogs:
+    """Raises NotFound (StepNotAssigned), InvalidArgument."""
+    replica, step = attempt_on(state, node_id, replica_id)
+    spec = state.spec_of(replica)
+    assert spec is not None
+    if [log.container for log in logs] != step_jobs.logged_containers(spec):
+        raise InvalidArgument("the logs are not those of the replica's containers", reason="BadReport")
+    if any(len(log.tail) > step_jobs.tail_bytes(len(logs)) or log.omitted_bytes < 0 for log in logs):
+        raise InvalidArgument("the end of a log is longer than the limit", reason="BadReport")
+
+    def located(log: StepLog) -> StepLog:
+        stored = log.url and step.bucket
+        return replace(log, url=f"s3://{step.bucket}/{step_jobs.log_key(step, log.container)}" if stored else "")
+
+    return RecordStepLogs(step.run, step.token, step.attempt, node_id, replica_id, tuple(map(located, logs)))

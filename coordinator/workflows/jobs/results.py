@@ -1,0 +1,85 @@
+"""Turns a node's report on an attempt into an event of its run. Pure. A node is not trusted."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workloads.core.records.runs import ENDED, ended_by_device
+from cloudless.core import step_jobs
+from cloudless.core.model import Replica, ReplicaPhase, ReplicaStatus
+from cloudless.core.quick import quick_frozen
+from cloudless.core.spec import StepAttempt
+from cloudless.core.workflow import events, json_values
+from cloudless.core.workflow.run import Failure
+from cloudless.errors import InvalidArgument, NotFound
+
+_JOB_FAILED: Final = "JobFailed"
+
+
+@quick_frozen
+class StepResult:
+    """Field for field `ReportStepResultRequest`."""
+
+    replica_id: str = ""
+    status: ReplicaStatus = ReplicaStatus()
+    output: str = ""
+    problem: str = ""
+    problem_message: str = ""
+    files: int = 0
+
+
+def attempt_on(state: State, node_id: str, replica_id: str) -> tuple[Replica, StepAttempt]:
+    """Raises NotFound unless the replica is on this node and runs a step."""
+    replica = state.replicas.get(replica_id)
+    spec = state.spec_of(replica) if replica is not None and replica.node_id == node_id else None
+    if replica is None or spec is None or spec.step is None:
+        raise NotFound(f"replica {replica_id[:80]!r} runs no workflow step on this node", reason="StepNotAssigned")
+    return replica, spec.step
+
+
+def event_of(replica: Replica, step: StepAttempt, result: StepResult) -> events.Complete | events.Fail | events.Lose:
+    """Raises InvalidArgument if the replica has not ended."""
+    status = result.status
+    if status.phase not in ENDED:
+        raise InvalidArgument("only a replica that has ended has a result", reason="BadReport")
+    failed = next((each for each in status.containers if each.exit_code and each.reason == status.reason), None)
+    facts: dict[str, Any] = {"job": replica.workload, "node": replica.node_id}
+    if failed is not None or status.phase is ReplicaPhase.SUCCEEDED:
+        facts["exitCode"] = failed.exit_code if failed else 0
+    if result.files > 0 and step.bucket:
+        facts["files"] = f"s3://{step.bucket}/{step_jobs.files_prefix(step)}"
+    info, attempt = json_values.encode(facts), (step.token, step.attempt)
+    detail = f": {status.message}" if status.message else ""
+    if ended_by_device(status):
+        return events.Lose(*attempt, f"node {replica.node_id} stopped it: {status.reason}{detail}", info)
+    output, problem = _output(result)
+    if status.phase is ReplicaPhase.SUCCEEDED and problem is None:
+        return events.Complete(*attempt, output, info)
+    if status.phase is ReplicaPhase.SUCCEEDED and problem is not None:
+        return events.Fail(*attempt, problem, incident=problem.code == step_jobs.OUTPUT_TOO_LARGE, info=info)
+    if status.reason == "Error" and (raised := _business_error(output)) is not None:
+        return events.Fail(*attempt, raised, payload=output, info=info)
+    code = _JOB_FAILED if status.reason in ("", "Error") else status.reason
+    exited = f"container {failed.name} exited with status {failed.exit_code}" if failed else "the job failed"
+    return events.Fail(
+        *attempt, Failure(code, exited if failed and code == _JOB_FAILED else exited + detail), info=info
+    )
+
+
+def _output(result: StepResult) -> tuple[str, Failure | None]:
+    if result.problem:
+        return json_values.NULL, Failure(result.problem, result.problem_message)
+    try:
+        return step_jobs.canonical_output(result.output), None
+    except InvalidArgument as error:
+        return json_values.NULL, Failure(error.reason, error.message)
+
+
+def _business_error(output: str) -> Failure | None:
+    """A program raises one by writing {"error": {"code": ..., "message": ...}} and exiting with an error."""
+    match json_values.decode(output):
+        case {"error": {"code": str(code)} as error} if code:
+            message = error.get("message", "")
+            return Failure(code, message if isinstance(message, str) else json_values.encode(message), business=True)
+    return None

@@ -1,0 +1,43 @@
+"""Decodes stored runs and graphs, and keeps the recently used ones."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from functools import lru_cache
+from typing import Final
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workflows.core.records import LiveRun, WorkflowVersion, find_version
+from cloudless.core.workflow import graph, run
+from cloudless.core.workflow.graph import Graph
+from cloudless.core.workflow.run import Run
+
+_RUNS_KEPT: Final = 4096
+_decode_graph: Final = lru_cache(1024)(graph.decode)
+
+
+def graph_of(version: WorkflowVersion) -> Graph:
+    return _decode_graph(version.graph)
+
+
+def version_of(state: State, live: LiveRun) -> WorkflowVersion:
+    version = find_version(state, live.namespace, live.workflow, live.version)
+    assert version is not None, "a live run keeps its version"
+    return version
+
+
+class RunCache:
+    def __init__(self) -> None:
+        self._runs: OrderedDict[int, tuple[LiveRun, Run]] = OrderedDict()
+
+    def decode(self, live: LiveRun) -> Run:
+        known = self._runs.pop(live.id, None)
+        if known is None or known[0] is not live:
+            known = live, run.decode(live.parts, known and (known[0].parts, known[1]))
+        self._runs[live.id] = known
+        if len(self._runs) > _RUNS_KEPT:
+            self._runs.popitem(last=False)
+        return known[1]
+
+    def forget(self, run_id: int) -> None:
+        self._runs.pop(run_id, None)

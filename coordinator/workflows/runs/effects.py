@@ -1,0 +1,79 @@
+"""Carries out what runs ask of other runs. One transaction does an effect and removes it from the outbox."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeAlias
+
+from cloudless.coordinator.workflows.runs import starts
+from cloudless.coordinator.workflows.runs.transaction import Transaction
+from cloudless.core.workflow import calls, events
+from cloudless.core.workflow.run import (
+    CancelChild,
+    NotifyParent,
+    PublishMessage,
+    Run,
+    StartChild,
+)
+from cloudless.errors import CloudlessError
+from cloudless.resources.workflow.bpmn.names import workflow_name
+
+# Publishes a message of a run. It raises ResourceExhausted if the message must stay in the outbox for now.
+Publisher: TypeAlias = Callable[[Transaction, Run, PublishMessage], None]
+
+
+def deliver(transaction: Transaction, namespace: str, run_id: int, publish: Publisher) -> None:
+    """Does the run's effects in order, until the transaction is full."""
+    while (run := transaction.run(namespace, run_id)) is not None and run.outbox and not transaction.full:
+        number, effect = next(iter(run.outbox.items()))
+        child = 0
+        if isinstance(effect, StartChild):
+            child = _start_child(transaction, run, effect)
+        elif isinstance(effect, CancelChild):
+            _cancel_child(transaction, namespace, effect.run)
+        elif isinstance(effect, NotifyParent):
+            _notify_parent(transaction, run)
+        elif transaction.writes:
+            return  # a refusal of the message must not undo the other effects
+        else:
+            publish(transaction, run, effect)
+        transaction.send(namespace, run_id, events.EffectDone(number, child))
+
+
+def _start_child(transaction: Transaction, run: Run, effect: StartChild) -> int:
+    origin, token = run.header.origin, calls.calling(run, effect.token, effect.attempt)
+    if token is None:
+        return 0
+    graph = transaction.graph(run)
+    try:
+        parent = calls.parent_of(graph, run, token)
+        request = starts.StartRequest(
+            origin.namespace,
+            workflow_name(token.task_type) if graph.nodes[token.node].element == "callActivity" else token.task_type,
+            calls.input_of(run, token),
+            actor=origin.actor,
+            cause="call",
+            date_ms=origin.date_ms,
+            utc_offset_ms=origin.utc_offset_ms,
+            parent=parent,
+            traceparent=origin.traceparent,
+        )
+        return starts.start(transaction, request).id
+    except CloudlessError as error:
+        transaction.send(origin.namespace, run.id, calls.refusal(token, error))
+        return 0
+
+
+def _cancel_child(transaction: Transaction, namespace: str, run_id: int) -> None:
+    child = transaction.run(namespace, run_id)
+    if child is not None and not child.header.phase.finished:
+        transaction.send(namespace, run_id, events.Cancel("the step that called it has ended"))
+
+
+def _notify_parent(transaction: Transaction, run: Run) -> None:
+    header, namespace, parent = run.header, run.header.origin.namespace, run.header.origin.parent
+    assert parent is not None
+    token = calls.calling(transaction.run(namespace, parent.run), parent.token, parent.attempt)
+    if token is None or not header.phase.finished:  # the latter after a rerun, which notifies when it ends
+        return
+    transaction.send(namespace, parent.run, calls.result_of(run, token))

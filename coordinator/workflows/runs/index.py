@@ -1,0 +1,209 @@
+"""Indexes of the live runs, which each coordinator derives from its state. Nothing here is replicated."""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+from collections import OrderedDict
+from collections.abc import Callable, Collection, Iterator
+from typing import Final, TypeAlias
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.store.store import Store
+from cloudless.coordinator.store.watch import Batch
+from cloudless.coordinator.workflows.core.records import RECORDS, RUNS, VERSIONS, EngineRecord, LiveRun, WorkflowVersion
+from cloudless.coordinator.workflows.runs.admission import Tally
+from cloudless.coordinator.workflows.runs.decoding import RunCache, graph_of, version_of
+from cloudless.core.workflow.graph import Executor, Graph
+from cloudless.core.workflow.run import Run, Status, Token
+from cloudless.errors import Compacted, WatchLagged
+
+# The first element of a bucket; the comments give the others.
+WORKER: Final = "worker"  # namespace, task type: queued tasks
+BUILTIN: Final = "builtin"  # namespace: queued tasks of the built-in worker
+LEASED: Final = "leased"  # namespace, executor
+JOB: Final = "job"  # attempts whose job is wanted
+HUMAN: Final = "human"  # namespace
+MESSAGE: Final = "message"  # namespace, name, correlation key: subscriptions
+INCIDENT: Final = "incident"  # namespace
+PHASE: Final = "phase"  # namespace, workflow, phase: runs, with token 0
+OUTBOX: Final = "outbox"  # runs that have effects, with token 0
+PAUSED: Final = "paused"  # runs that used up their turn, with token 0
+
+Bucket: TypeAlias = tuple[str, ...]
+Member: TypeAlias = tuple[str, int, int]  # namespace, run, token
+Entry: TypeAlias = tuple[Bucket, int]  # with the token
+
+_UPDATES_PER_TURN: Final = 200
+_BYTES_PER_UPDATE: Final = 4096  # a large graph or run takes long to decode, and counts as several
+_PARTS_PER_UPDATE: Final = 20
+_KINDS: Final = (RUNS.kind, RECORDS.kind, VERSIONS.kind)
+
+
+class RunIndex:
+    """Listeners run on the event loop, in the middle of an update: they may only take notes and wake a task.
+
+    `on_run(namespace, id, added)` follows each change of a run, and its end. `on_record(namespace, name)` and
+    `on_version(namespace, name)` follow each change of an engine record and of a workflow's current version.
+    """
+
+    def __init__(self, store: Store[State]) -> None:
+        self.cache = RunCache()
+        self.tally = Tally()
+        self.on_run: list[Callable[[str, int, Collection[Entry]], None]] = []
+        self.on_record: list[Callable[[str, str], None]] = []
+        self.on_version: list[Callable[[str, str], None]] = []
+        self._store = store
+        self._buckets: dict[Bucket, OrderedDict[Member, None]] = {}
+        self._entries: dict[Key, tuple[Entry, ...]] = {}
+        self._wake_ms: dict[Key, int] = {}
+        self._timers: list[tuple[int, Key]] = []  # a heap; entries that differ from `_wake_ms` are outdated
+        self._dirty: OrderedDict[tuple[str, Key], None] = OrderedDict()
+        self._seen = store.snapshot.state
+        self._watch = store.watch()
+        self._mark_all()
+
+    def members(self, bucket: Bucket) -> Collection[Member]:
+        """Oldest first. It changes when the caller awaits."""
+        return self._buckets.get(bucket, ())
+
+    def buckets(self, kind: str) -> list[Bucket]:
+        """Those that have members. It scans all buckets."""
+        return [bucket for bucket in self._buckets if bucket[0] == kind]
+
+    def next_timer_ms(self) -> int | None:
+        while self._timers and self._wake_ms.get(self._timers[0][1]) != self._timers[0][0]:
+            heapq.heappop(self._timers)
+        return self._timers[0][0] if self._timers else None
+
+    def take_due(self, now_ms: int) -> tuple[str, int] | None:
+        """Removes the earliest timer that is due. Call `restore_timer` when it was handled, with or without success."""
+        due_ms = self.next_timer_ms()
+        if due_ms is None or due_ms > now_ms:
+            return None
+        namespace, name = heapq.heappop(self._timers)[1]
+        return namespace, int(name)
+
+    def restore_timer(self, namespace: str, run_id: int) -> None:
+        if (key := (namespace, str(run_id))) in self._wake_ms:
+            heapq.heappush(self._timers, (self._wake_ms[key], key))
+
+    async def run(self) -> None:
+        try:
+            while True:
+                await self.settle()
+                try:
+                    await self._watch.wait()
+                except (Compacted, WatchLagged):
+                    self._watch_again()
+        finally:
+            self._watch.close()
+
+    async def settle(self) -> None:
+        """On return, and until the caller awaits again, the index matches `store.snapshot`."""
+        while True:
+            try:
+                while (batch := self._watch.ready()) is not None:
+                    self._mark(batch)
+            except (Compacted, WatchLagged):
+                self._watch_again()
+            state = self._seen = self._store.snapshot.state
+            updates = 0
+            while self._dirty and updates < _UPDATES_PER_TURN:
+                kind, key = self._dirty.popitem(last=False)[0]
+                updates += _weight(state, kind, key)
+                self._update(state, kind, key)
+            if not self._dirty:
+                return
+            await asyncio.sleep(0)
+
+    def _mark(self, batch: Batch[State]) -> None:
+        for change in batch.changes:
+            if change.kind in _KINDS:
+                self._dirty[change.kind, (change.namespace, change.key)] = None
+
+    def _watch_again(self) -> None:
+        self._watch.close()
+        self._watch = self._store.watch()
+        self._mark_all()
+
+    def _mark_all(self) -> None:
+        for kind, record in zip(_KINDS, (LiveRun, EngineRecord, WorkflowVersion), strict=True):
+            keys = {*self._seen.table(record), *self._store.snapshot.state.table(record)}
+            self._dirty.update(((kind, key), None) for key in sorted(keys, key=lambda key: (len(key[1]), key)))
+
+    def _update(self, state: State, kind: str, key: Key) -> None:
+        if kind == RUNS.kind:
+            self._update_run(state, key)
+        elif kind == RECORDS.kind or "/" not in key[1]:
+            for listener in self.on_record if kind == RECORDS.kind else self.on_version:
+                listener(*key)
+
+    def _update_run(self, state: State, key: Key) -> None:
+        namespace, run_id = key[0], int(key[1])
+        live, before = state.table(LiveRun).get(key), set(self._entries.pop(key, ()))
+        entries: tuple[Entry, ...] = ()
+        wake_ms = 0
+        self.tally.update(key, live)
+        if live is None:
+            self.cache.forget(run_id)
+        else:
+            run = self.cache.decode(live)
+            entries = self._entries[key] = tuple(_entries(graph_of(version_of(state, live)), run))
+            wake_ms = run.header.wake_ms
+        for bucket, token in before.difference(entries):
+            del self._buckets[bucket][namespace, run_id, token]
+            if not self._buckets[bucket]:
+                del self._buckets[bucket]
+        added = [entry for entry in entries if entry not in before]
+        for bucket, token in added:
+            self._buckets.setdefault(bucket, OrderedDict())[namespace, run_id, token] = None
+        self._set_timer(key, wake_ms)
+        for listener in self.on_run:
+            listener(namespace, run_id, added)
+
+    def _set_timer(self, key: Key, wake_ms: int) -> None:
+        before_ms = self._wake_ms.pop(key, 0)
+        if wake_ms:
+            self._wake_ms[key] = wake_ms
+            if wake_ms != before_ms:
+                heapq.heappush(self._timers, (wake_ms, key))
+        if len(self._timers) > 2 * len(self._wake_ms) + 1000:
+            self._timers = [(time_ms, each) for each, time_ms in self._wake_ms.items()]
+            heapq.heapify(self._timers)
+
+
+def _weight(state: State, kind: str, key: Key) -> int:
+    if kind == RUNS.kind and (live := state.table(LiveRun).get(key)) is not None:
+        return 1 + len(live.parts) // _PARTS_PER_UPDATE
+    if kind == VERSIONS.kind and (version := state.table(WorkflowVersion).get(key)) is not None:
+        return 1 + len(version.spec) // _BYTES_PER_UPDATE
+    return 1
+
+
+def _entries(graph: Graph, run: Run) -> Iterator[Entry]:
+    origin = run.header.origin
+    yield (PHASE, origin.namespace, origin.workflow, run.header.phase.value), 0
+    if run.outbox:
+        yield (OUTBOX,), 0
+    if run.header.paused:
+        yield (PAUSED,), 0
+    for token in run.tokens.values():
+        if (bucket := bucket_of(graph, origin.namespace, token)) is not None:
+            yield bucket, token.id
+
+
+def bucket_of(graph: Graph, namespace: str, token: Token) -> Bucket | None:
+    node, status = graph.nodes[token.node], token.status
+    if status is Status.INCIDENT:
+        return INCIDENT, namespace
+    if node.work is None:
+        subscribed = status is Status.WAITING and node.wait is not None and node.wait.message is not None
+        return (MESSAGE, namespace, token.task_type, token.key) if subscribed else None
+    executor = node.work.executor
+    if status is Status.QUEUED:
+        return (WORKER, namespace, token.task_type) if executor is Executor.WORKER else (BUILTIN, namespace)
+    if status is Status.RUNNING and executor is not Executor.CALL:
+        return (JOB,) if executor is Executor.JOB else (LEASED, namespace, executor.value)
+    return (HUMAN, namespace) if status is Status.WAITING else None

@@ -1,0 +1,108 @@
+"""Starts runs. Every cause goes through `start`."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.tables.view import View
+from cloudless.coordinator.workflows.core.records import WorkflowVersion, current_version
+from cloudless.coordinator.workflows.runs import previous
+from cloudless.coordinator.workflows.runs.decoding import graph_of
+from cloudless.coordinator.workflows.runs.transaction import Transaction
+from cloudless.core import cron
+from cloudless.core.workflow import events, json_values
+from cloudless.core.workflow.run import Origin, Parent, Run
+from cloudless.errors import NotFound
+
+_LOCAL_DATE_SCHEMA: Final = 17
+
+
+@dataclass(frozen=True, slots=True)
+class StartRequest:
+    """The fields are those of `Origin`. `input` is canonical JSON."""
+
+    namespace: str
+    workflow: str
+    input: str = json_values.NULL
+    actor: str = ""
+    cause: str = "manual"
+    key: str = ""
+    date_ms: int | None = None
+    correlation_key: str = ""
+    parent: Parent | None = None
+    traceparent: str = ""
+    at: tuple[str, ...] = ()
+    utc_offset_ms: int | None = None  # None: that of the workflow's schedule
+
+
+def start(transaction: Transaction, request: StartRequest) -> Run:
+    """Starts a run on the current version. It does not look for an earlier run with the key: see `start_once`."""
+    version = require_version(transaction, request.namespace, request.workflow)
+    transaction.admit(request.namespace, called=request.parent is not None)
+    date_ms = transaction.now_ms if request.date_ms is None else request.date_ms
+    offset_ms = request.utc_offset_ms
+    origin = Origin(
+        transaction.new_run_id(),
+        transaction.new_uid(),
+        request.namespace,
+        request.workflow,
+        version.uid,
+        version.generation,
+        actor=request.actor,
+        cause=request.cause,
+        key=request.key,
+        date_ms=date_ms,
+        correlation_key=request.correlation_key,
+        parent=request.parent,
+        traceparent=request.traceparent,
+        at=request.at,
+        utc_offset_ms=_utc_offset_ms(transaction.state, version, date_ms) if offset_ms is None else offset_ms,
+    )
+    # Only the leader releases queued runs, so starts on different coordinators cannot exceed the limit together.
+    queued = bool(graph_of(version).definition.max_active_runs) and request.cause != "inference"
+    outputs = {} if queued else previous.outputs(transaction, version)
+    return transaction.begin(version, events.Start(origin, request.input, queued, outputs, actor=request.actor))
+
+
+def _utc_offset_ms(state: State, version: WorkflowVersion, date_ms: int) -> int:
+    """0 during an upgrade: an older member would drop the offset, and `run.date` would change in mid-run."""
+    schedule = graph_of(version).definition.schedule
+    if schedule is None or versions.schema_of_all(state) < _LOCAL_DATE_SCHEMA:
+        return 0
+    return cron.utc_offset_ms(schedule.time_zone, date_ms)
+
+
+def require_version(transaction: Transaction, namespace: str, workflow: str) -> WorkflowVersion:
+    return version_in(transaction.state, namespace, workflow)
+
+
+def version_in(state: State, namespace: str, workflow: str) -> WorkflowVersion:
+    version = current_version(state, namespace, workflow)
+    if version is None:
+        raise NotFound(
+            f"workflow {namespace}/{workflow[:100]} does not exist",
+            reason="WorkflowNotFound",
+            remedy=f"list them with: cloudlessctl get workflows -n {namespace}",
+        )
+    return version
+
+
+def run_with_key(view: View, request: StartRequest) -> int:
+    """The lookup for `start_once`: the id of the kept run that has the request's key, or 0."""
+    rows = view.query(
+        "SELECT id FROM workflow_runs WHERE namespace = ? AND workflow = ? AND start_key = ? LIMIT 1",
+        (request.namespace, request.workflow, request.key),
+    )
+    return int(rows[0][0]) if rows else 0
+
+
+def start_once(transaction: Transaction, request: StartRequest, found: int) -> tuple[int, Run | None]:
+    """The id of the run with the request's key, and the run if this call started it."""
+    if found:
+        return found, None
+    transaction.guard(f"key/{request.namespace}/{request.workflow}/{request.key}")
+    run = start(transaction, request)
+    return run.id, run

@@ -1,0 +1,300 @@
+"""TriggerService and LineageService."""
+# ruff: noqa: N802
+
+from __future__ import annotations
+
+import bisect
+import itertools
+from functools import partial
+from typing import Any, Final
+
+from msgspec.structs import asdict, replace
+
+from cloudless import work_pool
+from cloudless.api.v1 import lineage_pb2
+from cloudless.api.v1 import trigger_pb2 as pb
+from cloudless.coordinator.rpc import listing
+from cloudless.coordinator.rpc.access import in_filter, in_namespace, namespace_or_default, operate, view, view_visible
+from cloudless.coordinator.rpc.backend import Backend, derived_id, required
+from cloudless.coordinator.rpc.call import current, note_for_audit
+from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.coordinator.workflows.api import payloads
+from cloudless.coordinator.workflows.core.records import WorkflowVersion
+from cloudless.coordinator.workflows.runs import starts
+from cloudless.coordinator.workflows.runs.decoding import graph_of
+from cloudless.coordinator.workflows.runs.engine import engine_of
+from cloudless.coordinator.workflows.runs.transaction import Transaction
+from cloudless.coordinator.workflows.triggers import (
+    backfills,
+    dates,
+    lineage,
+    loop,
+    metrics,
+    records,
+    schedules,
+    timers,
+)
+from cloudless.coordinator.workflows.triggers.declarations import no_input
+from cloudless.coordinator.workflows.triggers.messages import Message
+from cloudless.coordinator.workflows.triggers.records import Backfill, Receipt, Reprocess
+from cloudless.core import cron
+from cloudless.core.model import Role
+from cloudless.core.workflow import json_values, schemas
+from cloudless.errors import InvalidArgument, NotFound
+from cloudless.observe import tracing
+
+_DATASETS_BYTES_MAX: Final = 2 * 2**20  # in one response
+
+
+class Triggers:
+    def __init__(self, backend: Backend) -> None:
+        self._backend, self._engine = backend, engine_of(backend)
+        self._catalog = loop.catalog_of(self._engine)
+
+    async def _version(self, request: Any) -> WorkflowVersion:
+        """On return, the catalog matches the state."""
+        await self._engine.index.settle()
+        namespace, name = namespace_or_default(request.namespace), required(request.workflow, "workflow")
+        version = starts.version_in(self._backend.state, namespace, name)
+        note_for_audit(resource=f"workflow/{version.name}")
+        return version
+
+    async def _version_for_write(self, request: Any) -> WorkflowVersion:
+        await self._backend.store.read_barrier()
+        return await self._version(request)
+
+    async def GetTriggers(self, request: Any, context: Any) -> Any:
+        return pb.GetTriggersResponse(triggers=await self._triggers(request))
+
+    async def _triggers(self, request: Any) -> pb.WorkflowTriggers:
+        return triggers_of(self._backend, await self._version(request))
+
+    async def PauseWorkflow(self, request: Any, context: Any) -> Any:
+        changed = await self._set_paused(request, paused=True)
+        return pb.PauseWorkflowResponse(changed=changed, triggers=await self._triggers(request))
+
+    async def ResumeWorkflow(self, request: Any, context: Any) -> Any:
+        changed = await self._set_paused(request, paused=False)
+        return pb.ResumeWorkflowResponse(changed=changed, triggers=await self._triggers(request))
+
+    async def _set_paused(self, request: Any, *, paused: bool) -> bool:
+        known, actor = await self._version_for_write(request), current().caller.actor
+        return await self._engine.transact(
+            lambda transaction: schedules.set_paused(transaction, _latest(transaction, known), actor, paused=paused),
+            namespace=known.namespace,
+        )
+
+    async def CreateBackfill(self, request: Any, context: Any) -> Any:
+        version, options = await self._version_for_write(request), await _backfill_options(request)
+        namespace = version.namespace
+        if options["input"] == json_values.NULL:
+            options["input"] = await work_pool.compute(namespace, no_input, version)
+        schema = graph_of(version).root.schema
+        if schema and (why := await work_pool.compute(namespace, schemas.violation, schema, options["input"])):
+            raise InvalidArgument(f"the input does not match the workflow's schema: {why}", reason="InvalidInput")
+        start, end, store = required(request.start, "start"), required(request.end, "end"), self._backend.store
+        planned, due = await work_pool.run(
+            namespace, partial(backfills.plan, version, start, end, now_ms=store.now_ms())
+        )
+        wanted = replace(planned, actor=current().caller.actor, request=derived_id("backfill", length=20), **options)
+        if request.dry_run:
+            found = await store.tables.read(lambda tables: dates.look_up(tables, version, due, manual=True))
+            dates_ms = [each for each in due if backfills.gets_run(wanted.reprocess, found[each])]
+            preview = replace(wanted, skipped=len(due) - len(dates_ms))
+            return pb.CreateBackfillResponse(backfill=_backfill(version, preview), dates_ms=dates_ms)
+        created = await self._engine.transact(
+            lambda transaction: backfills.create(transaction, self._catalog, version, wanted), namespace=namespace
+        )
+        return pb.CreateBackfillResponse(backfill=_backfill(version, created))
+
+    async def ListBackfills(self, request: Any, context: Any) -> Any:
+        version = await self._version(request)
+        found = backfills.listed(self._backend.state, self._catalog, version)
+        return pb.ListBackfillsResponse(backfills=[_backfill(version, each) for each in found])
+
+    async def CancelBackfill(self, request: Any, context: Any) -> Any:
+        known = await self._version_for_write(request)
+        note_for_audit(detail=f"backfill={request.id}")
+        cancelled = await self._engine.transact(
+            lambda transaction: backfills.cancel(transaction, _latest(transaction, known), request.id),
+            namespace=known.namespace,
+        )
+        return pb.CancelBackfillResponse(backfill=_backfill(known, cancelled))
+
+    async def PublishMessage(self, request: Any, context: Any) -> Any:
+        message = await _message(request, ttl_ms=request.ttl_ms, id=request.id)
+        receipt, duplicate = await self._publish(message)
+        return pb.PublishMessageResponse(
+            key=receipt.number,
+            receivers=_receivers(receipt),
+            buffered=receipt.buffered,
+            duplicate=duplicate,
+            retried=duplicate and receipt.request == message.request,
+        )
+
+    async def CorrelateMessage(self, request: Any, context: Any) -> Any:
+        receipt, _ = await self._publish(await _message(request, must_correlate=True))
+        return pb.CorrelateMessageResponse(key=receipt.number, receivers=_receivers(receipt))
+
+    async def _publish(self, message: Message) -> tuple[Receipt, bool]:
+        receipt, duplicate = await loop.publish(self._engine, message)
+        note_for_audit(resource=f"message/{receipt.number}")
+        kept = "buffered" if receipt.buffered else "dropped"
+        metrics.PUBLISHED.labels("duplicate" if duplicate else "delivered" if receipt.receivers else kept).inc()
+        return receipt, duplicate
+
+
+def triggers_of(backend: Backend, version: WorkflowVersion) -> pb.WorkflowTriggers:
+    state, schedule = backend.state, schedules.schedule_of(version)
+    data = records.data_of(state, version, records.SCHEDULE)
+    position = records.decode(data, records.ScheduleState) if data else records.ScheduleState()
+    position = schedules.for_version(position, version)
+    times = []
+    if schedule is not None and position.timing:
+        times.append(cron.next_due(schedule, position.until_ms))
+    if data := records.data_of(state, version, records.TIMERS):
+        times.append(timers.next_ms(records.decode(data, records.TimerStates)))
+    workflow = loop.catalog_of(engine_of(backend)).workflow(version.namespace, version.name)
+    return pb.WorkflowTriggers(
+        paused=bool(position.paused_by),
+        paused_by=position.paused_by,
+        suspended=schedule is not None and schedule.suspend,
+        next_due_ms=0 if position.paused_by else min(filter(None, times), default=0),
+        last_due_ms=position.last_due_ms,
+        skipped=position.skipped,
+        skip_reason=position.skip_reason,
+        active_runs=workflow.running,
+        queued_runs=len(workflow.queued),
+    )
+
+
+def _latest(transaction: Transaction, known: WorkflowVersion) -> WorkflowVersion:
+    return starts.require_version(transaction, known.namespace, known.name)
+
+
+async def _backfill_options(request: Any) -> dict[str, Any]:
+    if request.reprocess not in ("", *Reprocess):
+        raise InvalidArgument("reprocess is none, failed or all", reason="InvalidBackfill")
+    if not 0 <= request.max_active_runs <= backfills.ACTIVE_RUNS_MAX:
+        cause = f"a backfill has 1 to {backfills.ACTIVE_RUNS_MAX} active runs at a time"
+        raise InvalidArgument(cause, reason="InvalidBackfill")
+    text = await payloads.canonical(request.namespace, request.input_json, "the input")
+    if json_values.size(text) > backfills.INPUT_BYTES_MAX:
+        raise InvalidArgument("the input of a backfill has at most 16 KiB", reason="ValueTooLarge")
+    reprocess = Reprocess(request.reprocess or Reprocess.NONE)
+    return {"reprocess": reprocess, "max_active_runs": request.max_active_runs or 1, "input": text}
+
+
+def _backfill(version: WorkflowVersion, backfill: Backfill) -> pb.Backfill:
+    shown = {name: value for name, value in asdict(backfill).items() if name in pb.Backfill.DESCRIPTOR.fields_by_name}
+    shown["active"] = len(backfill.active)
+    return pb.Backfill(namespace=version.namespace, workflow=version.name, **shown)
+
+
+async def _message(request: Any, **more: Any) -> Message:
+    return Message(
+        namespace_or_default(request.namespace),
+        request.name,
+        request.correlation_key,
+        await payloads.canonical(request.namespace, request.payload_json, "the message's payload"),
+        request=derived_id("message", length=20),
+        actor=current().caller.actor,
+        traceparent=tracing.traceparent(),
+        **more,
+    )
+
+
+def _receivers(receipt: Receipt) -> list[pb.MessageReceiver]:
+    return [pb.MessageReceiver(**asdict(each)) for each in receipt.receivers]
+
+
+class Datasets:
+    def __init__(self, backend: Backend) -> None:
+        self._backend, self._engine = backend, engine_of(backend)
+
+    async def _lineage(self, request: Any) -> lineage.Lineage:
+        caller, namespace = current().caller, namespace_or_default(request.namespace)
+        await self._engine.index.settle()
+        return lineage.Lineage(
+            self._backend.state,
+            loop.catalog_of(self._engine),
+            lambda each: caller.may(Role.VIEWER, each) if request.all_namespaces else each == namespace,
+        )
+
+    async def ListDatasets(self, request: Any, context: Any) -> Any:
+        if not 0 <= request.page_size <= listing.PAGE_SIZE_MAX:
+            raise InvalidArgument(f"page_size must be 0 to {listing.PAGE_SIZE_MAX}", reason="BadPageSize")
+        known = await self._lineage(request)
+        names = known.names()
+        rest = names[bisect.bisect_right(names, request.page_token) :]
+        page = _described(known, rest[: request.page_size or listing.PAGE_SIZE_DEFAULT])
+        token = page[-1].name if len(page) < len(rest) else ""
+        return lineage_pb2.ListDatasetsResponse(datasets=page, next_page_token=token, now_ms=self._now_ms())
+
+    async def GetLineage(self, request: Any, context: Any) -> Any:
+        if request.depth < 0:
+            raise InvalidArgument("depth cannot be negative", reason="InvalidDepth")
+        known, name = await self._lineage(request), required(request.dataset, "dataset")
+        if not known.knows(name):
+            raise NotFound(
+                f"no workflow reads or writes the dataset {name[:100]!r}",
+                reason="DatasetNotFound",
+                remedy="list the datasets of all your namespaces with: cloudlessctl lineage -A",
+            )
+        upstream, downstream = (
+            list(itertools.islice(known.edges(name, upstream=up, depth_max=request.depth), lineage.EDGES_MAX + 1))
+            for up in (True, False)
+        )
+        edges = (*upstream[: lineage.EDGES_MAX], *downstream[: lineage.EDGES_MAX])
+        others = sorted({end for edge in edges for end in (edge.source, edge.target)} - {"", name})
+        related = _described(known, others)
+        return lineage_pb2.GetLineageResponse(
+            dataset=known.dataset(name),
+            upstream=upstream[: lineage.EDGES_MAX],
+            downstream=downstream[: lineage.EDGES_MAX],
+            related=related,
+            truncated=len(edges) < len(upstream) + len(downstream) or len(related) < len(others),
+            now_ms=self._now_ms(),
+        )
+
+    def _now_ms(self) -> int:
+        return self._backend.store.now_ms()
+
+
+def _described(known: lineage.Lineage, names: list[str]) -> list[lineage_pb2.Dataset]:
+    """As many of the first as a response holds."""
+    found, size_bytes = [], 0
+    for name in names:
+        if size_bytes > _DATASETS_BYTES_MAX:
+            break
+        found.append(known.dataset(name))
+        size_bytes += found[-1].ByteSize()
+    return found
+
+
+_VIEW, _OPERATE = view(in_namespace), operate(in_namespace)
+
+SERVICERS: Final = (
+    Servicer(
+        pb.DESCRIPTOR.services_by_name["TriggerService"],
+        Triggers,
+        (
+            Method("GetTriggers", _VIEW, READ, "GET /v1/workflows/{workflow}/triggers"),
+            Method("PauseWorkflow", _OPERATE, WRITE, "POST /v1/workflows/{workflow}/pause"),
+            Method("ResumeWorkflow", _OPERATE, WRITE, "POST /v1/workflows/{workflow}/resume"),
+            Method("CreateBackfill", _OPERATE, WRITE, "POST /v1/workflows/{workflow}/backfills"),
+            Method("ListBackfills", _VIEW, READ, "GET /v1/workflows/{workflow}/backfills"),
+            Method("CancelBackfill", _OPERATE, WRITE, "POST /v1/workflows/{workflow}/backfills/{id}/cancel"),
+            Method("PublishMessage", _OPERATE, WRITE, "POST /v1/messages"),
+            Method("CorrelateMessage", _OPERATE, WRITE, "POST /v1/messages:correlate"),
+        ),
+    ),
+    Servicer(
+        lineage_pb2.DESCRIPTOR.services_by_name["LineageService"],
+        Datasets,
+        (
+            Method("ListDatasets", view_visible(in_filter), READ, "GET /v1/datasets"),
+            Method("GetLineage", view_visible(in_filter), READ, "GET /v1/lineage"),
+        ),
+    ),
+)

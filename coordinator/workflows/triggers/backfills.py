@@ -1,0 +1,220 @@
+"""Backfills: a cursor walks over past due times, and the transaction that starts a run also moves it."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator, Mapping
+from datetime import date, datetime, time, timedelta
+from typing import Final
+
+from msgspec.structs import replace
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.tables.view import View
+from cloudless.coordinator.workflows.core.records import WorkflowVersion, current_version, successor
+from cloudless.coordinator.workflows.runs import starts, tables
+from cloudless.coordinator.workflows.runs.commands import StoredRun
+from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.transaction import Transaction
+from cloudless.coordinator.workflows.triggers import dates, records, schedules
+from cloudless.coordinator.workflows.triggers.agenda import Subject
+from cloudless.coordinator.workflows.triggers.catalog import Catalog
+from cloudless.coordinator.workflows.triggers.records import (
+    BACKFILL,
+    BACKFILLS,
+    Backfill,
+    BackfillState,
+    Records,
+    Reprocess,
+)
+from cloudless.core import cron
+from cloudless.core.spec import Schedule
+from cloudless.core.workflow import events
+from cloudless.core.workflow.run import Phase
+from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
+
+DATES_MAX: Final = 10_000
+ACTIVE_RUNS_MAX: Final = 100
+INPUT_BYTES_MAX: Final = 16 * 2**10  # the record is written again for each run
+RUNNING_MAX: Final = 10  # of one workflow
+FINISHED_KEPT: Final = 20
+_DATES_PER_TURN: Final = 100
+
+
+def plan(current: WorkflowVersion, start: str, end: str, *, now_ms: int) -> tuple[Backfill, list[int]]:
+    """A backfill without id and options, and its due times. It can take a second."""
+    schedule = schedules.schedule_of(current)
+    if schedule is None:
+        raise FailedPrecondition(
+            f"workflow {current.name} has no schedule, so it has no due times",
+            reason="NoSchedule",
+            remedy="add spec.schedule; with `suspend: true` it starts nothing by itself",
+        )
+    from_ms, to_ms = _instant(start, schedule, last=False), _instant(end, schedule, last=True)
+    if from_ms > to_ms:
+        raise InvalidArgument("the range ends before it starts", reason="InvalidRange")
+    to_ms = min(to_ms, now_ms)
+    due = list(itertools.islice(_due_times(schedule, cron.next_due(schedule, from_ms - 1), to_ms), DATES_MAX + 1))
+    if not due:
+        raise InvalidArgument(f"{schedule.cron!r} has no past due time in this range", reason="InvalidRange")
+    if len(due) > DATES_MAX:
+        cause = f"the range has more than {DATES_MAX:,} due times"
+        raise InvalidArgument(cause, reason="InvalidRange", remedy="split it into several backfills")
+    return Backfill(0, schedule.cron, schedule.time_zone, from_ms, to_ms, due[0], len(due)), due
+
+
+def _instant(text: str, schedule: Schedule, *, last: bool) -> int:
+    try:
+        whole_day = len(text) <= len("2026-01-31")
+        found = datetime.combine(date.fromisoformat(text), time()) if whole_day else datetime.fromisoformat(text)
+        found += timedelta(days=whole_day and last)
+        found = found if found.tzinfo else found.replace(tzinfo=cron.zone_of(schedule.time_zone or "UTC"))
+        time_ms = round(found.timestamp() * 1000) - (whole_day and last)
+    except (ValueError, OverflowError):
+        time_ms = 0
+    if time_ms <= 0:
+        cause = f"{text[:40]!r} is not a date or a time after 1970-01-01"
+        raise InvalidArgument(cause, reason="InvalidRange", remedy="write 2026-01-31 or 2026-01-31T03:00:00Z")
+    return time_ms
+
+
+def _due_times(schedule: Schedule, next_ms: int | None, to_ms: int) -> Iterator[int]:
+    while next_ms and next_ms <= to_ms:
+        yield next_ms
+        next_ms = cron.next_due(schedule, next_ms)
+
+
+def _remaining(backfill: Backfill) -> Iterator[int]:
+    return _due_times(Schedule(backfill.cron, backfill.time_zone), backfill.next_ms, backfill.to_ms)
+
+
+def gets_run(reprocess: Reprocess, phases: set[Phase]) -> bool:
+    """For a due time whose runs have these phases. One with an unfinished run never gets another."""
+    if reprocess is Reprocess.NONE or not all(phase.finished for phase in phases):
+        return not phases
+    return reprocess is Reprocess.ALL or Phase.SUCCEEDED not in phases
+
+
+def listed(state: State, catalog: Catalog, current: WorkflowVersion) -> list[Backfill]:
+    found = (records.data_of(state, current, BACKFILL, item) for item in catalog.items(current, BACKFILL))
+    return sorted((records.decode(data, Backfill) for data in found if data), key=lambda each: each.id)
+
+
+def create(transaction: Transaction, catalog: Catalog, planned_on: WorkflowVersion, backfill: Backfill) -> Backfill:
+    """A repeated request gets the backfill that it has created."""
+    current = starts.require_version(transaction, planned_on.namespace, planned_on.name)
+    store = Records(transaction, current)
+    last_id = int(store.text(BACKFILLS) or 0)
+    indexed = [int(item) for item in catalog.items(current, BACKFILL)]
+    ids = sorted({*indexed, *range(max(indexed, default=0) + 1, last_id + 1)})  # the latter are in this entry
+    others = [each for number in ids if (each := store.get(Backfill, BACKFILL, str(number))) is not None]
+    if repeated := [each for each in others if backfill.request and each.request == backfill.request]:
+        return repeated[0]
+    finished = [each for each in others if not _has_work(each)]
+    if len(others) - len(finished) >= RUNNING_MAX:
+        cause = f"workflow {current.name} has {RUNNING_MAX} running backfills"
+        raise ResourceExhausted(cause, reason="TooManyBackfills", remedy="wait for one, or cancel one")
+    for old in finished[:-FINISHED_KEPT]:
+        store.put(BACKFILL, str(old.id), None)
+    backfill = replace(backfill, id=last_id + 1, created_ms=transaction.now_ms)
+    store.put(BACKFILLS, "", backfill.id)
+    store.put(BACKFILL, str(backfill.id), backfill)
+    return backfill
+
+
+def cancel(transaction: Transaction, current: WorkflowVersion, number: int) -> Backfill:
+    backfill = Records(transaction, current).get(Backfill, BACKFILL, str(number))
+    if backfill is None:
+        raise NotFound(
+            f"workflow {current.name} has no backfill {number}",
+            reason="BackfillNotFound",
+            remedy=f"list them with: cloudlessctl workflow backfill {current.name} --list",
+        )
+    if backfill.state is BackfillState.RUNNING:
+        backfill = replace(backfill, state=BackfillState.CANCELLED, next_ms=0)
+        Records(transaction, current).put(BACKFILL, str(number), backfill)
+    elif backfill.state is not BackfillState.CANCELLED:
+        raise FailedPrecondition(f"backfill {number} has ended: {backfill.state}", reason="BackfillFinished")
+    return backfill
+
+
+def _has_work(backfill: Backfill) -> bool:
+    return backfill.state is BackfillState.RUNNING or bool(backfill.active)
+
+
+async def work(engine: Engine, catalog: Catalog, subject: Subject) -> None:
+    """A change of a backfill's record, and the end of a run, put it on the agenda again."""
+    await engine.index.settle()
+    state = engine.store.snapshot.state
+    if (current := current_version(state, subject.namespace, subject.name)) is None:
+        return
+    for backfill in filter(_has_work, listed(state, catalog, current)):
+        ended = any(not catalog.workflow_of(current.namespace, run_id) for run_id in backfill.active)
+        room = backfill.next_ms and len(backfill.active) < backfill.max_active_runs
+        if ended or room or backfill.state is BackfillState.CANCELLED:
+            await _take_turn(engine, current, backfill)
+
+
+async def _take_turn(engine: Engine, current: WorkflowVersion, backfill: Backfill) -> None:
+    coming = list(itertools.islice(_remaining(backfill), _DATES_PER_TURN))
+
+    def look_up(view: View) -> tuple[dates.Dates, dict[int, Phase]]:
+        rows = {run_id: view.get(tables.RUNS, (run_id,)) for run_id in backfill.active}
+        # A run whose retention has ended already counts as good.
+        phases = {run_id: Phase(StoredRun(*row).phase) if row else Phase.SUCCEEDED for run_id, row in rows.items()}
+        return dates.look_up(view, current, coming, manual=True), phases
+
+    await engine.transact_on(
+        look_up,
+        lambda transaction, found: _advance(transaction, current, backfill.id, *found),
+        namespace=current.namespace,
+    )
+
+
+def _advance(
+    transaction: Transaction, known: WorkflowVersion, number: int, found: dates.Dates, phases: Mapping[int, Phase]
+) -> None:
+    current = successor(transaction.state, known)
+    if current is None or (before := Records(transaction, current).get(Backfill, BACKFILL, str(number))) is None:
+        return
+    ended = {run_id: phases[run_id] for run_id in before.active if phases.get(run_id, Phase.RUNNING).finished}
+    backfill = replace(
+        before,
+        active=tuple(run_id for run_id in before.active if run_id not in ended),
+        failed=before.failed + sum(phase is not Phase.SUCCEEDED for phase in ended.values()),
+    )
+    if backfill.state is BackfillState.CANCELLED:
+        for run_id in backfill.active:
+            run = None if transaction.full else transaction.run(current.namespace, run_id)
+            if run is not None and not run.header.phase.finished:
+                transaction.send(current.namespace, run_id, events.Cancel("its backfill was cancelled"))
+    if backfill.next_ms in found and len(backfill.active) < backfill.max_active_runs:
+        dates.guard(transaction, current)
+        backfill = _start_runs(transaction, current, backfill, found)
+    if backfill.state is BackfillState.RUNNING and not backfill.next_ms and not backfill.active:
+        backfill = replace(backfill, state=BackfillState.COMPLETED)
+    if backfill.state is not before.state:
+        counts = f"{backfill.started} runs, {backfill.failed} failed, {backfill.skipped} due times skipped"
+        text = f"backfill {number} {backfill.state.lower()}: {counts}"
+        transaction.emit(current, "workflow.backfill_ended", text, warning=bool(backfill.failed or backfill.message))
+    if backfill != before:
+        Records(transaction, current).put(BACKFILL, str(number), backfill)
+
+
+def _start_runs(transaction: Transaction, current: WorkflowVersion, backfill: Backfill, found: dates.Dates) -> Backfill:
+    for date_ms in _remaining(backfill):
+        if date_ms not in found or len(backfill.active) >= backfill.max_active_runs or transaction.full:
+            return replace(backfill, next_ms=date_ms)
+        if not gets_run(backfill.reprocess, found[date_ms]):
+            backfill = replace(backfill, skipped=backfill.skipped + 1)
+            continue
+        key = dates.start_key("backfill", date_ms) + (f"__{backfill.id}" if found[date_ms] else "")
+        request = starts.StartRequest(
+            current.namespace, current.name, backfill.input, backfill.actor, "backfill", key, date_ms
+        )
+        try:
+            run = starts.start(transaction, request)
+        except (InvalidArgument, FailedPrecondition) as error:
+            return replace(backfill, state=BackfillState.FAILED, next_ms=0, message=error.message)
+        backfill = replace(backfill, started=backfill.started + 1, active=(*backfill.active, run.id))
+    return replace(backfill, next_ms=0)

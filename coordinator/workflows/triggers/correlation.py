@@ -1,0 +1,169 @@
+"""Hands the messages of one name and correlation key to runs, oldest first, by the rules of Camunda 8:
+
+- A message reaches each workflow at most once: its oldest subscription, or else a new run if a start event names it.
+- A message with a correlation key starts no run while another that this key started is unfinished. It waits, as long
+  as it is buffered.
+- A message starts only workflows that had the start event when it was published.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from msgspec.structs import replace
+
+from cloudless.coordinator.workflows.core.records import WorkflowVersion, current_version, successor
+from cloudless.coordinator.workflows.runs import starts
+from cloudless.coordinator.workflows.runs.decoding import graph_of
+from cloudless.coordinator.workflows.runs.index import MESSAGE, bucket_of
+from cloudless.coordinator.workflows.runs.transaction import Transaction
+from cloudless.coordinator.workflows.triggers import records
+from cloudless.coordinator.workflows.triggers.agenda import Subject
+from cloudless.coordinator.workflows.triggers.buffer import Topic
+from cloudless.coordinator.workflows.triggers.catalog import Catalog
+from cloudless.coordinator.workflows.triggers.declarations import declared
+from cloudless.coordinator.workflows.triggers.records import KEY, Envelope, Receiver, Records
+from cloudless.core.workflow import events
+from cloudless.core.workflow.draft import Advanced
+from cloudless.core.workflow.graph import Graph
+from cloudless.core.workflow.run import Run, Status
+from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument
+
+RETRY_MS: Final = 5000  # after a run has refused a message, for lack of room
+
+
+class Correlation:
+    """`refusal`: why a run or a workflow did not take a message. `cut_short`: the transaction was full."""
+
+    def __init__(self, transaction: Transaction, catalog: Catalog, topic: Topic) -> None:
+        self.refusal: CloudlessError | None = None
+        self.cut_short = False
+        self._transaction, self._catalog, self._topic = transaction, catalog, topic
+        self._namespace, self._name, self._key = topic
+        self._refusing: set[int] = set()
+        self._subscriptions: dict[str, tuple[int, int]] | None = None
+
+    def drain(self) -> None:
+        """Offers the buffered messages."""
+        transaction, namespace = self._transaction, self._namespace
+        for number, indexed in self._catalog.buffer.of(self._topic):
+            if self.cut_short:
+                return
+            if indexed.expires_ms <= transaction.now_ms or not self._is_wanted(indexed):
+                continue
+            if data := transaction.record(namespace, f"{records.MESSAGE}{number}"):
+                before = records.decode(data, Envelope)
+                after, _ = self.offer(before, transaction.peek(namespace, f"{records.PAYLOAD}{number}"))
+                if after != before:
+                    transaction.put_record(namespace, f"{records.MESSAGE}{number}", records.encode(after))
+
+    def _is_wanted(self, envelope: Envelope) -> bool:
+        subscribed = any(workflow not in envelope.taken for workflow in self._subscribed())
+        return subscribed or any(self._startable(workflow) for workflow in envelope.starts)
+
+    def offer(self, envelope: Envelope, payload: str) -> tuple[Envelope, list[Receiver]]:
+        """The message as it is afterwards, and who received it. Raises ResourceExhausted if no run can start."""
+        receivers: list[Receiver] = []
+        taken, pending = list(envelope.taken), list(envelope.starts)
+        while (workflow := next((each for each in self._subscribed() if each not in taken), None)) and self._room():
+            if run_id := self._deliver(*self._subscribed()[workflow], envelope, payload):
+                receivers.append(Receiver(workflow, run_id))
+                taken.append(workflow)
+        for workflow in envelope.starts:
+            if workflow in taken:
+                pending.remove(workflow)
+            elif (current := self._startable(workflow)) is not None and self._room():
+                pending.remove(workflow)
+                if run_id := self._start(current, envelope, payload):
+                    receivers.append(Receiver(workflow, run_id, started=True))
+                    taken.append(workflow)
+        return replace(envelope, taken=tuple(taken), starts=tuple(pending)), receivers
+
+    def _room(self) -> bool:
+        self.cut_short = self.cut_short or (self._transaction.writes and self._transaction.full)
+        return not self.cut_short
+
+    def _subscribed(self) -> dict[str, tuple[int, int]]:
+        """The run and the token of each workflow's oldest subscription."""
+        if self._subscriptions is None:
+            self._subscriptions = found = {}
+            for workflow, run_id in self._candidates():
+                if workflow not in found and run_id not in self._refusing:
+                    run = self._transaction.run(self._namespace, run_id)
+                    if run is not None and (token := self._waiting(self._transaction.graph(run), run)):
+                        found[workflow] = run_id, token
+        return self._subscriptions
+
+    def _candidates(self) -> Iterator[tuple[str, int]]:
+        members, transaction = self._catalog.index.members((MESSAGE, *self._topic)), self._transaction
+        transaction.cost += len(members) // 4
+        for namespace, run_id, _ in members:
+            yield self._catalog.workflow_of(namespace, run_id), run_id
+        # The index does not show what this entry has changed.
+        for pending in (*(each for each, _ in transaction.batch.runs.values()), *transaction.runs.values()):
+            if pending.version.namespace == self._namespace and self._waiting(graph_of(pending.version), pending.run):
+                yield pending.version.name, pending.run.id
+
+    def _waiting(self, graph: Graph, run: Run) -> int:
+        waiting = (token for token in run.tokens.values() if token.status is Status.WAITING)
+        bucket = (MESSAGE, *self._topic)
+        return next((token.id for token in waiting if bucket_of(graph, self._namespace, token) == bucket), 0)
+
+    def _deliver(self, run_id: int, token: int, envelope: Envelope, payload: str) -> int:
+        self._subscriptions = None
+        try:
+            return self._transaction.send(
+                self._namespace, run_id, events.Deliver(token, payload, actor=envelope.actor)
+            ).id
+        except (FailedPrecondition, InvalidArgument) as error:
+            self.refusal = error
+            self._refusing.add(run_id)
+            return 0
+
+    def _startable(self, workflow: str) -> WorkflowVersion | None:
+        current = current_version(self._transaction.state, self._namespace, workflow)
+        if current is None or self._name not in declared(current).messages:
+            return None
+        return None if self._key and Records(self._transaction, current).text(KEY, self._key) else current
+
+    def _start(self, current: WorkflowVersion, envelope: Envelope, payload: str) -> int:
+        request = starts.StartRequest(
+            self._namespace,
+            current.name,
+            payload,
+            actor=envelope.actor,
+            cause="message",
+            correlation_key=self._key,
+            traceparent=envelope.traceparent,
+            at=declared(current).messages[self._name],
+        )
+        try:
+            run = starts.start(self._transaction, request)
+        except (FailedPrecondition, InvalidArgument) as error:
+            self.refusal = error
+            text = f"no run for message {self._name}: {error.reason}"
+            self._transaction.emit(current, "workflow.run_skipped", text, warning=True)
+            return 0
+        self._subscriptions = None
+        if self._key and not run.header.phase.finished:
+            Records(self._transaction, current).put(KEY, self._key, run.id)
+        return run.id
+
+
+def decide(transaction: Transaction, catalog: Catalog, subject: Subject) -> int | None:
+    correlation = Correlation(transaction, catalog, (subject.namespace, subject.name, subject.item))
+    correlation.drain()
+    if correlation.cut_short:
+        return transaction.now_ms
+    return None if correlation.refusal is None else transaction.now_ms + RETRY_MS
+
+
+def observe(transaction: Transaction, _graph: Graph, before: Run | None, advanced: Advanced) -> None:
+    """Frees the correlation key of a run that finishes."""
+    run, key = advanced.run, advanced.run.header.origin.correlation_key
+    if not key or before is None or before.header.phase.finished or not run.header.phase.finished:
+        return
+    current = successor(transaction.state, transaction.runs[run.id].version)
+    if current is not None and Records(transaction, current).text(KEY, key) == str(run.id):
+        Records(transaction, current).put(KEY, key, None)

@@ -1,0 +1,82 @@
+"""What a graph declares about messages, timers and datasets, in the form that lookups need."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import lru_cache
+from typing import Any
+
+from cloudless.coordinator.workflows.core.records import WorkflowVersion
+from cloudless.coordinator.workflows.runs.decoding import graph_of
+from cloudless.core.workflow import evaluation, json_values, schemas
+from cloudless.core.workflow.context import ExpressionError
+from cloudless.core.workflow.graph import Graph, Node, StartEvent, Value
+
+
+@dataclass(frozen=True, slots=True)
+class Declarations:
+    messages: Mapping[str, tuple[str, ...]]  # by the name of a message that starts a run: `Origin.at`
+    timers: tuple[StartEvent, ...]
+    readers: Mapping[str, list[Node]]  # by dataset
+    writers: Mapping[str, list[Node]]
+    datasets: tuple[str, ...]
+
+
+class _Constants:
+    """The context of a start event, where no run exists yet."""
+
+    def __init__(self, now_ms: int) -> None:
+        self.now_ms = now_ms
+
+    def variable(self, name: str) -> Any:
+        raise KeyError(name)
+
+    def variable_names(self) -> list[str]:
+        return []
+
+    step = fact = variable
+    step_names = variable_names
+
+    def charge(self, cost: int) -> None:
+        pass
+
+
+def constant(value: Value | None, now_ms: int = 0) -> Any:
+    """Raises ExpressionError."""
+    return None if value is None else evaluation.evaluate(value, _Constants(now_ms))
+
+
+def no_input(version: WorkflowVersion) -> str:
+    """The input of a run that nobody gave one: null, or an empty object if the workflow's schema refuses null."""
+    schema = graph_of(version).root.schema
+    return "{}" if schema and schemas.violation(schema, json_values.NULL) is not None else json_values.NULL
+
+
+def entry_of(event: StartEvent) -> tuple[str, ...]:
+    return (event.at,) if event.at else ()
+
+
+def declared(version: WorkflowVersion) -> Declarations:
+    return _declared(graph_of(version))
+
+
+@lru_cache(1024)
+def _declared(graph: Graph) -> Declarations:
+    definition = graph.definition
+    messages: dict[str, tuple[str, ...]] = {}
+    for event in definition.start_events:
+        try:
+            name = constant(event.wait.message)
+        except ExpressionError:  # the compilers refuse such a name; it must not stop the index
+            continue
+        if name is not None:
+            messages.setdefault(str(name), entry_of(event))
+    readers: dict[str, list[Node]] = {}
+    writers: dict[str, list[Node]] = {}
+    for node in definition.nodes:
+        for steps, datasets in ((readers, node.reads), (writers, node.writes)):
+            for dataset in dict.fromkeys(datasets):
+                steps.setdefault(dataset, []).append(node)
+    timers = tuple(event for event in definition.start_events if event.wait.timer is not None)
+    return Declarations(messages, timers, readers, writers, tuple(sorted({*readers, *writers, *definition.freshness})))

@@ -1,0 +1,157 @@
+"""`TriggerLoop`: connects triggers to an engine, and on the leader does what the agenda says is due.
+
+It is level-triggered, like `RunScheduler`. Every decision checks the revisions of its records, so a former leader can
+only lose.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import Counter
+from collections.abc import Callable, Iterator
+from typing import Final
+
+import structlog
+
+from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.scheduler import DUE_PER_PASS
+from cloudless.coordinator.workflows.runs.transaction import Transaction
+from cloudless.coordinator.workflows.triggers import (
+    agenda,
+    backfills,
+    cleanup,
+    correlation,
+    datasets,
+    deadlines,
+    messages,
+    queueing,
+    records,
+    schedules,
+    timers,
+)
+from cloudless.coordinator.workflows.triggers.agenda import Subject
+from cloudless.coordinator.workflows.triggers.catalog import Catalog
+from cloudless.core import shares
+from cloudless.core.workflow.run import PublishMessage, Run
+from cloudless.errors import CloudlessError
+
+log = structlog.get_logger(__name__)
+
+IN_FLIGHT_MAX: Final = 64
+RETRY_MS: Final = 1000
+SLEEP_MAX_S: Final = 1.0  # fabric time can jump
+
+
+def catalog_of(engine: Engine) -> Catalog:
+    """The first call also connects triggers to the engine. It must come before the engine's first transaction."""
+    if isinstance(engine.publish, _Publisher):
+        return engine.publish.catalog
+    catalog = Catalog(engine)
+    engine.publish = _Publisher(catalog)
+    engine.observers += (correlation.observe, datasets.observe, deadlines.observe)
+    return catalog
+
+
+class _Publisher:
+    def __init__(self, catalog: Catalog) -> None:
+        self.catalog = catalog
+
+    def __call__(self, transaction: Transaction, run: Run, effect: PublishMessage) -> None:
+        messages.publish_effect(self.catalog, transaction, run, effect)
+
+
+async def publish(engine: Engine, message: messages.Message) -> tuple[records.Receipt, bool]:
+    """As `messages.publish`. The message finds every subscription that was opened before this call."""
+    messages.validate(message)
+    catalog = catalog_of(engine)
+    await engine.store.read_barrier()
+    return await engine.transact(
+        lambda transaction: messages.publish(transaction, catalog, message),
+        namespace=message.namespace,
+        linearizable=False,
+    )
+
+
+class TriggerLoop:
+    def __init__(self, engine: Engine) -> None:
+        self._engine, self._catalog = engine, catalog_of(engine)
+        self._busy: dict[Subject, bool] = {}  # whether it has come up again since its work began
+        self._due = shares.FairQueue[Subject]()
+
+    async def run(self) -> None:
+        store, due = self._engine.store, self._catalog.agenda
+        store.on_leadership(lambda _: due.changed.set())
+        steadiness = store.steadiness
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                await self._engine.index.settle()
+                sleep_s = None
+                if store.leading:
+                    now_ms = store.now_ms()
+                    if store.steadiness != steadiness:
+                        steadiness = store.steadiness
+                        self._catalog.recheck_times()
+                    for subject in self._take_work(now_ms):
+                        tasks.create_task(self._work(subject))
+                    if (next_ms := due.next_ms()) is not None:
+                        sleep_s = min(max(next_ms - now_ms, 1) / 1000, SLEEP_MAX_S)
+                due.changed.clear()
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(sleep_s):
+                        await due.changed.wait()
+
+    def _take_work(self, now_ms: int) -> Iterator[Subject]:
+        """Namespaces take turns, and each gets only its share of the work in flight."""
+        for _ in range(DUE_PER_PASS):
+            if (subject := self._catalog.agenda.take_due(now_ms)) is None:
+                break
+            self._due.add(subject.namespace, subject)
+        busy = Counter(each.namespace for each in self._busy)
+        while subject := self._due.pop_if(lambda namespace: shares.has_room(IN_FLIGHT_MAX, busy, namespace)):
+            again = self._busy[subject] = subject in self._busy
+            if not again:
+                busy[subject.namespace] += 1
+                yield subject
+
+    async def _work(self, subject: Subject) -> None:
+        due = self._catalog.agenda
+        try:
+            next_ms = await self._look_at(subject)
+        except Exception as error:  # one workflow's trouble must not stop the others' triggers
+            known = isinstance(error, CloudlessError)
+            log.warning(
+                "workflows.trigger_delayed",
+                kind=subject.kind,
+                namespace=subject.namespace,
+                name=subject.name,
+                reason=getattr(error, "reason", "Internal"),
+                exc_info=not known,
+            )
+            del self._busy[subject]
+            due.add(subject, self._engine.store.now_ms() + RETRY_MS)
+        else:
+            if self._busy.pop(subject):
+                due.add(subject)
+            elif next_ms is not None:
+                due.add(subject, next_ms)
+        due.changed.set()
+
+    async def _look_at(self, subject: Subject) -> int | None:
+        """Does the subject's work, and returns the time of its next; None: only a change can bring more."""
+        engine, catalog = self._engine, self._catalog
+        if subject.kind == records.SCHEDULE:
+            return await schedules.work(engine, catalog, subject)
+        if subject.kind == records.BACKFILL:
+            await backfills.work(engine, catalog, subject)
+            return None
+        decisions: dict[str, Callable[[Transaction], int | None]] = {
+            records.TIMERS: lambda transaction: timers.decide(transaction, subject, engine.store.steadiness),
+            records.QUEUE: lambda transaction: queueing.decide(transaction, catalog, subject),
+            records.DUE: lambda transaction: deadlines.decide(transaction, subject),
+            agenda.TOPIC: lambda transaction: correlation.decide(transaction, catalog, subject),
+            agenda.EXPIRY: lambda transaction: messages.expire(transaction, subject),
+            agenda.FRESHNESS: lambda transaction: datasets.decide_freshness(transaction, catalog, subject),
+            agenda.CLEANUP: lambda transaction: cleanup.decide(transaction, catalog, subject),
+        }
+        return await engine.transact(decisions[subject.kind], namespace=subject.namespace, linearizable=False)

@@ -1,0 +1,185 @@
+"""Starts a workflow's runs at the due times of its schedule, by the rules of crons (`workloads.core.reconcile.cron`).
+
+One transaction moves the schedule's cursor and notes the due times that get a run. Another starts a run and removes
+its note. Both check the record's revision, so a due time gets one run, whoever leads.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from cloudless.coordinator.core.fabric_time import FAR_MS, Steadiness
+from cloudless.coordinator.workflows.core.records import WorkflowVersion, current_version
+from cloudless.coordinator.workflows.runs import starts
+from cloudless.coordinator.workflows.runs.decoding import graph_of
+from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.transaction import Transaction
+from cloudless.coordinator.workflows.triggers import dates
+from cloudless.coordinator.workflows.triggers.agenda import Subject
+from cloudless.coordinator.workflows.triggers.catalog import Catalog
+from cloudless.coordinator.workflows.triggers.declarations import no_input
+from cloudless.coordinator.workflows.triggers.records import SCHEDULE, Records, ScheduleState
+from cloudless.coordinator.workloads.core.reconcile import cron as rules
+from cloudless.coordinator.workloads.core.records.runs import UNFINISHED_MAX
+from cloudless.core import cron
+from cloudless.core.spec import ConcurrencyPolicy, MissedRuns, Schedule
+from cloudless.core.workflow import events
+from cloudless.errors import FailedPrecondition, InvalidArgument
+
+ACTOR: Final = "system/schedule"
+RECHECK_MS: Final = 60_000  # while a stored time is so far ahead that a clock must be wrong
+
+
+def schedule_of(version: WorkflowVersion) -> Schedule | None:
+    found = graph_of(version).definition.schedule
+    if found is None:
+        return None
+    concurrency, missed = ConcurrencyPolicy(found.concurrency), MissedRuns(found.missed)
+    return Schedule(found.cron, found.time_zone, concurrency, missed, suspend=found.suspend)
+
+
+def state_of(transaction: Transaction, current: WorkflowVersion) -> ScheduleState:
+    return Records(transaction, current).get(ScheduleState, SCHEDULE) or ScheduleState()
+
+
+def for_version(state: ScheduleState, current: WorkflowVersion) -> ScheduleState:
+    """A new or changed schedule counts from the version that brought it."""
+    schedule = schedule_of(current)
+    timing = "" if schedule is None or schedule.suspend else f"{schedule.cron} {schedule.time_zone}"
+    if timing == state.timing:
+        return state
+    until_ms = max(state.until_ms, current.created_at_ms)
+    return replace(state, timing=timing, until_ms=until_ms, waiting=state.waiting if timing else ())
+
+
+def set_paused(transaction: Transaction, current: WorkflowVersion, actor: str, *, paused: bool) -> bool:
+    """Returns whether that is a change. As in a suspended cron, the due times of a pause get no run."""
+    state, now_ms = state_of(transaction, current), transaction.now_ms
+    if bool(state.paused_by) == paused:
+        return False
+    if paused:
+        state = replace(state, paused_by=actor)
+    else:
+        state = replace(state, paused_by="", resumed_ms=now_ms, until_ms=max(state.until_ms, now_ms))
+    Records(transaction, current).put(SCHEDULE, "", state)
+    transaction.emit(current, *(("workflow.paused", "paused") if paused else ("workflow.resumed", "resumed")))
+    return True
+
+
+def clock_was_wrong(stored_ms: int, now_ms: int, steadiness: Steadiness) -> bool:
+    """Whether a stored time lies far ahead of a clock that has run long enough to be trusted."""
+    return stored_ms > now_ms + FAR_MS and 0 < steadiness.since_ms <= now_ms - rules.SURE_MS
+
+
+async def work(engine: Engine, catalog: Catalog, subject: Subject) -> int | None:
+    wake_ms, current, startable = await engine.transact(
+        lambda transaction: _decide(transaction, catalog, subject, engine.store.steadiness),
+        namespace=subject.namespace,
+        linearizable=False,
+    )
+    if current is not None and startable:
+        await engine.transact_on(
+            lambda view: dates.look_up(view, current, startable, manual=False),
+            lambda transaction, found: _start(transaction, catalog, current, found),
+            namespace=subject.namespace,
+        )
+    return wake_ms
+
+
+def _decide(
+    transaction: Transaction, catalog: Catalog, subject: Subject, steadiness: Steadiness
+) -> tuple[int | None, WorkflowVersion | None, tuple[int, ...]]:
+    """When to look again, and the due times whose runs can start."""
+    current, now_ms = current_version(transaction.state, subject.namespace, subject.name), transaction.now_ms
+    if current is None:
+        return None, None, ()
+    before = state_of(transaction, current)
+    state, schedule, wake_ms = for_version(before, current), schedule_of(current), None
+    competing = catalog.workflow(current.namespace, current.name).competing
+    if schedule is not None and state.timing and not state.paused_by:
+        if clock_was_wrong(state.until_ms, now_ms, steadiness):
+            state = replace(state, until_ms=now_ms)
+        state = _with_due(transaction, current, schedule, state, len(competing))
+        far = state.until_ms > now_ms + FAR_MS
+        wake_ms = now_ms + RECHECK_MS if far else cron.next_due(schedule, max(state.until_ms, now_ms))
+        if state.waiting and schedule.concurrency is ConcurrencyPolicy.REPLACE and competing:
+            _replace_runs(transaction, current, list(competing))
+            wake_ms = now_ms
+    if state != before:
+        Records(transaction, current).put(SCHEDULE, "", state)
+    return wake_ms, current, _startable(catalog, current, state)
+
+
+def _with_due(
+    transaction: Transaction, current: WorkflowVersion, schedule: Schedule, state: ScheduleState, competing: int
+) -> ScheduleState:
+    now_ms, next_ms = transaction.now_ms, cron.next_due(schedule, state.until_ms)
+    if next_ms is None or next_ms > now_ms:
+        return state
+    due = cron.due_between(schedule, state.until_ms, now_ms, UNFINISHED_MAX)
+    replaces = schedule.concurrency is ConcurrencyPolicy.REPLACE
+    unfinished = 0 if replaces else competing + len(state.waiting)
+    starting, skipped = rules.choose(schedule, due, unfinished=unfinished, now_ms=now_ms)
+    waiting = tuple(starting) if replaces and starting else (*state.waiting, *starting)
+    if count := len(due) + len(state.waiting) - len(waiting):
+        last_ms = max({*due, *state.waiting} - {*waiting}, default=due[-1])
+        state = _skip(transaction, current, state, last_ms, skipped[-1][1] if skipped else "Missed", count)
+    if starting and (refusal := transaction.refusal(current.namespace)) is not None:
+        text = f"the run for {cron.in_words(schedule, starting[-1])} waits: {refusal.message}"
+        transaction.emit(current, "workflow.run_delayed", text, warning=True)
+    return replace(state, until_ms=due[-1], last_due_ms=due[-1], waiting=waiting)
+
+
+def _skip(
+    transaction: Transaction, current: WorkflowVersion, state: ScheduleState, at_ms: int, reason: str, count: int = 1
+) -> ScheduleState:
+    earlier = f" and {count - 1} earlier due times" if count > 1 else ""
+    text = f"no run for {cron.in_words(schedule_of(current) or Schedule(), at_ms)}{earlier}: {reason}"
+    transaction.emit(current, "workflow.run_skipped", text, warning=True)
+    return replace(state, skipped=state.skipped + count, skip_reason=reason)
+
+
+def _replace_runs(transaction: Transaction, current: WorkflowVersion, run_ids: list[int]) -> None:
+    for run_id in sorted(run_ids):
+        run = None if transaction.full else transaction.run(current.namespace, run_id)
+        if run is not None and not run.header.phase.finished:
+            transaction.send(
+                current.namespace, run_id, events.Cancel("the next scheduled run replaces it", actor=ACTOR)
+            )
+
+
+def _startable(catalog: Catalog, current: WorkflowVersion, state: ScheduleState) -> tuple[int, ...]:
+    schedule = schedule_of(current)
+    if schedule is None or schedule.suspend or state.paused_by:
+        return ()
+    if schedule.concurrency is ConcurrencyPolicy.ALLOW:
+        return state.waiting
+    return () if catalog.workflow(current.namespace, current.name).competing else state.waiting[:1]
+
+
+def _start(transaction: Transaction, catalog: Catalog, current: WorkflowVersion, found: dates.Dates) -> None:
+    latest = current_version(transaction.state, current.namespace, current.name)
+    if latest is None or latest.uid != current.uid:
+        return  # the change has put the schedule on the agenda again
+    state = state_of(transaction, current)
+    startable = [date_ms for date_ms in _startable(catalog, current, state) if date_ms in found]
+    if not startable:
+        return
+    dates.guard(transaction, current)
+    for date_ms in startable:
+        if transaction.full:
+            break
+        state = replace(state, waiting=tuple(each for each in state.waiting if each != date_ms))
+        if found[date_ms]:  # from a backfill, or from before a clock was set back
+            continue
+        key = dates.start_key("scheduled", date_ms)
+        request = starts.StartRequest(
+            current.namespace, current.name, transaction.compute(no_input, current), ACTOR, "schedule", key, date_ms
+        )
+        try:
+            starts.start(transaction, request)
+        except (InvalidArgument, FailedPrecondition) as error:
+            state = _skip(transaction, current, state, date_ms, error.reason)
+    Records(transaction, current).put(SCHEDULE, "", state)

@@ -1,0 +1,128 @@
+"""Runs the autoscalers on the leader: measures their workloads' replicas, decides, scales and records the status."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from typing import Final
+
+import structlog
+
+from cloudless.coordinator.access.core.policy.admission import Denied, admitted
+from cloudless.coordinator.access.core.quotas.writes import affordable_replicas
+from cloudless.coordinator.core.commands import ScaleWorkload
+from cloudless.coordinator.core.table import Key
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.services.usage import usage_by_node
+from cloudless.coordinator.workloads.autoscalers.state import ReportAutoscaler
+from cloudless.coordinator.workloads.core.autoscaling.behavior import History
+from cloudless.coordinator.workloads.core.autoscaling.decision import MEASURED, Sample, decide, is_news
+from cloudless.coordinator.workloads.core.autoscaling.targets import why_inactive
+from cloudless.core.model import Role
+from cloudless.core.spec import ResourceAmounts
+from cloudless.errors import CloudlessError
+from cloudless.resources.autoscaler.model import Autoscaler, AutoscalerStatus
+
+log = structlog.get_logger(__name__)
+
+ACTOR: Final = "system/autoscaler"
+_SAMPLE_MS_MAX: Final = 5_000  # the longest that an agent measures
+
+
+class AutoscalerLoop:
+    """Evaluates all autoscalers once per `scheduler.autoscaler_period_ms`."""
+
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+        self._store = backend.store
+        self._leading = asyncio.Event()
+        self._histories: dict[tuple[Key, int, str], History] = {}  # by key, creation time and workload
+
+    async def run(self) -> None:
+        """Until cancelled."""
+        self._store.on_leadership(self._set_leading)
+        period_ms = self._backend.config.scheduler.autoscaler_period_ms
+        while True:
+            await self._leading.wait()
+            pause = asyncio.create_task(asyncio.sleep(period_ms / 1000))
+            try:
+                await self._evaluate_all(sample_ms=min(_SAMPLE_MS_MAX, period_ms // 2))
+                await pause
+            except Exception as error:  # a bug must not end autoscaling until the next restart
+                log.error("autoscaler.bug", exc_info=error)
+                await pause
+            finally:
+                pause.cancel()
+
+    def _set_leading(self, leading: bool) -> None:
+        self._histories = {}
+        if leading:
+            self._leading.set()
+        else:
+            self._leading.clear()
+
+    async def _evaluate_all(self, *, sample_ms: int) -> None:
+        term, state = self._store.term, self._backend.state
+        autoscalers = {key: each for key, each in state.table(Autoscaler).items() if not why_inactive(state, each)}
+        present = set(map(_identity, autoscalers.values()))
+        self._histories = {key: history for key, history in self._histories.items() if key in present}
+        if not autoscalers:
+            return
+        sample = await self._sample(autoscalers.values(), sample_ms)
+        for key in sorted(autoscalers):
+            autoscaler = self._backend.state.table(Autoscaler).get(key)
+            if autoscaler is None or why_inactive(self._backend.state, autoscaler) or not self._leading.is_set():
+                continue
+            try:
+                await self._evaluate(autoscaler, sample, term)
+            except CloudlessError as error:  # the next period decides again
+                log.info("autoscaler.refused", autoscaler="/".join(key), reason=error.reason, cause=error.message)
+
+    async def _sample(self, autoscalers: Iterable[Autoscaler], sample_ms: int) -> Sample:
+        state, began_at_ms = self._backend.state, self._store.now_ms()
+        replicas = [
+            replica
+            for autoscaler in autoscalers
+            for replica in state.replicas_of(autoscaler.metadata.namespace, autoscaler.spec.workload)
+            if replica.status.phase in MEASURED and not replica.stopping
+        ]
+        answers = await usage_by_node(self._backend.hub, replicas, interval_ms=sample_ms)
+        used = {
+            (each.replica_id, each.container): ResourceAmounts(max(0, each.cpu_millis), max(0, each.memory_bytes))
+            for answer in answers
+            for each in answer.containers
+            if not each.error and each.replica_id in answer.replica_ids  # a node speaks for its own replicas only
+        }
+        return Sample(used, began_at_ms)
+
+    async def _evaluate(self, autoscaler: Autoscaler, sample: Sample, term: int) -> None:
+        state, metadata, identity = self._backend.state, autoscaler.metadata, _identity(autoscaler)
+        monotonic_ms = self._backend.clock.monotonic_ms()
+        decision = decide(
+            state, autoscaler, sample, self._histories.get(identity, History()), monotonic_ms=monotonic_ms
+        )
+        self._histories[identity] = decision.history
+        record = state.workloads[metadata.namespace, autoscaler.spec.workload]
+        count, message, because = decision.replicas, decision.message, ""
+        allowed, why = affordable_replicas(state, record, count)
+        if why:
+            count, message = allowed, f"cannot scale to {count}: it {why}"
+        if count != record.spec.replicas:
+            scale = ScaleWorkload(metadata.namespace, autoscaler.spec.workload, count)
+            try:
+                scale = admitted(state, scale, ACTOR, lambda: Role.OPERATOR, self._store.now_ms)
+            except Denied as denial:
+                count, message = record.spec.replicas, f"cannot scale to {count}: {denial.message}"
+            else:
+                await self._store.propose(scale, actor=ACTOR, term=term)
+                change = count - record.spec.replicas
+                self._histories[identity] = decision.history.with_change(change, now_ms=monotonic_ms)
+                because = decision.because
+        status = AutoscalerStatus(count, decision.current, message, self._store.now_ms())
+        if because or is_news(autoscaler.status, status):
+            report = ReportAutoscaler(metadata.namespace, metadata.name, autoscaler.revision, status, because)
+            await self._store.propose(report, actor=ACTOR, term=term)
+
+
+def _identity(autoscaler: Autoscaler) -> tuple[Key, int, str]:
+    return (autoscaler.metadata.namespace, autoscaler.metadata.name), autoscaler.created_at_ms, autoscaler.spec.workload

@@ -1,0 +1,4 @@
+"""Decisions on workloads: `scheduler` places replicas, `reconcile` plans changes, and `views` derives the status.
+
+It is pure, and every layer of the coordinator may import it.
+"""

@@ -1,0 +1,159 @@
+"""Builds a node's assignments: the replicas that it must run."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+
+from cloudless.coordinator.access.core.policy.placement import policies_of
+from cloudless.coordinator.access.core.policy.signing import asks_for_signatures, signatures_of
+from cloudless.coordinator.core.outcome import Change
+from cloudless.coordinator.core.state import State, WorkloadKey, spec_of_generation
+from cloudless.coordinator.volumes.core.attachments import current_attachments
+from cloudless.coordinator.volumes.core.inventory import nodes_holding
+from cloudless.coordinator.volumes.core.tasks import nodes_with_new_tasks
+from cloudless.coordinator.volumes.core.transfers import with_volume_lease
+from cloudless.coordinator.workloads.core.config_maps import config_maps_of, nodes_using
+from cloudless.coordinator.workloads.core.records.runs import is_result
+from cloudless.core.label_matching import replica_labels
+from cloudless.core.model import Assignment, Replica, SignatureDemand
+from cloudless.core.ordinals import ordinal_labels, replica_name
+from cloudless.core.policy import Policy
+from cloudless.core.references import reads_labels, secret_names
+from cloudless.core.remembered import remembered
+from cloudless.core.replacing import replace
+from cloudless.core.spec import (
+    Ordinals,
+    Rollout,
+    WorkloadSpec,
+)
+
+
+def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
+    """Every replica of the node by id, with the spec of the generation that it runs.
+
+    Stopping replicas are among them, lost ones too, so that a node that returns stops them in good order; what a
+    node runs beyond its assignments it stops as well. Of the spec, the number of replicas and the rollout are
+    left out: they concern no node, and scaling a workload must not change what its nodes are told.
+
+    Which images have to be signed follows from the policies as they are now. A node asks for it when an image is
+    started for the first time in a replica: what ran there before goes on, as after every other change of policies.
+    """
+    assignments = []
+    for replica in state.replicas_on(node_id):
+        spec = with_volume_lease(state, replica, state.spec_of(replica) or WorkloadSpec())
+        assignments.append(
+            Assignment(
+                replica_id=replica.id,
+                workload=replica.workload,
+                namespace=replica.namespace,
+                generation=replica.generation,
+                spec=_told(spec),
+                stopping=replica.stopping,
+                stop_reason=replica.stop_reason,
+                signatures=_signatures(state, replica, spec),
+                name="" if replica.ordinal is None else replica_name(replica),
+                volumes=current_attachments(state, replica),
+                labels=_labels(state, replica, spec),
+                config_maps=config_maps_of(state, replica.namespace, spec),
+            )
+        )
+    return tuple(assignments)
+
+
+@remembered  # the replicas of a generation then share one spec, which is compared and encoded once
+def _told(spec: WorkloadSpec) -> WorkloadSpec:
+    return replace(spec, replicas=0, rollout=Rollout(), ordinals=spec.ordinals and Ordinals())
+
+
+def _labels(state: State, replica: Replica, spec: WorkloadSpec) -> Mapping[str, str]:
+    if not reads_labels(spec):
+        return {}
+    record = state.workloads.get((replica.namespace, replica.workload))
+    labels = spec.replica_labels if record is None else replica_labels(record.metadata, spec)
+    return {**labels, **ordinal_labels(replica)}
+
+
+def _signatures(state: State, replica: Replica, spec: WorkloadSpec) -> tuple[SignatureDemand, ...]:
+    record = state.workloads.get((replica.namespace, replica.workload))
+    if record is None or replica.stopping or not state.table(Policy):
+        return ()
+    return signatures_of(policies_of(state), record.metadata, spec)
+
+
+def may_have_secrets(state: State, node_id: str, *, namespace: str, names: Iterable[str]) -> bool:
+    """Whether what the node shall run names all of these secrets for its images."""
+    return _secrets(state, node_id, namespace, _pull_secrets).issuperset(names)
+
+
+def may_have_data(state: State, node_id: str, *, namespace: str, name: str, replica_id: str = "") -> bool:
+    """Whether a replica that the node shall run, this one if it is named, has the secret in a volume or a variable."""
+    return name in _secrets(state, node_id, namespace, secret_names, replica_id)
+
+
+def _pull_secrets(spec: WorkloadSpec) -> Iterator[str]:
+    return (reference.name for reference in spec.image_pull_secrets)
+
+
+def _secrets(
+    state: State, node_id: str, namespace: str, named: Callable[[WorkloadSpec], Iterable[str]], replica_id: str = ""
+) -> set[str]:
+    return {
+        name
+        for replica in state.replicas_on(node_id)
+        if replica.namespace == namespace and not replica.stopping and not is_result(replica)
+        if replica_id in ("", replica.id)
+        for name in named(state.spec_of(replica) or WorkloadSpec())
+    }
+
+
+def nodes_to_tell(before: State, after: State, changes: Sequence[Change]) -> tuple[str, ...]:
+    """The nodes, by id, whose assignments may differ between two states. Reports of what runs change none."""
+    nodes = nodes_with_new_tasks(before, after, changes)
+    config_maps: dict[str, set[str]] = {}  # by namespace
+    for change in changes:
+        if change.kind == "replica":
+            old, new = before.replicas.get(change.key), after.replicas.get(change.key)
+            if not _same_assignment(old, new):
+                nodes.update(replica.node_id for replica in (old, new) if replica is not None)
+        elif change.kind == "workload" and not same_for_nodes(before, after, (change.namespace, change.key)):
+            for replica_id in after.replicas_by_workload.get((change.namespace, change.key), ()):
+                nodes.add(after.replicas[replica_id].node_id)
+        elif change.kind == "policy" and _signatures_change(before, after, change):
+            nodes.update(after.replicas_by_node)
+        elif change.kind == "volume":
+            key = (change.namespace, change.key)
+            nodes.update(nodes_holding(before, (key,)), nodes_holding(after, (key,)))
+        elif change.kind == "configmap":
+            config_maps.setdefault(change.namespace, set()).add(change.key)
+    for namespace, names in config_maps.items():
+        nodes.update(nodes_using(after, namespace, names))
+    return tuple(sorted(nodes - {""}))
+
+
+def same_for_nodes(before: State, after: State, key: WorkloadKey) -> bool:
+    """Whether a change of a workload leaves the assignments of its replicas as they are. Scaling it does, and so do
+    the progress of a rollout and a new generation, which no replica runs yet."""
+    old, new = before.workloads.get(key), after.workloads.get(key)
+    if old is None or new is None or old.metadata != new.metadata:
+        return False
+    specs = ((each.spec, spec_of_generation(new, each.generation)) for each in old.history)
+    if after.table(Policy):  # which may ask for signatures by any field
+        return all(now is None or now == was for was, now in specs)
+    return all(now is None or now is was or _told(now) == _told(was) for was, now in specs)
+
+
+def _signatures_change(before: State, after: State, change: Change) -> bool:
+    key = (change.namespace, change.key)
+    return asks_for_signatures(before.table(Policy).get(key)) or asks_for_signatures(after.table(Policy).get(key))
+
+
+def _same_assignment(before: Replica | None, after: Replica | None) -> bool:
+    """Whether a change of a replica leaves what its node is told as it is."""
+    if before is None or after is None:
+        return before is after
+    return (before.node_id, before.generation, before.stopping, before.stop_reason) == (
+        after.node_id,
+        after.generation,
+        after.stopping,
+        after.stop_reason,
+    )

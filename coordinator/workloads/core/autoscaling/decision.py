@@ -1,0 +1,121 @@
+"""Decides the replica count of one autoscaler's workload from a sample of its replicas' use."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workloads.core.autoscaling.behavior import History, rate_limited, stabilized
+from cloudless.coordinator.workloads.core.autoscaling.recommendation import Reading, Recommendation, recommend
+from cloudless.coordinator.workloads.core.records.resources import requested
+from cloudless.core.model import Replica, ReplicaPhase, WorkloadRecord
+from cloudless.core.spec import ResourceAmounts, running_containers
+from cloudless.resources.autoscaler.model import (
+    UNKNOWN,
+    Autoscaler,
+    AutoscalerMetric,
+    AutoscalerStatus,
+    describe_use,
+    metrics_of,
+    target_of,
+)
+
+MEASURED: Final = (ReplicaPhase.STARTING, ReplicaPhase.RUNNING, ReplicaPhase.READY)
+_NOT_STARTED: Final = (ReplicaPhase.PENDING, ReplicaPhase.ASSIGNED, ReplicaPhase.PREPARING)
+_WARM_UP_MS: Final = 5 * 60_000  # in which the CPU use of a replica that is not ready is taken for start-up work
+_FIRST_READINESS_MS: Final = 30_000  # a replica whose phase last changed within this of its start was never ready
+_REPORT_EVERY_MS: Final = 60_000
+
+
+@dataclass(frozen=True, slots=True)
+class Sample:
+    used: Mapping[tuple[str, str], ResourceAmounts]  # by replica id and container; no entry: not measured
+    began_at_ms: int  # the fabric's time
+
+
+@dataclass(frozen=True, slots=True)
+class Decision:
+    replicas: int
+    history: History
+    current: tuple[int, ...] = ()  # as `AutoscalerStatus.current`
+    message: str = ""  # as `AutoscalerStatus.message`
+    because: str = ""  # the cause of a change, for its event
+
+
+def decide(state: State, autoscaler: Autoscaler, sample: Sample, history: History, *, monotonic_ms: int) -> Decision:
+    """For an autoscaler that is active (`targets.why_inactive`)."""
+    spec = autoscaler.spec
+    record = state.workloads[autoscaler.metadata.namespace, spec.workload]
+    count = record.spec.replicas
+    least = max(1, spec.min_replicas, record.spec.rollout.min_available)
+    most = max(least, spec.max_replicas)
+    if not least <= count <= most:
+        return Decision(min(max(count, least), most), history, because=f"the count must be from {least} to {most}")
+    metrics = metrics_of(spec)
+    results = [_recommendation(state, record, metric, sample) for metric in metrics]
+    current = tuple(UNKNOWN if isinstance(each, str) else each.current for each in results)
+    problem = next((each for each in results if isinstance(each, str)), "")
+    counts = [(each.replicas, at) for at, each in enumerate(results) if not isinstance(each, str)]
+    recommended, decisive = max(counts, default=(0, 0))
+    if problem and recommended < count:
+        return Decision(count, history, current, problem)  # the metric that is missing might forbid fewer
+    stable, history = stabilized(spec, history, current=count, recommended=recommended, now_ms=monotonic_ms)
+    bounded = min(max(stable, least), most)
+    limited = rate_limited(spec, history, current=count, wanted=bounded, now_ms=monotonic_ms)
+    if limited != bounded:
+        problem = "limited by the scaling policies"
+    elif recommended > most == limited:
+        problem = "limited by maxReplicas"
+    elif limited != min(max(recommended, least), most):
+        problem = "waits for the stabilization window"
+    return Decision(limited, history, current, problem, describe_use(metrics[decisive], current[decisive]))
+
+
+def is_news(before: AutoscalerStatus | None, after: AutoscalerStatus) -> bool:
+    """Whether a status is worth a log entry. Use fluctuates, and an idle fabric should not write all the time."""
+    if before is None or (before.replicas, before.message) != (after.replicas, after.message):
+        return True
+    if len(before.current) != len(after.current):
+        return True
+    if any(
+        abs(old - new) > max(5, old // 10) or (old < 0) is not (new < 0)
+        for old, new in zip(before.current, after.current, strict=True)
+    ):
+        return True
+    return before.current != after.current and abs(after.observed_at_ms - before.observed_at_ms) >= _REPORT_EVERY_MS
+
+
+def _recommendation(
+    state: State, record: WorkloadRecord, metric: AutoscalerMetric, sample: Sample
+) -> Recommendation | str:
+    """The metric's recommendation, or why it has none."""
+    if metric.container and all(each.name != metric.container for each in running_containers(record.spec)):
+        return f"workload {record.metadata.name} has no container {metric.container}"
+    field = "cpu_millis" if metric.resource == "cpu" else "memory_bytes"
+    readings = []
+    for replica in state.replicas_of(record.metadata.namespace, record.metadata.name):
+        running = running_containers(state.spec_of(replica) or record.spec)
+        containers = [each for each in running if metric.container in ("", each.name)]
+        if replica.stopping or replica.status.phase not in (*_NOT_STARTED, *MEASURED) or not containers:
+            continue
+        requests = [getattr(requested(each), field) for each in containers]
+        if metric.utilization and not all(requests):
+            return f"a container has no {metric.resource} request; set one, or use an average as the target"
+        amounts = [sample.used.get((replica.id, each.name)) for each in containers]
+        used = None if None in amounts else sum(getattr(each, field) for each in amounts)
+        warming = metric.resource == "cpu" and used is not None and _warms_up(replica, sample)
+        readings.append(Reading(used, sum(requests), warming or replica.status.phase in _NOT_STARTED))
+    found = recommend(
+        readings, replicas=record.spec.replicas, target=target_of(metric), relative=metric.utilization > 0
+    )
+    return found or f"the {metric.resource} use of no ready replica is known"
+
+
+def _warms_up(replica: Replica, sample: Sample) -> bool:
+    """A replica that became unready later in its life may be overloaded, so its use counts."""
+    ready = replica.status.phase is ReplicaPhase.READY
+    if sample.began_at_ms - replica.assigned_at_ms < _WARM_UP_MS:
+        return not ready or replica.phase_since_ms > sample.began_at_ms
+    return not ready and replica.phase_since_ms - replica.assigned_at_ms < _FIRST_READINESS_MS

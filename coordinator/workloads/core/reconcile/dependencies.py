@@ -1,0 +1,147 @@
+"""Decides whether a workload's newest generation must still wait for the workloads in its `dependsOn`.
+
+Only the first start of a generation waits. Each dependency is judged by its own newest generation, so a dependent that
+is updated together with it waits for the update.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+from typing import Final
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES
+from cloudless.core.model import NodeState, Replica, ReplicaPhase, RolloutPhase, RunPhase, WorkloadRecord
+from cloudless.core.spec import Dependency, DependencyCondition, RestartPolicyKind, WorkloadType
+
+WAITS: Final = "waits for dependency "  # each reason begins so
+_CYCLE_SHOWN: Final = 8
+_VERBS: Final = {
+    DependencyCondition.STARTED: "start",
+    DependencyCondition.READY: "be ready",
+    DependencyCondition.COMPLETED: "complete",
+}
+
+
+def waits_for(state: State, record: WorkloadRecord, *, assume_success: bool = False) -> str:
+    """Why no replica of the newest generation may be placed yet; empty if one may.
+
+    With `assume_success`, as in a dry run, only a dependency that cannot get there without a user counts.
+    """
+    if not record.spec.depends_on or record.deleting or has_begun(state, record):
+        return ""
+    unmet = _unmet(state, record)
+    if unmet and (cycle := _cycle(state, record)):
+        shown = cycle if len(cycle) <= _CYCLE_SHOWN else [*cycle[: _CYCLE_SHOWN - 2], "...", cycle[-1]]
+        return f"{WAITS}{cycle[1]}, in the cycle {' -> '.join(shown)}; remove one of these from dependsOn"
+    for dependency in unmet:
+        if why := _hopeless(state, record, dependency):
+            return f"{WAITS}{dependency.workload}, which {why}"
+    if not unmet or assume_success:
+        return ""
+    return f"{WAITS}{unmet[0].workload} to {_VERBS[unmet[0].condition or DependencyCondition.STARTED]}"
+
+
+def has_begun(state: State, record: WorkloadRecord) -> bool:
+    """Whether a replica of the newest generation has had a node. A failed or lost one stays on record until the plan
+    that replaces it, and a replacement that fits nowhere remembers the failure."""
+    progress, generation = record.rollout, record.generation
+    if progress is not None and progress.generation == generation and progress.available:
+        return True
+    if any(run.generation == generation and (run.succeeded or run.failed) for run in record.runs):
+        return True
+    return any(
+        replica.generation == generation and (replica.node_id or replica.attempt) for replica in _all(state, record)
+    )
+
+
+def _all(state: State, record: WorkloadRecord) -> list[Replica]:
+    return state.replicas_of(record.metadata.namespace, record.metadata.name)
+
+
+def _target(state: State, record: WorkloadRecord, dependency: Dependency) -> WorkloadRecord | None:
+    found = state.workloads.get((record.metadata.namespace, dependency.workload))
+    return None if found is None or found.deleting else found
+
+
+def _unmet(state: State, record: WorkloadRecord) -> list[Dependency]:
+    found = []
+    for dependency in record.spec.depends_on:
+        other = _target(state, record, dependency)
+        if dependency.optional and (other is None or _has_failed(state, other)):
+            continue
+        if other is None or not _meets(state, other, dependency.condition or DependencyCondition.STARTED):
+            found.append(dependency)
+    return found
+
+
+def _newest(state: State, record: WorkloadRecord) -> list[Replica]:
+    return [r for r in _all(state, record) if r.generation == record.generation and not r.stopping]
+
+
+def _meets(state: State, record: WorkloadRecord, condition: DependencyCondition) -> bool:
+    replicas = _newest(state, record)
+    reached = sum(_has_reached(state, replica, condition) for replica in replicas)
+    if record.spec.type in RUN_TYPES:
+        if any(run.generation == record.generation and run.phase is RunPhase.SUCCEEDED for run in record.runs):
+            return True
+        return condition is not DependencyCondition.COMPLETED and reached > 0
+    return reached >= (max(1, len(replicas)) if record.spec.type is WorkloadType.SYSTEM else record.spec.replicas)
+
+
+def _has_reached(state: State, replica: Replica, condition: DependencyCondition) -> bool:
+    phase = replica.status.phase
+    if phase is ReplicaPhase.SUCCEEDED or condition is DependencyCondition.COMPLETED:
+        return phase is ReplicaPhase.SUCCEEDED
+    if condition is DependencyCondition.READY:
+        return phase is ReplicaPhase.READY and state.nodes[replica.node_id].state is NodeState.READY
+    if phase in (ReplicaPhase.RUNNING, ReplicaPhase.READY):
+        return True
+    # A container may have run and exited, or may be waiting for its startup probe, between two reports.
+    started = {container.name for container in replica.status.containers if container.started_at_ms}
+    spec = state.spec_of(replica)
+    return spec is not None and all(container.name in started for container in spec.containers)
+
+
+def _has_failed(state: State, record: WorkloadRecord) -> bool:
+    if record.spec.type in RUN_TYPES:
+        runs = [run for run in record.runs if run.generation == record.generation and run.phase is not RunPhase.SKIPPED]
+        return bool(runs) and runs[-1].phase is RunPhase.FAILED
+    progress = record.rollout
+    if progress is not None and progress.generation == record.generation and progress.phase is RolloutPhase.FAILED:
+        return True
+    return any(replica.finished and replica.status.phase is ReplicaPhase.FAILED for replica in _newest(state, record))
+
+
+def _hopeless(state: State, record: WorkloadRecord, dependency: Dependency) -> str:
+    other = _target(state, record, dependency)
+    if other is None:
+        return "does not exist; apply it, or make the dependency optional"
+    if _has_failed(state, other):
+        return "has failed"
+    restarts = other.spec.restart_policy.policy in (None, RestartPolicyKind.ALWAYS) and other.spec.type not in RUN_TYPES
+    if restarts and dependency.condition is DependencyCondition.COMPLETED:
+        return "never completes, because its restart policy is Always"
+    return ""
+
+
+def _cycle(state: State, record: WorkloadRecord) -> Sequence[str]:
+    """The shortest chain of waiting workloads from this one back to itself; empty if there is none."""
+    me = record.metadata.name
+    came_from: dict[str, str] = {}
+    queue = deque([record])
+    while queue:
+        waiter = queue.popleft()
+        for dependency in _unmet(state, waiter):
+            if dependency.workload == me:
+                chain = [me, waiter.metadata.name]
+                while chain[-1] != me:
+                    chain.append(came_from[chain[-1]])
+                return chain[::-1]
+            other = _target(state, waiter, dependency)
+            if other is not None and dependency.workload not in came_from:
+                came_from[dependency.workload] = waiter.metadata.name
+                if other.spec.depends_on and not has_begun(state, other):
+                    queue.append(other)
+    return ()

@@ -1,0 +1,100 @@
+"""Finds the workloads that must be reconciled after a change."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from cloudless.coordinator.access.core.quotas import limits
+from cloudless.coordinator.core.outcome import Change
+from cloudless.coordinator.core.state import State, WorkloadKey
+from cloudless.coordinator.network.core import policies
+from cloudless.coordinator.volumes.core.transfers import workloads_on_draining
+from cloudless.coordinator.workloads.core.reconcile.dependencies import has_begun
+from cloudless.coordinator.workloads.core.records.runs import is_result
+from cloudless.coordinator.workloads.core.scheduler.relations import label_sets, selects
+from cloudless.core.annotation_rules import rebalances
+from cloudless.core.model import ReplicaPhase
+
+
+def dirty_keys(changes: Iterable[Change], state: State) -> set[WorkloadKey]:
+    """(namespace, name) of each workload for which `reconcile` may now plan something else.
+
+    `state` is the one that the changes led to. A workload or one of its replicas: that workload. A node: the
+    workloads of its replicas, every system workload, and those that wait for a place. A replica that frees its
+    fragment, a volume, or a workload of lower priority than before: those that wait for a place. A placed replica:
+    those that wait to be near it. A policy: all that it may be about. Other labels and annotations matter where a place
+    is chosen, that is to a workload that waits for one, or asks to be moved to better ones, or waits to be near those
+    that have them. The cost is that of the answer, not of the number of workloads.
+    """
+    keys: set[WorkloadKey] = set()
+    room = False  # whether a place may have become free
+    there: set[WorkloadKey] = set()  # that others may wait to be near
+    for change in changes:
+        if change.kind == "workload":
+            key = (change.namespace, change.key)
+            room = room or change.priority_fell
+            there.add(key)
+            if not change.metadata_only or key in state.pending or _rebalances(state, key):
+                keys.add(key)
+        elif change.kind == "replica":
+            keys.add((change.namespace, change.workload))
+            replica = state.replicas.get(change.key)
+            room = room or replica is None or replica.status.phase is ReplicaPhase.LOST or is_result(replica)
+            if replica is not None and replica.status.phase is ReplicaPhase.ASSIGNED:
+                there.add((change.namespace, change.workload))
+        elif change.kind == "node":
+            room = True
+            keys.update(state.system_workloads)
+            for replica_id in state.replicas_by_node.get(change.key, ()):
+                held = state.replicas[replica_id]
+                keys.add((held.namespace, held.workload))
+        elif change.kind in ("volume", policies.KIND, limits.KIND):
+            room = True
+            if change.kind == "volume":
+                keys.update(workloads_on_draining(state, (change.namespace, change.key)))
+        elif change.kind == "policy":
+            keys.update(key for key in state.workloads if change.namespace in ("", key[0]))
+    if room:
+        keys.update(state.pending)
+    elif there and state.near_workloads:
+        keys.update(key for key in state.near_workloads if key in state.pending and _waits_for(state, key, there))
+    if keys and not room and limits.any_quota(state):  # a workload's change may have freed some of a quota
+        namespaces = {namespace for namespace, _ in keys}
+        keys.update(key for key in state.pending if key[0] in namespaces)
+    if keys and state.near_workloads:
+        keys.update([key for key in state.near_workloads if _depends_on(state, key, keys)])
+    return {key for key in keys if key in state.workloads} if keys else keys
+
+
+def _depends_on(state: State, key: WorkloadKey, changed: set[WorkloadKey]) -> bool:
+    """Whether the workload may be waiting for one of these to start, be ready or complete."""
+    record = state.workloads[key]
+    return any((key[0], each.workload) in changed for each in record.spec.depends_on) and not has_begun(state, record)
+
+
+def _rebalances(state: State, key: WorkloadKey) -> bool:
+    record = state.workloads.get(key)
+    return record is not None and rebalances(record.metadata)
+
+
+def _waits_for(state: State, key: WorkloadKey, there: Iterable[WorkloadKey]) -> bool:
+    """Whether the workload has to be near one of these."""
+    near = [term for term in state.workloads[key].spec.placement.affinity if term.required]
+    others = [(name, state.workloads.get((namespace, name))) for namespace, name in there if namespace == key[0]]
+    return any(
+        selects(term, owner=key[1], name=name, labels=labels)
+        for name, record in others
+        if record is not None
+        for labels in label_sets(record)
+        for term in near
+    )
+
+
+def in_order(keys: Iterable[WorkloadKey], state: State) -> list[WorkloadKey]:
+    """The order in which workloads are looked at: by falling priority, so that room goes to whom it was made for."""
+
+    def rank(key: WorkloadKey) -> tuple[int, WorkloadKey]:
+        record = state.workloads.get(key)
+        return 0 if record is None else -record.spec.priority, key
+
+    return sorted(keys, key=rank)

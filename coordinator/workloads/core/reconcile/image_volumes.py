@@ -1,0 +1,78 @@
+"""Answers the replicas that wait for volumes at their image's `VOLUME`s. See `cloudless.core.image_volumes`."""
+
+from __future__ import annotations
+
+from cloudless.coordinator.access.core.quotas.limits import storage_excess
+from cloudless.coordinator.core.commands import AmendGeneration
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core.demand import sizes_to_create, volume_demand
+from cloudless.coordinator.volumes.core.inventory import free_bytes
+from cloudless.coordinator.workloads.core.scheduler import attributes, filters
+from cloudless.core import image_volumes, validation
+from cloudless.core.model import Replica, WorkloadRecord
+from cloudless.core.quantity import format_bytes
+from cloudless.core.spec import WorkloadSpec
+from cloudless.core.stateful_rules import ordinal_name_violations
+
+
+def amendment(state: State, record: WorkloadRecord) -> AmendGeneration | None:
+    """Where no volume can be had, the replicas run with directories that go with them, and the API refuses the changes
+    that would erase what they write."""
+    if record.deleting or not any(image_volumes.keeps(each.spec) for each in record.history):
+        return None
+    namespace, name = record.metadata.namespace, record.metadata.name
+    replicas = [each for each in state.replicas_of(namespace, name) if each.node_id and not each.stopping]
+    first = next(filter(_requested, replicas), None)
+    if first is None or (spec := state.spec_of(first)) is None or not image_volumes.keeps(spec):
+        return None
+    peers = [each for each in replicas if each.generation == first.generation]
+    paths = ", ".join(sorted({path for own in _requested(first).values() for path in own}))[:400]
+    amended = image_volumes.with_volumes(record.metadata, spec, _requested(first))
+    if why := _obstacle(state, record, spec, amended, peers):
+        amended, peers = image_volumes.with_keeping(spec, keep=False), list(filter(_requested, peers))
+        message = f"the image's VOLUME {paths} is erased with its replica, because {why}"
+    else:
+        message = f"the image's VOLUME {paths} is kept in a volume for each replica"
+    stops = tuple(each.id for each in peers)
+    return AmendGeneration(namespace, name, record.revision, first.generation, amended, stops, message, bool(why))
+
+
+def _requested(replica: Replica) -> dict[str, tuple[str, ...]]:
+    return {each.name: each.requested_volumes for each in replica.status.containers if each.requested_volumes}
+
+
+def _obstacle(
+    state: State, record: WorkloadRecord, spec: WorkloadSpec, amended: WorkloadSpec, peers: list[Replica]
+) -> str:
+    if amended == spec:
+        return "the manifest mounts something there"
+    for violation in (*validation.validate_spec(amended), *ordinal_name_violations(record.metadata.name, amended)):
+        return violation.message
+    for replica in peers:  # an older agent has not waited, so its container may have written there
+        if state.nodes[replica.node_id].device.spec_schema < image_volumes.SCHEMA:
+            return f"the agent of {replica.node_id} is too old to keep it"
+    return _lack_of_space(state, record, amended)
+
+
+def _lack_of_space(state: State, record: WorkloadRecord, spec: WorkloadSpec) -> str:
+    """Empty if the nodes that suit the spec have room for the new volumes of all replicas."""
+    namespace, name = record.metadata.namespace, record.metadata.name
+    parts = [part for each in filters.kind_filters(spec) for part in each.parts]
+    free = {
+        node.id: free_bytes(state, node)
+        for node in state.nodes.values()
+        if not node.cordoned and not any(part.check(attributes.value(part.facet, node, None)) for part in parts)
+    }
+    start = spec.ordinals.start if spec.ordinals else 0
+    ordinals = range(start, start + record.spec.replicas)
+    new = [size for each in ordinals for size in sizes_to_create(state, record.metadata, spec, each)]
+    if new and (why := storage_excess(state, namespace, more_bytes=sum(new), more_volumes=len(new))):
+        return why
+    for ordinal in ordinals:
+        # A volume that is lost or moving needs no space, and is waited for: an empty directory would hide its data.
+        demand = volume_demand(state, namespace=namespace, workload=name, spec=spec, ordinal=ordinal)
+        node_id = demand.node_id or max(free, key=lambda each: (free[each], each), default="")
+        if demand.new_bytes > free.get(node_id, 0):
+            return f"no node that suits the workload has {format_bytes(demand.new_bytes)} of lent disk space free"
+        free[node_id] = free.get(node_id, 0) - demand.new_bytes
+    return ""

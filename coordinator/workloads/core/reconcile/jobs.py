@@ -1,0 +1,333 @@
+"""Reconciles job and cron workloads, which run to completion.
+
+A job has one run per generation and a cron one per due time (`cron`); users can also start runs manually. A run keeps
+up to `parallelism` replicas active until `completions` have succeeded. A replica that still fails after its node has
+restarted it in place is replaced with backoff. The run fails when it exceeds `maxRetries`, restarts included, or
+`activeDeadline`. A lost node does not count as a failure: its replicas are rescheduled.
+
+On a draining node, replicas run to completion; only NoExecute taints and an owner who reclaims the device evict them.
+Terminated replicas hold no resources, and are kept for their logs until their run leaves the history.
+
+Work may run twice: a node that is unreachable for longer than `offlineGrace` may have finished work that is restarted
+elsewhere. If it returns in time, `onReconnect` selects the copy that continues.
+
+The job of a workflow's step has one replica, which is never replaced. Its node reports the result to the workflow
+engine, which then deletes the job; so its run ends here only if that replica is lost.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import Final
+
+from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.schemas import SET_BACK_SCHEMA
+from cloudless.coordinator.core.state import spec_of_generation
+from cloudless.coordinator.workloads.core.reconcile.cron import SURE_MS, due_runs
+from cloudless.coordinator.workloads.core.reconcile.plan_builder import ENTRIES_MAX, Draft
+from cloudless.coordinator.workloads.core.reconcile.replica_groups import (
+    Deadlines,
+    evicts,
+    is_past_grace,
+    may_retry,
+    next_attempt,
+)
+from cloudless.coordinator.workloads.core.records import runs as of_runs
+from cloudless.coordinator.workloads.core.records.rollouts import revision_of
+from cloudless.coordinator.workloads.core.scheduler.plan import Board
+from cloudless.core.model import JobRun, Node, NodeState, Replica, ReplicaPhase, RunPhase
+from cloudless.core.replacing import replace
+from cloudless.core.spec import ConcurrencyPolicy, ReconnectRule, WorkloadType
+
+RESULTS_KEPT: Final = 10  # replicas of one run that ended, the newest ones
+
+
+def plan_runs(draft: Draft, deadlines: Deadlines) -> None:
+    """Decides about every run of the workload, and about its replicas."""
+    _Runs(draft, deadlines).plan()
+
+
+class _Runs:
+    """The workload's runs as they become while the plan is drawn up."""
+
+    def __init__(self, draft: Draft, deadlines: Deadlines) -> None:
+        self._draft, self._deadlines = draft, deadlines
+        self._state, self._record, self._now_ms = draft.state, draft.record, draft.now_ms
+        self._spec = draft.record.spec
+        self._completion = of_runs.completion_of(self._spec)
+        self._ends_with_its_time = self._spec.type is WorkloadType.JOB and self._completion.ttl_after_finished_ms > 0
+        self._runs: dict[int, JobRun] = {run.number: self._restamped(run) for run in draft.record.runs}
+        self._until_ms = 0
+        self._held: defaultdict[int, list[Replica]] = defaultdict(list)  # by run; what is to stay, or to be placed
+        self._stopping: list[Replica] = []  # told to stop before, or now
+        self._stops = 0
+        self._boards: dict[int, Board] = {}  # by generation
+
+    def plan(self) -> None:
+        self._sort()
+        self._begin()
+        self._supersede()
+        for number in sorted(self._runs):
+            run = self._runs[number]
+            if of_runs.is_unfinished(run) and (run.started_at_ms or self._may_start(run)):
+                run = self._runs[number] = replace(run, started_at_ms=run.started_at_ms or self._now_ms)
+                self._advance(run)
+        for number in sorted(self._runs):
+            if not of_runs.is_unfinished(self._runs[number]):
+                self._clear(number)
+        before = {run.number: run for run in self._record.runs}
+        changed = [run for number, run in sorted(self._runs.items()) if run != before.get(number)]
+        self._draft.note_runs(changed, scheduled_until_ms=self._until_ms, expired=not changed and self._expired())
+
+    def _restamped(self, run: JobRun) -> JobRun:
+        """The run with its start and end written anew where a wrong clock wrote them and something waits for them.
+        Only once the clock of today is believed, as for a cron: it may be the wrong one, and who leads next would take
+        its word."""
+        of_interest = of_runs.is_unfinished(run) or self._ends_with_its_time
+        if not of_interest or not versions.mend_times(self._state):
+            return run
+        ended_ms = self._deadlines.anew(run.finished_at_ms)
+        started_ms = min(run.started_at_ms, ended_ms) if ended_ms else self._deadlines.anew(run.started_at_ms)
+        mended = replace(run, started_at_ms=started_ms, finished_at_ms=ended_ms)
+        steady_since_ms = self._deadlines.steadiness.since_ms
+        if mended == run or not steady_since_ms or not self._deadlines.passed(steady_since_ms + SURE_MS):
+            return run
+        return mended
+
+    # -- what there is ------------------------------------------------------------------------------------
+
+    def _sort(self) -> None:
+        for replica in self._state.replicas_of(self._record.metadata.namespace, self._record.metadata.name):
+            if replica.status.phase is ReplicaPhase.LOST:
+                continue
+            if replica.stopping:
+                self._stopping.append(replica)
+            elif replica.run not in self._runs:
+                self._stop(replica, "RunForgotten")
+            elif not replica.node_id and replica.generation != self._generation_of(replica.run):
+                self._stop(replica, "Replaced")
+            else:
+                self._held[replica.run].append(replica)
+
+    def _generation_of(self, number: int) -> int:
+        """What the run's replicas are of: the version that it began with, where that is still kept."""
+        generation = self._runs[number].generation
+        known = versions.keep_runs(self._state) and spec_of_generation(self._record, generation) is not None
+        return generation if known else self._record.generation
+
+    def _stop(self, replica: Replica, reason: str) -> bool:
+        """Whether this plan still has room for it."""
+        if self._stops >= ENTRIES_MAX:
+            return False
+        self._stops += 1
+        self._draft.stop(replica, reason)
+        if replica.node_id:
+            self._stopping.append(replica)
+        if replica in self._held[replica.run]:
+            self._held[replica.run].remove(replica)
+        return True
+
+    def _forget(self, run: JobRun, replica: Replica, reason: str) -> JobRun:
+        """Stops a replica that ended; its run remembers how."""
+        if not self._stop(replica, reason) or not of_runs.is_unfinished(run):
+            return run
+        succeeded = replica.status.phase is ReplicaPhase.SUCCEEDED
+        failed = run.failed + of_runs.failures_of(replica)
+        return replace(run, succeeded=run.succeeded + succeeded, failed=failed)
+
+    def _node_of(self, replica: Replica) -> Node | None:
+        return self._state.nodes.get(replica.node_id)
+
+    def _is_away(self, replica: Replica) -> bool:
+        """Whether nobody waits for its node any longer."""
+        node = self._node_of(replica)
+        if node is None or node.state is NodeState.LOST:
+            return True
+        if node.state is NodeState.READY:
+            return False
+        return is_past_grace(node, self._state, self._spec, self._deadlines)
+
+    def _may_run(self, replica: Replica) -> bool:
+        return replica.status.phase not in of_runs.ENDED and bool(replica.node_id) and not self._is_away(replica)
+
+    # -- which runs there are -----------------------------------------------------------------------------
+
+    def _begin(self) -> None:
+        record = self._record
+        if record.spec.type is WorkloadType.CRON:
+            begun, self._until_ms = due_runs(record, self._deadlines)
+            if self._until_ms < 0 and versions.schema_of_all(self._state) < SET_BACK_SCHEMA:
+                self._until_ms = 0
+                self._deadlines.passed(self._now_ms + SURE_MS)  # nobody says when the last member was upgraded
+            self._runs.update((run.number, run) for run in begun)
+        elif not record.runs or record.runs[-1].generation != record.generation:
+            number = record.last_run + 1
+            self._runs[number] = JobRun(number, record.generation, phase=RunPhase.RUNNING)
+
+    def _supersede(self) -> None:
+        """Ends runs whose place another one takes: an older generation of a job, all but the newest with Replace."""
+        unfinished = [run for _, run in sorted(self._runs.items()) if of_runs.is_unfinished(run)]
+        if self._spec.type is WorkloadType.JOB:
+            over = [run for run in unfinished if run.generation != self._record.generation]
+        elif self._spec.schedule and self._spec.schedule.concurrency is ConcurrencyPolicy.REPLACE:
+            over = unfinished[:-1]
+        else:
+            over = []
+        for run in over:
+            self._finish(run, RunPhase.FAILED, "Replaced")
+
+    def _may_start(self, run: JobRun) -> bool:
+        """Whether nothing of another run is left that it would run beside."""
+        schedule = self._spec.schedule
+        if self._spec.type is WorkloadType.CRON and schedule and schedule.concurrency is ConcurrencyPolicy.ALLOW:
+            return True
+        if any(of_runs.is_unfinished(other) for number, other in self._runs.items() if number < run.number):
+            return False
+        others = [r for number, held in sorted(self._held.items()) if number != run.number for r in held]
+        others += [replica for replica in self._stopping if replica.run != run.number]
+        return not any(self._may_run(replica) for replica in others)
+
+    def _finish(self, run: JobRun, phase: RunPhase, reason: str = "") -> None:
+        succeeded, failed = of_runs.tally(run, self._held[run.number])
+        self._runs[run.number] = replace(
+            run, phase=phase, reason=reason, succeeded=succeeded, failed=failed, finished_at_ms=self._now_ms
+        )
+
+    def _expired(self) -> bool:
+        """Whether the job is to be deleted: it ended for long enough."""
+        if not self._ends_with_its_time or not self._runs:
+            return False
+        if any(map(of_runs.is_unfinished, self._runs.values())):
+            return False
+        ended_ms = max(run.finished_at_ms for run in self._runs.values())
+        ended_ms = max(ended_ms, self._deadlines.since(ended_ms))
+        return self._deadlines.passed(ended_ms + self._completion.ttl_after_finished_ms)
+
+    # -- one run ------------------------------------------------------------------------------------------
+
+    def _advance(self, run: JobRun) -> None:
+        if self._spec.step is not None:
+            return self._advance_step(run)
+        number, completion = run.number, self._completion
+        succeeded, failed = of_runs.tally(run, self._held[number])
+        if succeeded >= completion.completions:
+            return self._finish(run, RunPhase.SUCCEEDED)
+        if failed > of_runs.retries_of(self._spec):
+            return self._finish(run, RunPhase.FAILED, "BackoffLimitExceeded")
+        limit_ms = completion.active_deadline_ms
+        started_ms = self._deadlines.since(run.started_at_ms, unknown_ms=self._now_ms)
+        if limit_ms > 0 and self._deadlines.passed(started_ms + limit_ms):
+            return self._finish(run, RunPhase.FAILED, "DeadlineExceeded")
+        run, attempts = self._retry(self._release(run))
+        self._runs[number] = run
+        for replica in list(self._held[number]):
+            if replica.status.phase not in of_runs.ENDED and self._must_stop(replica):
+                self._stop(replica, "Evicted")
+        wanted = min(completion.parallelism, completion.completions - succeeded)
+        held = [replica for replica in self._held[number] if self._takes_a_place(replica)]
+        if len(held) > wanted:
+            self._remove_surplus(held, len(held) - wanted)
+        self._place(number, attempts, wanted=wanted, held=len(held))
+        return None
+
+    def _advance_step(self, run: JobRun) -> None:
+        held = self._held[run.number]
+        placed = [replica for replica in held if replica.node_id]
+        if not held and any(each.number == run.number for each in self._record.runs):
+            reasons = [replica.stop_reason for replica in self._stopping]
+            self._finish(run, RunPhase.FAILED, next(filter(None, reasons), "NodeLost"))
+        elif any(map(self._is_away, placed)):
+            self._finish(run, RunPhase.FAILED, "NodeLost")
+        elif any(each.status.phase not in of_runs.ENDED and self._must_stop(each) for each in placed):
+            self._finish(run, RunPhase.FAILED, "Evicted")
+        else:
+            self._place(run.number, [], wanted=1, held=len(placed))
+
+    def _release(self, run: JobRun) -> JobRun:
+        """Forgets what ended where it cannot be kept, and what is too much to keep."""
+        done = [r for r in self._held[run.number] if r.status.phase is ReplicaPhase.SUCCEEDED]
+        done.sort(key=lambda r: (r.phase_since_ms, r.id), reverse=True)
+        for position, replica in enumerate(done):
+            if position >= RESULTS_KEPT:
+                run = self._forget(run, replica, "RunGoesOn")
+            elif self._is_leaving(replica):
+                run = self._forget(run, replica, "NodeDraining")
+        return run
+
+    def _retry(self, run: JobRun) -> tuple[JobRun, list[int]]:
+        """Forgets failed replicas whose time has come; the attempts of those that take their place."""
+        attempts = []
+        for replica in [r for r in self._held[run.number] if r.status.phase is ReplicaPhase.FAILED]:
+            if may_retry(replica, self._record, self._deadlines):
+                run = self._forget(run, replica, "Failed")
+                attempts.append(next_attempt(replica, self._record))
+        return run, sorted(attempts, reverse=True)
+
+    def _must_stop(self, replica: Replica) -> bool:
+        """Whether not even what already runs may stay. A drain alone waits for its end."""
+        node = self._node_of(replica)
+        return node is not None and evicts(node, self._state.spec_of(replica) or self._spec)
+
+    def _is_leaving(self, replica: Replica) -> bool:
+        node = self._node_of(replica)
+        return node is None or node.state is NodeState.LOST or node.draining or self._must_stop(replica)
+
+    def _takes_a_place(self, replica: Replica) -> bool:
+        """Whether a placed replica runs, as far as anybody knows, or waits to be tried again."""
+        if not replica.node_id or replica.status.phase is ReplicaPhase.SUCCEEDED:
+            return False
+        return replica.status.phase is ReplicaPhase.FAILED or not self._is_away(replica)
+
+    def _remove_surplus(self, held: list[Replica], surplus: int) -> None:
+        """A node came back with what had been replaced, or fewer are wanted."""
+        nodes = self._state.nodes
+        if any(r.id in self._draft.census.unsettled and nodes[r.node_id].state is NodeState.READY for r in held):
+            return  # what it reports next may be that it is done
+        keep_newest = self._spec.disruption.on_reconnect is ReconnectRule.KEEP_NEWEST
+
+        def usefulness(replica: Replica) -> tuple[bool, bool, int, str]:
+            age = replica.assigned_at_ms if keep_newest else -replica.assigned_at_ms
+            reachable = nodes[replica.node_id].state is NodeState.READY
+            return replica.status.phase is not ReplicaPhase.FAILED, reachable, age, replica.id
+
+        for replica in sorted(held, key=usefulness)[:surplus]:
+            self._runs[replica.run] = self._forget(self._runs[replica.run], replica, "Surplus")
+
+    def _place(self, number: int, attempts: list[int], *, wanted: int, held: int) -> None:
+        """New replicas for what is missing. One that still stops keeps its place until it is gone."""
+        pending = sorted((r for r in self._held[number] if not r.node_id), key=lambda r: (r.created_at_ms, r.id))
+        for replica in pending[max(0, wanted - held) :]:
+            self._stop(replica, "Surplus")
+        pending = pending[: max(0, wanted - held)]
+        still = sum(r.run == number and self._may_run(r) for r in self._stopping)
+        free = wanted - held - still
+        generation = self._generation_of(number)
+        for replica in pending[: max(0, free)]:
+            if self._draft.room <= 0:
+                return
+            self._draft.place_pending(replica, self._board_of(generation).place())
+        missing = max(0, free - len(pending))
+        for attempt in [*attempts, *([0] * missing)][:missing]:
+            if self._draft.room <= 0:
+                return
+            self._draft.place_new(self._board_of(generation).place(), attempt, generation=generation, run=number)
+
+    def _board_of(self, generation: int) -> Board:
+        if generation not in self._boards:
+            earlier = None if generation == self._record.generation else revision_of(self._record, generation)
+            self._boards[generation] = self._draft.board_of(earlier, ())
+        return self._boards[generation]
+
+    def _clear(self, number: int) -> None:
+        """Stops what a finished run left, except for its results."""
+        run = self._runs[number]
+        held = sorted(self._held[number], key=lambda r: (r.phase_since_ms, r.id), reverse=True)
+        results = [replica for replica in held if of_runs.is_result(replica)]
+        for replica in held:
+            if replica not in results:
+                self._stop(replica, run.reason or "RunEnded")
+        for position, replica in enumerate(results):
+            if position >= RESULTS_KEPT:
+                self._stop(replica, "RunEnded")
+            elif self._is_leaving(replica):
+                self._stop(replica, "NodeDraining")

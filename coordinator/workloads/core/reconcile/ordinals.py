@@ -1,0 +1,197 @@
+"""Reconciles services with ordinals: one replica for each number, which stops before its successor starts.
+
+Unless `parallel` is set, a replica starts when all lower ones are available, and a scale-down stops one at a time from
+the highest. An update goes from the highest number down to the partition. A replica on an unreachable node is not
+replaced, because it may still run.
+"""
+
+from __future__ import annotations
+
+from cloudless.coordinator.volumes.core import fencing
+from cloudless.coordinator.volumes.core.demand import VolumeDemand, volume_demand
+from cloudless.coordinator.volumes.core.inventory import has_volumes
+from cloudless.coordinator.workloads.core.reconcile.plan_builder import Draft
+from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines, next_attempt
+from cloudless.coordinator.workloads.core.reconcile.rollout import Course, follow
+from cloudless.coordinator.workloads.core.reconcile.scale_down import why
+from cloudless.coordinator.workloads.core.records import rollouts
+from cloudless.coordinator.workloads.core.scheduler.plan import Board
+from cloudless.core.model import NodeState, Replica, ReplicaPhase, RolloutPhase, WorkloadRevision
+from cloudless.core.replacing import replace
+from cloudless.core.spec import Ordinals, RolloutStrategy, WorkloadSpec
+
+
+def plan_ordinals(draft: Draft, deadlines: Deadlines, ordinals: Ordinals) -> None:
+    _Ordinals(draft, ordinals).plan(deadlines)
+
+
+class _Ordinals:
+    def __init__(self, draft: Draft, ordinals: Ordinals) -> None:
+        record, census = draft.record, draft.census
+        self._draft, self._record, self._census = draft, record, census
+        self._parallel = ordinals.parallel
+        self._wanted = range(ordinals.start, ordinals.start + record.spec.replicas)
+        self._updated = self._wanted[ordinals.partition :]  # the numbers that get the present generation
+        replicas = draft.state.replicas_of(record.metadata.namespace, record.metadata.name)
+        lost = {replica.id for replica in census.lost}
+        live = [replica for replica in replicas if not replica.stopping and replica.id not in lost]
+        self._live = {r.ordinal: r for r in live if r.ordinal is not None and r.ordinal in self._wanted}
+        self._surplus = [r for r in live if r.ordinal not in self._live]
+        self._going = [r for r in replicas if (r.stopping or r.id in lost) and fencing.may_run(r)]
+        self._available = census.available | {
+            r.id for r in census.succeeded if r.status.phase is ReplicaPhase.SUCCEEDED
+        }
+        self._failed = {replica.id for replica in census.failed}
+        self._stopped: set[str] = set()
+        self._newest_board: tuple[tuple[WorkloadRevision | None, VolumeDemand], Board] | None = None
+
+    def plan(self, deadlines: Deadlines) -> None:
+        course = self._course(deadlines)
+        if course.rolls_back:
+            return  # the next plan is for the generation that this one makes
+        self._scale_down()
+        self._release()
+        if not (course.progress.paused or course.waits) and not self._update(course):
+            return
+        self._start(course)
+
+    def _is_current(self, replica: Replica) -> bool:
+        return replica.generation == self._record.generation
+
+    def _is_reachable(self, replica: Replica) -> bool:
+        return self._draft.state.nodes[replica.node_id].state is NodeState.READY
+
+    def _stop(self, replica: Replica, reason: str) -> None:
+        if not self._draft.stop(replica, reason):
+            return
+        self._stopped.add(replica.id)
+        if fencing.may_run(replica):
+            self._going.append(replica)
+
+    def _course(self, deadlines: Deadlines) -> Course:
+        """At the partition the rollout waits without a deadline. It is not complete, so that the replicas below the
+        partition keep being replaced in their version."""
+        draft, record = self._draft, self._record
+        done = {n for n, r in self._live.items() if self._is_current(r) and r.id in self._available}
+        outdated = sum(not self._is_current(r) for r in (*self._live.values(), *self._surplus))
+        if record.rollout is not None and self._updated != self._wanted and done.issuperset(self._updated):
+            progress = rollouts.progress_of(record, (), now_ms=draft.now_ms)
+            stable = rollouts.stable_revision(record, progress)
+            if not progress.paused and (outdated or stable is not None) and len(done) < len(self._wanted):
+                told = f"{len(self._updated)} of {len(self._wanted)} are new; lower ordinals.partition to go on"
+                progress = replace(progress, phase=RolloutPhase.PAUSED, message=told)
+                draft.note_rollout(progress)
+                return Course(progress, stable)
+        available = max(0, len(done) - self._census.completed(record.generation))  # which `follow` adds
+        return follow(draft, deadlines, desired=len(self._wanted), available=available, outdated=outdated)
+
+    def _scale_down(self) -> None:
+        for replica in sorted(self._surplus, key=lambda r: (r.ordinal or 0, r.id), reverse=True):
+            if replica.ordinal is None:
+                self._stop(replica, "Replaced")
+            elif self._parallel or not fencing.may_run(replica) or not any(map(self._is_reachable, self._going)):
+                self._stop(replica, "Surplus")
+
+    def _release(self) -> None:
+        """Stops replicas that must leave their node: those that serve one at a time, and down to `minAvailable`."""
+        census = self._census
+        least = min(len(self._wanted), self._record.spec.rollout.min_available)
+        ready = sum(replica.id in census.ready for replica in self._live.values())
+        for replica in sorted((*census.leaving, *census.outdated_leaving), key=lambda r: -(r.ordinal or 0)):
+            if replica.ordinal not in self._live or replica.id in census.unsettled:
+                continue
+            if replica.id not in census.ready or (ready > least and not any(map(self._is_reachable, self._going))):
+                self._stop(replica, why(self._draft, replica))
+
+    def _update(self, course: Course) -> bool:
+        """Stops the outdated replicas whose turn it is. Returns whether new ones may start."""
+        census, rollout = self._census, self._record.spec.rollout
+        live = {n: r for n, r in self._live.items() if r.id not in self._stopped}
+        outdated = [live[n] for n in reversed(self._updated) if n in live and not self._is_current(live[n])]
+        if rollout.strategy is RolloutStrategy.RECREATE:
+            for replica in outdated:
+                self._stop(replica, "Replaced")
+            return all(self._is_current(replica) or not self._is_reachable(replica) for replica in self._going)
+        idle = [r for r in outdated if r.id not in census.ready and r.id not in census.unsettled]
+        unproven = any(self._is_current(r) and r.id not in self._available for r in live.values())
+        for replica in idle:
+            # One of the stable version may recover, so it does not give way to a version that is still unproven.
+            stable = replica.generation == course.progress.stable_generation and replica.node_id
+            if not stable or not (unproven or self._going):
+                self._stop(replica, "Replaced")
+        serving = sum(r.id in (self._available if self._is_current(r) else census.ready) for r in live.values())
+        floor = max(
+            len(self._wanted) - max(1, rollout.max_unavailable), min(rollout.min_available, len(self._wanted) - 1)
+        )
+        for replica in outdated:
+            if replica.id not in census.ready or serving <= floor:
+                break
+            self._stop(replica, "Replaced")
+            serving -= 1
+        return True
+
+    def _revision(self, course: Course, ordinal: int) -> WorkloadRevision | None:
+        """The earlier revision that a new replica with this number runs; None: the present one."""
+        stable = course.stable
+        if stable is None or stable.spec.ordinals is None:
+            return None
+        begun = course.progress.available or any(map(self._is_current, self._live.values()))
+        return stable if ordinal not in self._updated or (course.holds and not begun) else None
+
+    def _start(self, course: Course) -> None:
+        draft = self._draft
+        going = {replica.ordinal: replica for replica in self._going}
+        for ordinal in self._wanted:
+            replica = self._live.get(ordinal)
+            if replica is not None and replica.id in self._available and replica.id not in self._stopped:
+                continue
+            if replica is None or (
+                replica.id not in self._stopped and (not replica.node_id or replica.id in self._failed)
+            ):
+                before = going.get(ordinal) or (going.get(None) if has_volumes(self._record.spec) else None)
+                if not self._place(ordinal, replica, before, self._revision(course, ordinal)):
+                    return
+            if not self._parallel or draft.room <= 0:
+                return
+
+    def _board(self, revision: WorkloadRevision | None, spec: WorkloadSpec, ordinal: int) -> Board:
+        """Consecutive replicas with the same needs share a board."""
+        draft, metadata = self._draft, self._record.metadata
+        demand = volume_demand(
+            draft.state, namespace=metadata.namespace, workload=metadata.name, spec=spec, ordinal=ordinal
+        )
+        if self._newest_board is None or self._newest_board[0] != (revision, demand):
+            board = draft.board_of(revision, (*self._census.failed, *self._going), ordinal=ordinal)
+            self._newest_board = (revision, demand), board
+        return self._newest_board[1]
+
+    def _place(
+        self, ordinal: int, replica: Replica | None, before: Replica | None, revision: WorkloadRevision | None
+    ) -> bool:
+        """Places the pending `replica`, or a new one for a failed or missing one. `before` may still run with its
+        number. Returns whether this plan may place another."""
+        draft, record = self._draft, self._record
+        generation, spec = (
+            (record.generation, record.spec) if revision is None else (revision.generation, revision.spec)
+        )
+        if replica is not None and not replica.node_id and replica.generation != generation:
+            self._stop(replica, "Replaced")
+            return True
+        if replica is not None and fencing.may_run(replica):
+            before = replica
+        if before is None:
+            decision = self._board(revision, spec, ordinal).place()
+        elif replica is None and self._is_reachable(before):
+            return True  # an ordinary stop needs no pending replica to explain it
+        else:
+            decision = fencing.waiting_for(draft.state, before, now_ms=draft.now_ms)
+        if replica is not None and not replica.node_id:
+            draft.place_pending(replica, decision)
+        else:
+            attempt = 0
+            if replica is not None:
+                self._stop(replica, "Failed")
+                attempt = next_attempt(replica, record) if replica.generation == generation else 0
+            draft.place_new(decision, attempt, generation=generation, ordinal=ordinal)
+        # A board knows nothing of the volumes and capacity that another board has handed out.
+        return not (decision.node_id and has_volumes(spec))

@@ -1,0 +1,282 @@
+"""Builds a plan of bounded size, omitting entries that would change nothing."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Final
+
+from cloudless.coordinator.access.core.quotas.placement import Headroom
+from cloudless.coordinator.core import versions
+from cloudless.coordinator.core.commands import ApplyPlan, PlannedReplica, PlannedStop
+from cloudless.coordinator.core.state import State, spec_of_generation
+from cloudless.coordinator.workloads.core.disruption_budgets import Allowance
+from cloudless.coordinator.workloads.core.reconcile.ids import new_ids
+from cloudless.coordinator.workloads.core.reconcile.replica_groups import Census
+from cloudless.coordinator.workloads.core.records import port_sharing
+from cloudless.coordinator.workloads.core.records.priority import PREEMPTED, PRIORITY_GAP
+from cloudless.coordinator.workloads.core.records.start_order import DEPENDENCY
+from cloudless.coordinator.workloads.core.scheduler.explain import Abridger, compact
+from cloudless.coordinator.workloads.core.scheduler.plan import Board
+from cloudless.coordinator.workloads.core.scheduler.preemption import preemptions
+from cloudless.coordinator.workloads.core.scheduler.rebalance import better_place
+from cloudless.coordinator.workloads.core.scheduler.score import Weights
+from cloudless.core.model import (
+    FilterRejection,
+    JobRun,
+    NodeUsage,
+    PlacementDecision,
+    Replica,
+    RolloutProgress,
+    WorkloadRecord,
+    WorkloadRevision,
+)
+from cloudless.core.ordinals import ordinal_name
+from cloudless.core.policy import Policy
+from cloudless.core.replacing import replace
+
+ENTRIES_MAX: Final = 200  # of placements, of stops and of given-up replicas each
+EXPLAINED_MAX: Final = 10  # placements of one plan that keep their runners-up; the others keep a brief decision
+PREEMPTIONS_MAX: Final = 4  # replicas for which a plan makes room at the expense of others
+_SCHEMA_OF_PREEMPTIONS: Final = 3
+
+
+class Draft:
+    """What one call of `reconcile` has decided so far."""
+
+    def __init__(
+        self,
+        state: State,
+        record: WorkloadRecord,
+        census: Census,
+        *,
+        weights: Weights,
+        usage: Mapping[str, NodeUsage],
+        now_ms: int,
+        id_seed: int,
+        waits: str = "",
+    ) -> None:
+        self.waits = waits  # why no replica of the present generation may be placed yet (`dependencies`)
+        self.withheld: set[str] = set()  # ids of the replicas that a disruption budget keeps from stopping
+        self._allowance = Allowance(state)
+        self._headroom = Headroom(state, record)
+        self.state = state
+        self.record = record
+        self.census = census
+        self.now_ms = now_ms
+        self._weights = weights
+        self._usage = usage
+        self._id_seed = id_seed
+        self._ids = self._new_ids(record.metadata.name)
+        self._placed: list[PlannedReplica] = []
+        self._abridger = Abridger()
+        self._stops: dict[str, PlannedStop] = {}
+        self._lost: list[str] = []
+        self._rollout: RolloutProgress | None = None
+        self._roll_back = False
+        self._preemptions: list[PlannedStop] = []
+        self._unplaced: Counter[tuple[int, int | None]] = Counter()  # by generation and ordinal: how many fit nowhere
+        self._ordinal: int | None = None  # of the newest board
+        self._cramped: dict[int, frozenset[str]] = {}  # by generation, the only nodes that would do for those
+        self._ignoring: dict[int, frozenset[str]] = {}  # by generation, of its newest board
+        self._runs: tuple[JobRun, ...] = ()
+        self._scheduled_until_ms = 0
+        self._expired = False
+        self._denied = False  # policies let nothing be placed
+
+    def _new_ids(self, name: str) -> Iterator[str]:
+        return new_ids(self.state.replicas, namespace=self.record.metadata.namespace, name=name, seed=self._id_seed)
+
+    def give_up(self, replicas: Iterable[Replica]) -> None:
+        self._lost += [replica.id for replica in replicas]
+
+    def stop(self, replica: Replica, reason: str) -> bool:
+        """`reason` is a CamelCase word; the first one that is given for a replica holds. False if a disruption budget
+        keeps the replica running."""
+        if replica.id not in self._stops and not self._allowance.take(replica, reason):
+            self.withheld.add(replica.id)
+            return False
+        self._stops.setdefault(replica.id, PlannedStop(replica.id, reason))
+        return True
+
+    def note_rollout(self, progress: RolloutProgress, *, roll_back: bool = False) -> None:
+        """What is to be remembered of the rollout; with `roll_back` the stable generation's spec comes back."""
+        if progress != self.record.rollout or roll_back:
+            self._rollout, self._roll_back = progress, roll_back
+
+    @property
+    def acts(self) -> bool:
+        """Whether anything is to be started, stopped or given up so far."""
+        return bool(self._stops or self._lost or any(planned.placement.node_id for planned in self._placed))
+
+    def note_runs(self, runs: Sequence[JobRun], *, scheduled_until_ms: int = 0, expired: bool = False) -> None:
+        """Runs that are new or changed, up to when due ones are decided, and whether the workload's time is over."""
+        self._runs, self._scheduled_until_ms, self._expired = tuple(runs), scheduled_until_ms, expired
+
+    def board_of(
+        self, revision: WorkloadRevision | None, ignoring: Iterable[Replica], *, ordinal: int | None = None
+    ) -> Board:
+        """A working copy of the nodes for replicas of an earlier revision; None: of the present generation. With
+        an `ordinal` it is for that replica alone, which is to be placed before the next board is made."""
+        self._ordinal = ordinal
+        record = self.record
+        if revision is not None:
+            record = replace(record, spec=revision.spec, generation=revision.generation)
+        ignored = self._ignoring[record.generation] = frozenset(replica.id for replica in ignoring)
+        board = Board(
+            self.state,
+            record,
+            weights=self._weights,
+            usage=self._usage,
+            now_ms=self.now_ms,
+            ignoring=ignored,
+            ordinal=ordinal,
+            counted=self.census.own,
+        )
+        if self.waits and record.generation == self.record.generation:
+            board.deny(self.waits, (FilterRejection(DEPENDENCY, self.waits),))
+        self._denied = self._denied or bool(board.denied)
+        return board
+
+    @property
+    def room(self) -> int:
+        """How many more replicas this plan may place."""
+        return ENTRIES_MAX - len(self._placed)
+
+    def place_pending(self, replica: Replica, decision: PlacementDecision) -> None:
+        """A replica that is placed nowhere yet; left out when it stays so for the same reasons."""
+        decision = self._within_quota(replica.generation, decision)
+        if not decision.node_id and decision.nodes_considered:  # else no room would help
+            self._unplaced[replica.generation, self._ordinal] += 1
+        if decision.node_id or decision.summary != replica.placement.summary:
+            self._place(replica.id, replica.generation, decision, replica.attempt, replica.run)
+
+    def place_new(
+        self,
+        decision: PlacementDecision,
+        attempt: int,
+        *,
+        generation: int | None = None,
+        run: int = 0,
+        ordinal: int | None = None,
+    ) -> None:
+        """A new replica, of the present generation unless another is named; `run` is for jobs and crons."""
+        generation = generation or self.record.generation
+        decision = self._within_quota(generation, decision)
+        if not decision.node_id and decision.nodes_considered:
+            self._unplaced[generation, self._ordinal] += 1
+        ids = self._ids if ordinal is None else self._new_ids(ordinal_name(self.record.metadata.name, ordinal))
+        self._place(next(ids), generation, decision, attempt, run, ordinal=ordinal)
+
+    def move_if_better(self, replica: Replica) -> None:
+        """One more replica on a clearly better node, to take the place of this one; nothing where there is none."""
+        decision = better_place(
+            self.state, self.record, replica, weights=self._weights, usage=self._usage, now_ms=self.now_ms
+        )
+        if decision is not None and self._within_quota(self.record.generation, decision).node_id:
+            self._place(next(self._ids), self.record.generation, decision, 0, 0, replaces=replica.id)
+
+    def _within_quota(self, generation: int, decision: PlacementDecision) -> PlacementDecision:
+        return self._headroom.admit(spec_of_generation(self.record, generation) or self.record.spec, decision)
+
+    def _place(
+        self,
+        replica_id: str,
+        generation: int,
+        decision: PlacementDecision,
+        attempt: int,
+        run: int,
+        *,
+        replaces: str = "",
+        ordinal: int | None = None,
+    ) -> None:
+        node = self.state.nodes.get(decision.node_id)
+        spec = spec_of_generation(self.record, generation) or self.record.spec
+        shares = (
+            node is not None
+            and port_sharing.may_share(spec)
+            and port_sharing.can_share(node)
+            and versions.schema_of_all(self.state) >= port_sharing.SCHEMA
+        )
+        stored = compact(decision) if len(self._placed) < EXPLAINED_MAX else self._abridger.brief(decision)
+        self._placed.append(PlannedReplica(replica_id, generation, stored, attempt, run, shares, replaces, ordinal))
+
+    def note_cramped(self, generation: int, node_ids: Iterable[str]) -> None:
+        """Each of these nodes is to have a replica of this generation, which belongs nowhere else, and does not take
+        it."""
+        self._cramped[generation] = frozenset(node_ids)
+
+    def make_room(self) -> None:
+        """Stops replicas of workloads of clearly lower priority for what was found to fit nowhere, a few at a time:
+        what they free leads to the next plan."""
+        if not self._unplaced or versions.schema_of_all(self.state) < _SCHEMA_OF_PREEMPTIONS:
+            return
+        if self._denied:
+            return  # no room would help
+        highest = self.record.spec.priority - PRIORITY_GAP
+        if not any(other.spec.priority <= highest for other in self.state.workloads.values()):
+            return
+        left = PREEMPTIONS_MAX
+        for (generation, ordinal), count in self._unplaced.items():
+            spec = spec_of_generation(self.record, generation) or self.record.spec
+            spec = replace(spec, priority=self.record.spec.priority)  # the log compares the present one
+            found = preemptions(
+                self.state,
+                replace(self.record, spec=spec, generation=generation),
+                min(count, left),
+                only_on=self._cramped.get(generation),
+                weights=self._weights,
+                usage=self._usage,
+                now_ms=self.now_ms,
+                ignoring=self._ignoring.get(generation, ()),
+                stopping={*self._stops, *(planned.replica_id for planned in self._preemptions)},
+                ordinal=ordinal,
+            )
+            self._preemptions += [PlannedStop(each, PREEMPTED) for one in found for each in one.replica_ids]
+            left -= len(found)
+
+    def place_all(
+        self,
+        pending: Sequence[Replica],
+        attempts: Sequence[int],
+        ignoring: Iterable[Replica],
+        *,
+        revision: WorkloadRevision | None = None,
+    ) -> None:
+        """Places what is pending, then one new replica for each of `attempts`: of the present generation, or of
+        `revision`, of which the pending ones then are, too."""
+        if not pending and not attempts:
+            return
+        generation = self.record.generation if revision is None else revision.generation
+        board = self.board_of(revision, ignoring)
+        for replica in pending:
+            if self.room <= 0:
+                return
+            self.place_pending(replica, self._decide(board))
+        for attempt in attempts[: max(0, self.room)]:
+            self.place_new(self._decide(board), attempt, generation=generation)
+
+    def _decide(self, board: Board) -> PlacementDecision:
+        return board.place() if len(self._placed) < EXPLAINED_MAX else board.place(shown=1)
+
+    def command(self) -> ApplyPlan:
+        """The plan as an entry. One that places replicas of an older generation carries the rollout, without which
+        no member would."""
+        placed = self._placed[:ENTRIES_MAX]
+        rollout = self._rollout
+        if rollout is None and any(planned.generation != self.record.generation for planned in placed):
+            rollout = self.record.rollout
+        return ApplyPlan(
+            namespace=self.record.metadata.namespace,
+            workload=self.record.metadata.name,
+            replicas=tuple(placed),
+            stops=tuple(self._stops.values())[:ENTRIES_MAX],
+            lost=tuple(self._lost[:ENTRIES_MAX]),
+            rollout=rollout,
+            preemptions=tuple(self._preemptions),
+            roll_back=self._roll_back,
+            runs=self._runs,
+            scheduled_until_ms=self._scheduled_until_ms,
+            expired=self._expired,
+            policies_revision=self.state.epoch(Policy) if placed or self._preemptions else 0,
+        )

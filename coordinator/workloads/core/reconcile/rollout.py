@@ -1,0 +1,233 @@
+"""Computes a rollout's progress and next step from its record, its replicas and the time.
+
+    Progressing -> Complete                     every replica is of the new generation and available
+    Progressing <-> Paused, AwaitingPromotion   `rollout pause`, a canary step's pause, or blue-green before promotion
+    Progressing -> Failed -> Progressing        no progress within the deadline; the new generation is still retried
+    Progressing -> RolledBack                   the same with autoRollback: the stable spec becomes a new generation
+
+Only a new maximum of available replicas counts as progress, so flapping replicas do not extend the deadline. Time spent
+waiting for a user, for a dependency or in a canary step's pause does not count.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from cloudless.coordinator.core import versions
+from cloudless.coordinator.workloads.core.reconcile.dependencies import WAITS
+from cloudless.coordinator.workloads.core.reconcile.plan_builder import Draft
+from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
+from cloudless.coordinator.workloads.core.records import rollouts
+from cloudless.core.model import ReplicaPhase, RolloutPhase, RolloutProgress, WorkloadRecord, WorkloadRevision
+from cloudless.core.replacing import replace
+from cloudless.core.spec import MANUAL, CanaryStep, Rollout, RolloutStrategy
+
+SCHEMA: Final = 3  # of entries that carry a rollout
+_NOTED_EVERY_MS: Final = 1_000  # progress within a shorter time is not worth an entry each
+_SAID_MAX: Final = 200  # characters
+_WAITING: Final = (RolloutPhase.PAUSED, RolloutPhase.AWAITING_PROMOTION)
+
+
+@dataclass(frozen=True, slots=True)
+class Course:
+    """A rollout at this moment. `stable` is what replicas of older generations are replaced with meanwhile; None
+    where there is none. `rolls_back`: the generation is given up with this plan."""
+
+    progress: RolloutProgress
+    stable: WorkloadRevision | None = None
+    rolls_back: bool = False
+    waits: bool = False  # for a dependency
+
+    @property
+    def holds(self) -> bool:
+        """Whether it is paused or waits for a dependency, and there is something to hold on to."""
+        return (self.progress.paused or self.waits) and self.stable is not None
+
+
+def follow(draft: Draft, deadlines: Deadlines, *, desired: int, available: int, outdated: int) -> Course:
+    """Takes the rollout as far as the replicas are, and notes in the draft what is to be remembered.
+
+    `desired` is how many replicas are wanted, `available` how many of the present generation are available, and
+    `outdated` how many of older ones are not yet told to stop. While a coordinator of an older version is a member,
+    rollouts go on without memory: no deadline, no step, no way back by itself.
+    """
+    record = draft.record
+    if versions.schema_of_all(draft.state) < SCHEMA:
+        return Course(RolloutProgress(generation=record.generation, phase=RolloutPhase.PROGRESSING))
+    unknown = record.rollout is None
+    replicas = draft.state.replicas_of(record.metadata.namespace, record.metadata.name) if unknown else ()
+    before = rollouts.progress_of(record, replicas, now_ms=draft.now_ms)
+    if unknown and desired == 0 and not replicas:
+        return Course(before)  # of what never ran nothing needs to be remembered
+    if draft.waits and desired:
+        waiting = before if before.paused else replace(before, message=draft.waits)
+        draft.note_rollout(waiting)
+        return Course(waiting, rollouts.stable_revision(record, waiting), waits=True)
+    if before.message.startswith(WAITS):
+        before = replace(before, progressed_at_ms=draft.now_ms, message="")  # the deadline runs from here
+    available += draft.census.completed(record.generation)
+    progress, rolls_back = _advanced(record, before, deadlines, desired=desired, available=available, outdated=outdated)
+    if progress.message != before.message and (rolls_back or progress.phase is RolloutPhase.FAILED):
+        progress = replace(progress, message=progress.message + _said_by_one(draft))
+    if rolls_back or before is not record.rollout or progress != before:
+        draft.note_rollout(progress, roll_back=rolls_back)
+    if record.spec.restart_policy.keep_finished and not progress.paused:
+        return Course(progress, None, rolls_back)  # restoring the old version would repeat work that it has finished
+    return Course(progress, rollouts.stable_revision(record, progress), rolls_back)
+
+
+def _said_by_one(draft: Draft) -> str:
+    """Why a new replica is not ready, as it says itself, to end a message with; it may be gone when people look."""
+    record = draft.record
+    for replica in draft.state.replicas_of(record.metadata.namespace, record.metadata.name):
+        status = replica.status
+        if replica.generation == record.generation and not replica.stopping and status.phase is not ReplicaPhase.READY:
+            said = (status.message or status.reason) if replica.node_id else replica.placement.summary
+            if said:
+                return f"; {replica.id}: {said[:_SAID_MAX]}"
+    return ""
+
+
+def _advanced(
+    record: WorkloadRecord,
+    progress: RolloutProgress,
+    deadlines: Deadlines,
+    *,
+    desired: int,
+    available: int,
+    outdated: int,
+) -> tuple[RolloutProgress, bool]:
+    now_ms = deadlines.now_ms
+    if rollouts.is_complete(progress):
+        return progress, False
+    if not outdated and available >= desired:
+        return _completed(progress, available=available, now_ms=now_ms), False
+    if progress.paused:
+        return progress, False
+    progress = _restamped(progress, deadlines)
+    deadline_ms = record.spec.rollout.progress_deadline_ms
+    higher = deadline_ms and available > progress.available
+    if higher and deadlines.passed(
+        deadlines.since(progress.progressed_at_ms) + min(_NOTED_EVERY_MS, deadline_ms // 10)
+    ):
+        progress = replace(progress, available=available, progressed_at_ms=now_ms)
+        if progress.phase is RolloutPhase.FAILED:
+            progress = replace(progress, phase=RolloutPhase.PROGRESSING, message="goes on after its deadline")
+    if stepwise(record, progress):
+        progress = _stepped(record, progress, deadlines, desired=desired, available=available)
+    elif progress.phase in _WAITING:  # for a step that the spec does not have any more
+        progress = replace(progress, phase=RolloutPhase.PROGRESSING, progressed_at_ms=now_ms, message="")
+    if progress.phase in _WAITING:
+        return progress, False
+    return _overdue(record, progress, deadlines)
+
+
+def _restamped(progress: RolloutProgress, deadlines: Deadlines) -> RolloutProgress:
+    return replace(
+        progress,
+        progressed_at_ms=deadlines.anew(progress.progressed_at_ms),
+        step_since_ms=deadlines.anew(progress.step_since_ms),
+    )
+
+
+def _completed(progress: RolloutProgress, *, available: int, now_ms: int) -> RolloutProgress:
+    rolled_back = progress.phase is RolloutPhase.ROLLED_BACK
+    message = progress.message if rolled_back else ""
+    if progress.paused:
+        message = "paused: the next version waits"
+    return replace(
+        progress,
+        stable_generation=progress.generation,
+        phase=progress.phase if rolled_back else RolloutPhase.COMPLETE,
+        progressed_at_ms=now_ms,
+        available=max(progress.available, available),
+        message=message,
+    )
+
+
+def _overdue(record: WorkloadRecord, progress: RolloutProgress, deadlines: Deadlines) -> tuple[RolloutProgress, bool]:
+    """Failed, or to be rolled back, where the deadline has passed."""
+    deadline_ms = record.spec.rollout.progress_deadline_ms
+    if not deadline_ms or progress.phase in (RolloutPhase.ROLLED_BACK, RolloutPhase.FAILED):
+        back = _goes_back(record, progress) and progress.phase is RolloutPhase.FAILED
+        return progress, back
+    if not deadlines.passed(deadlines.since(progress.progressed_at_ms) + deadline_ms):
+        return progress, False
+    why = f"no new replica became available for {_duration(deadline_ms)}"
+    if _goes_back(record, progress):
+        return replace(progress, message=why), True
+    told = why if rollouts.stable_revision(record, progress) is None else f"{why}; the version before goes on serving"
+    return replace(progress, phase=RolloutPhase.FAILED, message=told), False
+
+
+def _goes_back(record: WorkloadRecord, progress: RolloutProgress) -> bool:
+    return record.spec.rollout.auto_rollback and rollouts.stable_revision(record, progress) is not None
+
+
+def _duration(ms: int) -> str:
+    for unit, size in (("h", 3_600_000), ("m", 60_000), ("s", 1000)):
+        if ms >= size and ms % size == 0:
+            return f"{ms // size}{unit}"
+    return f"{ms} ms"
+
+
+# -- canary and blue-green --------------------------------------------------------------------------------
+
+
+def stepwise(record: WorkloadRecord, progress: RolloutProgress) -> bool:
+    """Whether the rollout stops on its way: a canary between its steps, a new colour that waits to be promoted."""
+    if progress.promoted or rollouts.stable_revision(record, progress) is None:
+        return False
+    return (
+        record.spec.rollout.strategy is RolloutStrategy.BLUE_GREEN or step_of(record.spec.rollout, progress) is not None
+    )
+
+
+def step_of(rollout: Rollout, progress: RolloutProgress) -> CanaryStep | None:
+    """The canary's present step; None after the last one, and for other strategies."""
+    steps = rollout.canary.steps if rollout.canary and rollout.strategy is RolloutStrategy.CANARY else ()
+    return steps[progress.step] if 0 <= progress.step < len(steps) else None
+
+
+def weighed(step: CanaryStep, desired: int) -> int:
+    """How many of `desired` replicas are new at this step: its percentage, rounded up."""
+    return -(-step.weight * desired // 100)
+
+
+def _stepped(
+    record: WorkloadRecord, progress: RolloutProgress, deadlines: Deadlines, *, desired: int, available: int
+) -> RolloutProgress:
+    now_ms = deadlines.now_ms
+    while (step := step_of(record.spec.rollout, progress)) is not None:
+        reached = available >= weighed(step, desired)
+        if not progress.step_since_ms:
+            if not reached:
+                return progress
+            progress = replace(progress, step_since_ms=now_ms, progressed_at_ms=now_ms)
+        if step.pause_ms == MANUAL:
+            told = f"{step.weight} % are new; waits to be promoted"
+            return replace(progress, phase=RolloutPhase.AWAITING_PROMOTION, message=told)
+        paused_until_ms = deadlines.since(progress.step_since_ms) + step.pause_ms
+        if not deadlines.passed(paused_until_ms):
+            return replace(progress, phase=RolloutPhase.PAUSED, message=f"{step.weight} % are new; a pause")
+        if not reached:
+            # Lost again meanwhile: it goes on once they are back, and from the end of the pause its deadline runs.
+            after_ms = max(progress.progressed_at_ms, paused_until_ms)
+            told = f"{step.weight} % were new, and are not available now"
+            going_on = progress.phase if progress.phase is RolloutPhase.FAILED else RolloutPhase.PROGRESSING
+            return replace(progress, phase=going_on, progressed_at_ms=after_ms, message=told)
+        following = step_of(record.spec.rollout, replace(progress, step=progress.step + 1))
+        progress = replace(
+            progress,
+            step=progress.step + 1,
+            step_since_ms=0,
+            progressed_at_ms=now_ms,
+            phase=RolloutPhase.PROGRESSING,
+            message=f"on the way to {following.weight} %" if following else "on the way to all replicas",
+        )
+    whole = record.spec.rollout.strategy is RolloutStrategy.BLUE_GREEN and available >= desired
+    if whole and progress.phase is not RolloutPhase.AWAITING_PROMOTION:
+        told = "the new set is available beside the old one; waits to be promoted"
+        progress = replace(progress, phase=RolloutPhase.AWAITING_PROMOTION, step_since_ms=now_ms, message=told)
+    return progress

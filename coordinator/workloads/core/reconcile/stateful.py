@@ -1,0 +1,33 @@
+"""Reconciles services with ordinals or persistent volumes, whose replicas stop before their successors start."""
+
+from __future__ import annotations
+
+from cloudless.coordinator.core.state import spec_of_generation
+from cloudless.coordinator.volumes.core.inventory import has_volumes
+from cloudless.coordinator.workloads.core.reconcile.ordinals import plan_ordinals
+from cloudless.coordinator.workloads.core.reconcile.plan_builder import Draft
+from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
+from cloudless.coordinator.workloads.core.reconcile.service import plan_service
+from cloudless.core.model import WorkloadRecord
+from cloudless.core.replacing import replace
+from cloudless.core.spec import RolloutStrategy
+
+
+def is_stateful(record: WorkloadRecord) -> bool:
+    """Also during an update to a spec without volumes and ordinals: an ordinary rollout could restore old replicas."""
+    stable = spec_of_generation(record, record.rollout.stable_generation) if record.rollout else None
+    return any(spec and (spec.ordinals is not None or has_volumes(spec)) for spec in (record.spec, stable))
+
+
+def plan_stateful(draft: Draft, deadlines: Deadlines) -> None:
+    """Without ordinals, the service is recreated whatever its strategy, and waits for an unreachable node."""
+    record, census = draft.record, draft.census
+    if record.spec.ordinals is not None:
+        plan_ordinals(draft, deadlines, record.spec.ordinals)
+        return
+    for replica in census.away:
+        (census.current if replica.generation == record.generation else census.outdated).append(replica)
+    census.away = []
+    rollout = replace(record.spec.rollout, strategy=RolloutStrategy.RECREATE, min_available=0, canary=None)
+    draft.record = replace(record, spec=replace(record.spec, rollout=rollout))
+    plan_service(draft, deadlines, rebalancing=False)

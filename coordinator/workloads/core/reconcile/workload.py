@@ -1,0 +1,100 @@
+"""Computes the plan for one workload."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from cloudless.coordinator.core.commands import ApplyPlan, Command
+from cloudless.coordinator.core.fabric_time import Steadiness
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workloads.core.reconcile import replica_groups as censuses
+from cloudless.coordinator.workloads.core.reconcile.dependencies import waits_for
+from cloudless.coordinator.workloads.core.reconcile.image_volumes import amendment
+from cloudless.coordinator.workloads.core.reconcile.jobs import plan_runs
+from cloudless.coordinator.workloads.core.reconcile.plan_builder import Draft
+from cloudless.coordinator.workloads.core.reconcile.service import plan_service
+from cloudless.coordinator.workloads.core.reconcile.stateful import is_stateful, plan_stateful
+from cloudless.coordinator.workloads.core.reconcile.system import plan_system
+from cloudless.coordinator.workloads.core.records.runs import is_result
+from cloudless.coordinator.workloads.core.scheduler.score import Weights
+from cloudless.core.model import NodeUsage
+from cloudless.core.spec import WorkloadType
+
+# Who waits for a device to have memory or disk again is looked at after a part of the time that it has waited.
+_EASED_PART: Final = 4
+_EASED_MS_MIN: Final = 5_000
+_EASED_MS_MAX: Final = 60_000
+_BUDGET_POLL_MS: Final = 1_000  # a budget also counts the replicas of other workloads, whose changes mark only those
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """What to propose now, and when to look again even if nothing changes (None: no need).
+
+    The proposer sets `planned_at_index` of each ApplyPlan to the index of the snapshot that it planned on.
+    """
+
+    commands: tuple[Command, ...] = ()
+    wake_at_ms: int | None = None
+
+
+def reconcile(
+    state: State,
+    namespace: str,
+    name: str,
+    *,
+    now_ms: int,
+    weights: Weights,
+    usage: Mapping[str, NodeUsage],
+    id_seed: int,
+    rebalancing: bool = True,
+    dry_run: bool = False,
+    steadiness: Steadiness = Steadiness(),  # noqa: B008 (frozen)
+) -> Plan:
+    """What brings the workload nearer to what is wanted of it; an empty plan when nothing does.
+
+    `now_ms` is wall clock time, as log entries have it. `usage` is what nodes report live, for as many as are
+    known. `id_seed` names new replicas; a fresh random number for each call keeps their ids from being used
+    twice. Without `rebalancing` no move to a better node is begun, and none waited for. A plan is bounded; when more is
+    to do, the changes that it causes lead to the next one. `steadiness` is that of the clock which gave `now_ms`.
+    A `dry_run` assumes that dependencies succeed, and does not poll disruption budgets.
+    """
+    record = state.workloads.get((namespace, name))
+    if record is None:
+        return Plan()
+    if (amended := amendment(state, record)) is not None:
+        return Plan((amended,))
+    deadlines = censuses.Deadlines(now_ms, steadiness)
+    census = censuses.take(state, record, deadlines)
+    waits = waits_for(state, record, assume_success=dry_run)
+    draft = Draft(state, record, census, weights=weights, usage=usage, now_ms=now_ms, id_seed=id_seed, waits=waits)
+    draft.give_up(replica for replica in census.lost if not is_result(replica))
+    if record.deleting:
+        draft.give_up(census.given_up)
+    elif record.spec.type is WorkloadType.SYSTEM:
+        plan_system(draft, deadlines)
+    elif record.spec.type in (WorkloadType.SERVICE, None) and is_stateful(record):
+        plan_stateful(draft, deadlines)
+    elif record.spec.type in (WorkloadType.SERVICE, None):
+        plan_service(draft, deadlines, rebalancing=rebalancing)
+    else:
+        plan_runs(draft, deadlines)
+    draft.make_room()
+    _await_ease(census, deadlines)
+    if draft.withheld and not dry_run:
+        deadlines.passed(now_ms + _BUDGET_POLL_MS)
+    command = draft.command()
+    empty = ApplyPlan(namespace=namespace, workload=name)
+    return Plan(() if command == empty else (command,), deadlines.earliest_ms)
+
+
+def _await_ease(census: censuses.Census, deadlines: censuses.Deadlines) -> None:
+    """Whatever else a place depends on is in the log, and its change leads to another look. What a device is short of
+    is not."""
+    waiting = (*census.pending, *census.outdated_pending)
+    kept_out = [r for r in waiting if any(rejection.filter == "pressure" for rejection in r.placement.rejections)]
+    if kept_out:
+        waited_ms = deadlines.now_ms - max(replica.created_at_ms for replica in kept_out)
+        deadlines.passed(deadlines.now_ms + min(max(waited_ms // _EASED_PART, _EASED_MS_MIN), _EASED_MS_MAX))

@@ -1,0 +1,390 @@
+"""Scheduler filters: each returns the reason why a node cannot take a replica, or nothing.
+
+A filter is a pure function of node attributes (`attributes`). Filters that do not apply to a spec are skipped. Every
+filter checks every node, so that explanations are complete: the first failure is the node's main obstacle, and the
+others would block it next. Capacity and `affinity` depend on earlier placements and are checked after these.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.network.core import policies
+from cloudless.coordinator.workloads.core.records import resources
+from cloudless.coordinator.workloads.core.scheduler import node_affinity
+from cloudless.coordinator.workloads.core.scheduler.attributes import PRESSURE, VALUE
+from cloudless.core import quantity
+from cloudless.core.host_access import host_access_refusal, uses_host
+from cloudless.core.model import NodeState, Taint, WorkloadRecord
+from cloudless.core.references import secret_names
+from cloudless.core.security_rules import (
+    CONTAINER_CLASSES,
+    PRIVILEGED_FEATURE,
+    USER_NAMESPACES_FEATURE,
+    merged,
+    reaches_out,
+    runtime_class_feature,
+)
+from cloudless.core.sources import Source, sources_for
+from cloudless.core.spec import ResourceAmounts, TaintEffect, Toleration, WorkloadSpec, all_containers, secrets_of
+from cloudless.core.spec_schema import spec_schema_of
+from cloudless.core.storage_node import STORAGE_FEATURE
+from cloudless.core.workflow import builtin
+from cloudless.resources.networkpolicy.model import FEATURE as NETWORK_POLICY_FEATURE
+
+_RUNTIMES_FOR: Final = {
+    Source.IMAGE: ("containerd", "fake"),
+    Source.MODULE: ("wasm", "fake"),
+    Source.PROCESS: ("process", "fake"),
+}
+_SOURCE_WORDS: Final = {Source.IMAGE: "images", Source.MODULE: "modules", Source.PROCESS: "processes"}
+_RUNTIME_OF_CLASS: Final = {"runc": ("containerd", "fake"), "process": ("process", "fake"), "wasm": ("wasm", "fake")}
+
+Check = Callable[[Any], str | None]
+
+
+@dataclass(frozen=True, slots=True)
+class Part:
+    """`check` returns the reason against a value of the facet, or None. With `equals` it objects, always in the same
+    words, to every value but that one."""
+
+    facet: str
+    check: Check
+    equals: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Filter:
+    """A node fails it by the first of the parts that objects."""
+
+    name: str
+    parts: tuple[Part, ...]
+
+
+def static_filters(spec: WorkloadSpec, namespace: str, *, features: Sequence[str] = ()) -> tuple[Filter, ...]:
+    """The filters whose answer does not change while replicas are placed. `features` are needed beside the spec's."""
+    pressure = Filter("pressure", (Part(PRESSURE, _pressure),))
+    return (*condition_filters(namespace), pressure, *_kind_filters(spec, features))
+
+
+def imposed_features(state: State, record: WorkloadRecord) -> tuple[str, ...]:
+    """The features that other resources require of the workload's nodes."""
+    return (NETWORK_POLICY_FEATURE,) if policies.is_restricted(state, record.metadata, record.spec) else ()
+
+
+def condition_filters(namespace: str | None) -> tuple[Filter, ...]:
+    """Whether a node takes new work at present, as far as the log knows. Without a namespace, owners' words about
+    namespaces are left out."""
+    return (
+        Filter("ready", (Part("state", _ready),)),
+        Filter("cordoned", (Part("cordon", _cordoned),)),
+        Filter("owner", (Part("owner", _owner(namespace)),)),
+    )
+
+
+def kind_filters(spec: WorkloadSpec) -> tuple[Filter, ...]:
+    """Whether a node is of the kind that the spec asks for."""
+    return tuple(_kind_filters(spec))
+
+
+def _kind_filters(spec: WorkloadSpec, features: Sequence[str] = ()) -> Iterator[Filter]:
+    placement = spec.placement
+    yield Filter("taints", (Part("taints", _taints(placement.tolerations)),))
+    if placement.node_selector:
+        wanted = sorted(placement.node_selector.items())
+        yield Filter("selector", tuple(Part(VALUE + key, _equals(key, value), value) for key, value in wanted))
+    if terms := [term for term in placement.node_affinity if term.required]:
+        yield Filter("node_affinity", (Part(node_affinity.facet_of(terms), node_affinity.any_of(terms)),))
+    if placement.required and (placement.regions or placement.zones):
+        yield Filter("locality", (Part("place", _locality(placement.regions, placement.zones)),))
+    if schema := spec_schema_of(spec):
+        yield Filter("agent", (Part("spec_schema", _agent(schema)),))
+    if uses_host(spec):
+        yield Filter("host_access", (Part("host_access", _host_access(spec)),))
+    runtime = [Part("runtimes", _runtime(spec))]
+    if classes := _container_classes(spec):
+        runtime.append(Part("features", _classes(classes)))
+    yield Filter("runtime", tuple(runtime))
+    needed = sorted(_needed_features(spec).union(features))
+    if needed:
+        yield Filter("features", (Part("features", _features(needed)),))
+
+
+# -- condition --------------------------------------------------------------------------------------------
+
+
+def _ready(state: NodeState | None) -> str | None:
+    if state is NodeState.READY:
+        return None
+    return "never connected" if state in (None, NodeState.ENROLLING) else f"node is {state}"
+
+
+def _cordoned(cordon: tuple[bool, bool]) -> str | None:
+    draining, cordoned = cordon
+    if draining:
+        return "draining"
+    return "cordoned" if cordoned else None
+
+
+def _owner(namespace: str | None) -> Check:
+    def check(terms: tuple[bool, str, tuple[str, ...]] | None) -> str | None:
+        if terms is None:
+            return None
+        accepting, reason, namespaces = terms
+        if not accepting:
+            return f"its owner admits no work now: {reason or 'NotAccepting'}"
+        if namespaces and namespace is not None and namespace not in namespaces:
+            return f"its owner admits only the namespaces {', '.join(namespaces)}"
+        return None
+
+    return check
+
+
+def _pressure(pressure: tuple[str, ...]) -> str | None:
+    return f"under pressure: {', '.join(pressure)}" if pressure else None
+
+
+# -- kind -------------------------------------------------------------------------------------------------
+
+
+def tolerates(tolerations: Sequence[Toleration], taint: Taint) -> bool:
+    """Whether one of the tolerations covers the taint (the rule of Kubernetes)."""
+    for t in tolerations:
+        if t.effect not in (None, taint.effect) or (t.key and t.key != taint.key):
+            continue
+        if t.operator == "Exists" or (t.key and t.value == taint.value):
+            return True
+    return False
+
+
+def untolerated(tolerations: Sequence[Toleration], taints: Sequence[Taint]) -> list[Taint]:
+    """The taints that keep a replica with these tolerations away."""
+    return [
+        taint
+        for taint in taints
+        if taint.effect is not TaintEffect.PREFER_NO_SCHEDULE and not tolerates(tolerations, taint)
+    ]
+
+
+def _taints(tolerations: tuple[Toleration, ...]) -> Check:
+    def check(taints: tuple[Taint, ...]) -> str | None:
+        for taint in untolerated(tolerations, taints):
+            value = f"={taint.value}" if taint.value else ""
+            return f"taint {taint.key}{value}:{taint.effect} is not tolerated"
+        return None
+
+    return check
+
+
+def _equals(key: str, wanted: str) -> Check:
+    def check(value: str | None) -> str | None:
+        return None if value == wanted else f"node selector asks for {key}={wanted}"
+
+    return check
+
+
+def _locality(regions: tuple[str, ...], zones: tuple[str, ...]) -> Check:
+    def check(place: tuple[str, str]) -> str | None:
+        region, zone = place
+        if regions and region not in regions:
+            return f"not in the required regions {', '.join(regions)}"
+        if zones and zone not in zones:
+            return f"not in the required zones {', '.join(zones)}"
+        return None
+
+    return check
+
+
+def _agent(needed: int) -> Callable[[int], str | None]:
+    """An older agent would drop the fields that it does not know, and run something else."""
+    too_old = "its agent is too old for fields of this workload; upgrade the agent"
+    return lambda spec_schema: None if spec_schema >= needed else too_old
+
+
+def _host_access(spec: WorkloadSpec) -> Check:
+    def check(listed: tuple[tuple[str, ...], tuple[str, ...]]) -> str | None:
+        return host_access_refusal(spec, host_paths=listed[0], devices=listed[1]) or None
+
+    return check
+
+
+def _runtime(spec: WorkloadSpec) -> Check:
+    needs: dict[str, tuple[str, ...]] = {}
+    sources = sources_for(spec)
+    if sources:
+        kinds = " or ".join(_SOURCE_WORDS[source] for source in sources)
+        needs[f"no runtime for {kinds}"] = tuple(name for source in sources for name in _RUNTIMES_FOR[source])
+    for container in all_containers(spec):
+        for context in (container.security_context, spec.security_context):
+            if context is not None and context.runtime_class_name:
+                name = context.runtime_class_name
+                if name not in CONTAINER_CLASSES or name in _RUNTIME_OF_CLASS:
+                    needs[f"no runtime class {name}"] = _RUNTIME_OF_CLASS.get(name, (name,))
+                break
+
+    def check(runtimes: Any) -> str | None:
+        for reason, names in needs.items():
+            found = [r for r in runtimes if r.name in names]
+            if any(r.available for r in found):
+                continue
+            detail = next((r.detail for r in found if r.detail), "")
+            return f"{reason}: {detail}" if detail else reason
+        return None
+
+    return check
+
+
+def _container_classes(spec: WorkloadSpec) -> list[str]:
+    """The runtime classes asked for that containerd may have or not."""
+    wanted = set()
+    for container in all_containers(spec):
+        for context in (container.security_context, spec.security_context):
+            if context is not None and (name := context.runtime_class_name):
+                if name in CONTAINER_CLASSES and name not in _RUNTIME_OF_CLASS:
+                    wanted.add(name)
+                break
+    return sorted(wanted)
+
+
+def _classes(wanted: list[str]) -> Check:
+    def check(value: Any) -> str | None:
+        features = {f.name: f for f in value}
+        for name in wanted:
+            found = features.get(runtime_class_feature(name))
+            if found is None or not found.available:
+                detail = f": {found.detail}" if found is not None and found.detail else ""
+                return f"no runtime class {name}{detail}"
+        return None
+
+    return check
+
+
+def _needed_features(spec: WorkloadSpec) -> set[str]:
+    """What is named is required; what is left out is used where there is it."""
+    needed = set()
+    for context in (spec.security_context, *(c.security_context for c in all_containers(spec))):
+        if context is None:
+            continue
+        for name, profile in (("seccomp", context.seccomp_profile), ("apparmor", context.app_armor_profile)):
+            if profile is not None and profile.type == "Localhost":
+                needed.add(f"{name}.{profile.path}")
+            elif profile is not None and profile.type not in ("", "Unconfined"):
+                needed.add(name)
+        if context.se_linux_options is not None:
+            needed.add("selinux")
+    if reaches_out(spec):
+        needed.add(PRIVILEGED_FEATURE)
+    for container in all_containers(spec):
+        context = merged(spec.security_context, container.security_context)
+        if context.privileged:
+            needed.add("containerd.privileged")
+        if context.host_users is False:
+            needed.add(USER_NAMESPACES_FEATURE)
+    sources = sources_for(spec)
+    only_images = sources == (Source.IMAGE,)
+    volumes = [volume for volume in spec.volumes if only_images or volume.secret is None]
+    if volumes:
+        needed.add("containerd.volumes")
+    if any(volume.config or volume.secret for volume in volumes):
+        needed.add("containerd.volume-files")
+    if spec.bucket is not None or (spec.step is not None and spec.step.bucket):
+        needed.add(STORAGE_FEATURE)
+    if only_images and (spec.bucket or any(map(secrets_of, all_containers(spec)))):
+        needed.add("containerd.secret-variables")
+    if sources in ((Source.MODULE,), (Source.PROCESS,)) and (spec.bucket or secret_names(spec)):
+        needed.add("wasm.secrets" if Source.MODULE in sources else "process.secrets")
+    if any(volume.ephemeral is not None and volume.ephemeral.from_image for volume in spec.volumes):
+        needed.add("containerd.volume-from-image")
+    if only_images:  # neither matters to a process or a module
+        if any(container.init for container in all_containers(spec)):
+            needed.add("containerd.init")
+        if any(container.image == builtin.IMAGE for container in all_containers(spec)):
+            needed.add(builtin.FEATURE)
+        if spec.shm_size_bytes:
+            needed.add("containerd.shm-size")
+    limits = [container.resources.limits for container in all_containers(spec)]
+    if spec.placement.require_limits:
+        runtime = "containerd" if Source.IMAGE in sources_for(spec) else "process"
+        needed |= {f"{runtime}.memory-limit", f"{runtime}.pids-limit"}
+        if any(limit.cpu_millis for limit in limits):
+            needed.add(f"{runtime}.cpu-limit")
+    sizes = [volume.ephemeral.size_limit_bytes for volume in spec.volumes if volume.ephemeral is not None]
+    if any(sizes):
+        needed.add("containerd.volume-limit")
+    if any(limit.storage_bytes for limit in limits):
+        needed.add("containerd.storage-limit")
+    if any(limit.egress_bps for limit in limits):
+        needed.add("containerd.egress-limit")
+    if spec.egress is not None:
+        needed.add("containerd.egress")
+        if any(rule.host for rule in spec.egress.allow):
+            needed.add("containerd.egress-names")
+        if any(":" in rule.cidr for rule in spec.egress.allow):
+            needed.add("containerd.ipv6")
+    return needed
+
+
+def _features(needed: list[str]) -> Check:
+    def check(value: Any) -> str | None:
+        features = {f.name: f for f in value}
+        for name in needed:
+            found = features.get(name)
+            if found is None or not found.available:
+                detail = f": {found.detail}" if found is not None and found.detail else ""
+                return f"{name} is not available{detail}"
+        return None
+
+    return check
+
+
+# -- room -------------------------------------------------------------------------------------------------
+
+FORMAT: Final[dict[str, Callable[[int], str]]] = {
+    "cpu_millis": quantity.format_cpu,
+    "memory_bytes": quantity.format_bytes,
+    "storage_bytes": quantity.format_bytes,
+    "egress_bps": quantity.format_bitrate,
+    "pids": str,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Room:
+    """The filter of one resource that a replica asks for."""
+
+    resource: str
+    row: int  # its place among `resources.ACCOUNTED`
+    ask: int
+
+    @property
+    def name(self) -> str:
+        return self.resource.partition("_")[0]
+
+    @property
+    def always(self) -> bool:
+        """Whether a device that states none of it has none."""
+        return self.resource in resources.ALWAYS_LIMITED
+
+    def lacks(self, *, used: int, capacity: int) -> bool:
+        return self.ask > capacity - used and (capacity > 0 or self.always)
+
+    def reason(self, *, free: int, nodes: int) -> str:
+        """In words, for nodes of which none has more free than `free`."""
+        write = FORMAT[self.resource]
+        least = "" if nodes == 1 else "at most "
+        return f"insufficient {self.name}: asks {write(self.ask)}, free {least}{write(max(0, free))}"
+
+
+def rooms(fragment: ResourceAmounts) -> tuple[Room, ...]:
+    """One filter for each resource that a replica asks for."""
+    asked = ((name, row, getattr(fragment, name)) for row, name in enumerate(resources.ACCOUNTED))
+    return tuple(Room(name, row, ask) for name, row, ask in asked if ask)
+
+
+def host_port_reason(taken: Sequence[tuple[int, str]]) -> str:
+    """The words against a node where these of the ports asked for are held, of which there is at least one."""
+    port, protocol = min(taken)
+    return f"host port {port}/{protocol} is taken"

@@ -1,0 +1,300 @@
+"""The search behind `preemption`: finds each node's victims for one workload in one state."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import combinations
+from typing import Final
+
+import numpy as np
+
+from cloudless.coordinator.core.state import State, WorkloadKey, makes_room
+from cloudless.coordinator.workloads.core.records import resources
+from cloudless.coordinator.workloads.core.records.port_sharing import may_share
+from cloudless.coordinator.workloads.core.records.priority import PRIORITY_GAP
+from cloudless.coordinator.workloads.core.records.runs import is_result
+from cloudless.coordinator.workloads.core.scheduler.filters import rooms
+from cloudless.coordinator.workloads.core.scheduler.nominations import CLAIMED
+from cloudless.coordinator.workloads.core.scheduler.plan import Board
+from cloudless.coordinator.workloads.core.scheduler.relations import label_sets, selects
+from cloudless.coordinator.workloads.core.scheduler.score import Weights
+from cloudless.coordinator.workloads.core.scheduler.table import CAPACITY, Ints
+from cloudless.core.model import NodeState, NodeUsage, Replica, ReplicaPhase, WorkloadRecord
+from cloudless.core.spec import Affinity
+
+_NODES_WEIGHED: Final = 64  # nodes that would do, of which the one with the least harm is taken
+_TRIED_IN_PAIRS: Final = 24  # replicas of a node of which every two are tried
+
+_GONE: Final = (ReplicaPhase.LOST, ReplicaPhase.PENDING)
+
+
+@dataclass(frozen=True, slots=True)
+class Preemption:
+    """`replica_ids` stop on the node, in order, so that one replica has room there; `summary` says so to people.
+    `breaks_min_available`: workloads that come below their `minAvailable` by it."""
+
+    node_id: str
+    replica_ids: tuple[str, ...]
+    summary: str
+    breaks_min_available: tuple[WorkloadKey, ...] = ()
+
+
+class Search:
+    """Finds what to stop for a workload that fits nowhere."""
+
+    def __init__(
+        self,
+        state: State,
+        record: WorkloadRecord,
+        weights: Weights,
+        usage: Mapping[str, NodeUsage],
+        now_ms: int,
+        ignoring: Collection[str],
+        stopping: Collection[str],
+        ordinal: int | None = None,
+    ) -> None:
+        self._state = state
+        self._record = record
+        self._me = (record.metadata.namespace, record.metadata.name)
+        self._stopping = frozenset(stopping)
+        self._fragment = resources.fragment_of(record.spec)
+        self._ports = resources.host_ports_of(record.spec)
+        board = Board(state, record, weights=weights, usage=usage, now_ms=now_ms, ignoring=ignoring, ordinal=ordinal)
+        self._shares = board.shares_ports
+        self._table = board.table
+        self._rooms = rooms(self._fragment)
+        # Nothing but room is missing there.
+        self._rows: Ints = board.verdicts.only("host_ports", CLAIMED, *(room.name for room in self._rooms))
+        self._fits_now = bool(board.feasible)
+        self._available: dict[WorkloadKey, int] = {}
+        self._promised: Counter[int] = Counter()  # by row: how many replicas will go where something is stopping
+
+    def room_to_come(self, count: int) -> list[str]:
+        """The nodes, as many as are needed, on which what is stopping will leave room for so many replicas."""
+        found: list[str] = []
+        self._promised.clear()
+        for row in [] if self._fits_now else self._rows.tolist():
+            node_id = self._table.ids[row]
+            leaving = [r for r in self._state.replicas_on(node_id) if self._leaves(r)]
+            fits = self._fit_after(row, leaving, count) if leaving else 0
+            if fits:
+                found.append(node_id)
+                self._promised[row] = fits
+                count -= fits
+                if count <= 0:
+                    return found
+        return []
+
+    def for_several(self, count: int) -> Iterator[Preemption]:
+        """What to stop for so many replicas, as far as no room is to come."""
+        for number in range(1, count + 1):
+            if not self.room_to_come(number):
+                found = self.least_harm(at_once=True)
+                if found is None:
+                    return
+                yield self._decided(found)
+
+    def for_nodes(self, node_ids: Collection[str]) -> Iterator[Preemption]:
+        """What to stop for one replica on each of these nodes."""
+        lower = self._lower()
+        for row in self._nearest().tolist() if lower else ():
+            node_id = self._table.ids[row]
+            if node_id not in node_ids:
+                continue
+            leaving, removable = self._sorted_out(node_id, lower)
+            if leaving and self._fit_after(row, leaving, 1):
+                continue
+            chosen = self._choose(row, leaving, removable)
+            if chosen and self._is_enough(row, leaving, chosen):
+                yield self._decided(self._preemption(node_id, chosen))
+
+    def _decided(self, found: Preemption) -> Preemption:
+        """What is looked for next counts on its stops."""
+        self._stopping |= set(found.replica_ids)
+        self._available.clear()
+        return found
+
+    def least_harm(self, *, at_once: bool = False) -> Preemption | None:
+        """`at_once`: not where something else has to stop first (`_is_enough`)."""
+        lower = self._lower()
+        if not lower or self._fits_now:
+            return None
+        best: tuple[tuple[object, ...], str, list[Replica]] | None = None
+        weighed = 0
+        for row in self._nearest().tolist():
+            node_id = self._table.ids[row]
+            leaving, removable = self._sorted_out(node_id, lower)
+            chosen = self._choose(row, leaving, removable)
+            if not chosen or (at_once and not self._is_enough(row, leaving, chosen)):
+                continue
+            rank = (*self._harm(chosen), node_id)
+            if best is None or rank < best[0]:
+                best = (rank, node_id, chosen)
+            weighed += 1
+            if weighed >= _NODES_WEIGHED:
+                break
+        return None if best is None else self._preemption(best[1], best[2])
+
+    def _lower(self) -> set[WorkloadKey]:
+        """The workloads that may have to make room: not those that this one has to be near."""
+        highest = self._record.spec.priority - PRIORITY_GAP
+        workloads = self._state.workloads
+        found = {key for key in self._state.replicas_by_workload if workloads[key].spec.priority <= highest}
+        near = [term for term in self._record.spec.placement.affinity if term.required]
+        return {key for key in found if not self._is_wanted(key, near)} if near else found
+
+    def _is_wanted(self, key: WorkloadKey, near: Iterable[Affinity]) -> bool:
+        return key[0] == self._me[0] and any(
+            selects(term, owner=self._me[1], name=key[1], labels=labels)
+            for term in near
+            for labels in label_sets(self._state.workloads[key])
+        )
+
+    def _sorted_out(self, node_id: str, lower: set[WorkloadKey]) -> tuple[list[Replica], list[Replica]]:
+        """The replicas of a node that stop already, and those that may have to. What is left of a run holds nothing."""
+        here = self._state.replicas_on(node_id)
+        leaving = [r for r in here if self._leaves(r)]
+        staying = (r for r in here if _key(r) in lower and not self._leaves(r) and not is_result(r))
+        return leaving, [r for r in staying if r.status.phase not in _GONE]
+
+    def _preemption(self, node_id: str, chosen: list[Replica]) -> Preemption:
+        priorities = sorted({self._priority(replica) for replica in chosen})
+        which = f"a replica of {chosen[0].workload}" if len(chosen) == 1 else f"{len(chosen)} replicas"
+        summary = (
+            f"{which} with priority {', '.join(map(str, priorities))} stops on {node_id} "
+            f"for {self._me[1]} with priority {self._record.spec.priority}"
+        )
+        return Preemption(node_id, tuple(replica.id for replica in chosen), summary, tuple(self._broken(chosen)))
+
+    # -- what fits ----------------------------------------------------------------------------------------
+
+    def _leaves(self, replica: Replica) -> bool:
+        return replica.stopping or replica.id in self._stopping
+
+    def _nearest(self) -> Ints:
+        """The rows, those first that lack the least in relation to what is asked for."""
+        lacking = np.zeros(len(self._rows))
+        for room in self._rooms:
+            capacity = self._table.facts[CAPACITY][room.row][self._rows]
+            short = room.ask - (capacity - self._table.used[room.row][self._rows])
+            if not room.always:
+                short = np.where(capacity > 0, short, 0)
+            lacking += np.maximum(short, 0) / room.ask
+        found: Ints = self._rows[np.argsort(lacking, kind="stable")]
+        return found
+
+    def _free(self, row: int, without: Iterable[Replica]) -> list[int]:
+        """What would be free of each resource asked for, in the order of `_rooms`; of those that are limited."""
+        capacity, used = self._table.facts[CAPACITY][:, row].tolist(), self._table.used[:, row].tolist()
+        freed = resources.total(replica.fragment for replica in without)
+        return [
+            capacity[room.row] - used[room.row] + getattr(freed, room.resource)
+            for room in self._rooms
+            if room.always or capacity[room.row] > 0
+        ]
+
+    def _asked(self, row: int) -> list[int]:
+        capacity = self._table.facts[CAPACITY][:, row].tolist()
+        return [room.ask for room in self._rooms if room.always or capacity[room.row] > 0]
+
+    def _fits(self, row: int, without: Sequence[Replica]) -> bool:
+        free, asked = self._free(row, without), self._asked(row)
+        needed = 1 + self._promised[row]
+        if (needed > 1 and self._one_at_most(row)) or not self._ports_free(row, without):
+            return False
+        return all(have >= ask * needed for have, ask in zip(free, asked, strict=True))
+
+    def _fit_after(self, row: int, without: Sequence[Replica], count: int) -> int:
+        """How many of `count` replicas would fit."""
+        if not self._ports_free(row, without):
+            return 0
+        pairs = zip(self._free(row, without), self._asked(row), strict=True)
+        return min(1 if self._one_at_most(row) else count, *(max(0, have) // ask for have, ask in pairs), count)
+
+    def _one_at_most(self, row: int) -> bool:
+        """Whether the host ports are for one replica alone."""
+        return bool(self._ports) and not self._shares(self._table.ids[row])
+
+    def _ports_free(self, row: int, without: Iterable[Replica]) -> bool:
+        if not self._ports:
+            return True
+        gone = {replica.id for replica in without}
+        sharing = self._shares(self._table.ids[row])
+        for replica in self._state.replicas_on(self._table.ids[row]):
+            spec = self._state.spec_of(replica)
+            if replica.id in gone or spec is None or replica.status.phase is ReplicaPhase.LOST or is_result(replica):
+                continue
+            if sharing and _key(replica) == self._me and may_share(spec):
+                continue
+            if not self._ports.isdisjoint(resources.host_ports_of(spec)):
+                return False
+        return True
+
+    # -- the least harm -----------------------------------------------------------------------------------
+
+    def _choose(self, row: int, leaving: list[Replica], removable: list[Replica]) -> list[Replica]:
+        """The replicas of one node whose end does the least harm; empty where not even all are enough."""
+        if not removable or not self._fits(row, [*leaving, *removable]):
+            return []
+        singles = [[replica] for replica in removable if self._fits(row, [*leaving, replica])]
+        unbroken = [single for single in singles if not self._broken(single)]
+        if unbroken:
+            return min(unbroken, key=self._harm)
+        pairs: list[list[Replica]] = []
+        if len(removable) <= _TRIED_IN_PAIRS:
+            pairs = [list(pair) for pair in combinations(removable, 2) if self._fits(row, [*leaving, *pair])]
+        spared = self._spared(row, leaving, removable)
+        return min([*singles, *pairs, spared], key=self._harm)
+
+    def _is_enough(self, row: int, leaving: Iterable[Replica], chosen: Iterable[Replica]) -> bool:
+        """Whether there is room as soon as these have stopped, and what else was preempted that may be for this one.
+        Room is kept free for no longer (`nominations`): while something else takes its time to stop, others would
+        come, and be stopped as well, again and again."""
+        highest = self._record.spec.priority - PRIORITY_GAP
+        kept = [r for r in leaving if makes_room(r) or (r.id in self._stopping and _key(r) != self._me)]
+        return self._fits(row, [*(r for r in kept if self._priority(r) <= highest), *chosen])
+
+    def _spared(self, row: int, leaving: list[Replica], removable: list[Replica]) -> list[Replica]:
+        """All that may go, less those that need not, the most harmful first."""
+        chosen = list(removable)
+        for replica in sorted(removable, key=lambda r: self._harm([r]), reverse=True):
+            rest = [other for other in chosen if other is not replica]
+            if rest and self._fits(row, [*leaving, *rest]):
+                chosen = rest
+        return chosen
+
+    def _harm(self, chosen: Sequence[Replica]) -> tuple[int, int, int, int, int, str]:
+        priorities = [self._priority(replica) for replica in chosen]
+        youngest = -sum(replica.assigned_at_ms for replica in chosen)
+        broken = len(self._broken(chosen)) + sum(bool(replica.volumes) for replica in chosen)  # these cannot move
+        return broken, len(chosen), max(priorities), sum(priorities), youngest, min(replica.id for replica in chosen)
+
+    def _broken(self, chosen: Iterable[Replica]) -> list[WorkloadKey]:
+        """The workloads that would come below their `minAvailable`, or further below it."""
+        ending = Counter(_key(replica) for replica in chosen if self._serves(replica))
+        return [
+            key
+            for key, count in sorted(ending.items())
+            if self._serving(key) - count < self._state.workloads[key].spec.rollout.min_available
+        ]
+
+    def _serving(self, key: WorkloadKey) -> int:
+        """How many replicas of the workload serve and are to go on."""
+        if key not in self._available:
+            ids = self._state.replicas_by_workload.get(key, ())
+            self._available[key] = sum(self._serves(self._state.replicas[i]) for i in ids)
+        return self._available[key]
+
+    def _serves(self, replica: Replica) -> bool:
+        node = self._state.nodes.get(replica.node_id)
+        ready = replica.status.phase is ReplicaPhase.READY and not self._leaves(replica)
+        return ready and node is not None and node.state is NodeState.READY
+
+    def _priority(self, replica: Replica) -> int:
+        return self._state.workloads[_key(replica)].spec.priority
+
+
+def _key(replica: Replica) -> WorkloadKey:
+    return replica.namespace, replica.workload

@@ -1,0 +1,170 @@
+"""Turns a replica's persistent volumes into filters and preferences.
+
+A bound volume pins the replica to its node. An unbound one needs lent disk space, and its data will stay wherever the
+replica is placed. It therefore prefers a stable node, and one that suits the other workloads that will use it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import Final
+
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.volumes.core.demand import VolumeDemand, volume_demand
+from cloudless.coordinator.volumes.core.inventory import (
+    claims,
+    free_bytes,
+    has_volumes,
+    lent_bytes,
+    mounting,
+    takes_snapshots,
+)
+from cloudless.coordinator.volumes.core.snapshots import origin_of
+from cloudless.coordinator.workloads.core.records import resources
+from cloudless.coordinator.workloads.core.scheduler import attributes, filters, score
+from cloudless.coordinator.workloads.core.scheduler.filters import Filter, Part
+from cloudless.coordinator.workloads.core.scheduler.preferences import Preference
+from cloudless.core.model import DeviceClass, Node, WorkloadRecord
+from cloudless.core.quantity import format_bytes
+from cloudless.resources.volume.model import PersistentVolume
+
+PINNED: Final = "volume"  # the names of the filters
+SPACE: Final = "volume_space"
+RULES: Final = "volume_rules"
+_RULES: Final = ("taints", "selector", "node_affinity", "locality")  # of where data may be, not of what a node can run
+# An unstable node loses more than the whole range of the score, and less than by one broken preference of the spec.
+STABILITY_WEIGHT: Final = 0.7
+_AVAILABLE_PERMILLE_MIN: Final = 900
+_LOSSES_MILLI_MAX: Final = 4_000
+_MOBILITY: Final[dict[DeviceClass | None, int]] = {DeviceClass.LAPTOP: 2, DeviceClass.PHONE: 4}
+_NODE_ID: Final = attributes.DOMAIN + "node"
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeNeeds:
+    blocked: str = ""  # why no node will do
+    pin: str = ""  # which volume is on which node, in words; empty: none is bound
+    filters: tuple[Filter, ...] = ()
+    preferences: tuple[Preference, ...] = ()
+
+    def no_fit(self, obstacles: str) -> str:
+        """The summary of a decision without a node."""
+        return f"{self.pin}{', and ' if self.pin else ''}no node fits: {obstacles or 'there are no nodes'}"
+
+
+_NO_NEEDS: Final = VolumeNeeds()
+
+
+def volume_needs(state: State, record: WorkloadRecord, ordinal: int | None) -> VolumeNeeds:
+    if not has_volumes(record.spec):
+        return _NO_NEEDS
+    namespace, name = record.metadata.namespace, record.metadata.name
+    demand = volume_demand(state, namespace=namespace, workload=name, spec=record.spec, ordinal=ordinal)
+    if demand.blocked:
+        return VolumeNeeds(demand.blocked)
+    space: tuple[Filter, ...] = (Filter(SPACE, (Part(_NODE_ID, _space(state, demand)),)),) if demand.new_bytes else ()
+    if demand.clones:
+        space += (Filter(RULES, (Part(_NODE_ID, _clone_rules(state, record, ordinal)),)),)
+    if demand.node_id:
+        pin = f"volume {demand.pinned_by} is on {demand.node_id}"
+        there = Part(_NODE_ID, lambda node_id: None if node_id == demand.node_id else pin, demand.node_id)
+        return VolumeNeeds("", pin, (Filter(PINNED, (there,)), *space))
+    preferences = [Preference(_NODE_ID, lambda i: STABILITY_WEIGHT * score.points(instability(state.nodes[i])))]
+    if others := _sharers(state, record):
+        preferences.append(Preference(_NODE_ID, _unsuitability(state, record, others)))
+    return VolumeNeeds("", "", space, tuple(preferences))
+
+
+def instability(node: Node) -> int:
+    """0 for a stationary device on mains power with a good record; more for each reason to expect absences."""
+    record = node.reliability
+    observed = record is not None and record.updated_at_ms - record.first_ready_at_ms >= score.HOUR_MS
+    absent = observed and record is not None and record.available_permille < _AVAILABLE_PERMILLE_MIN
+    flaky = record is not None and record.losses_milli > _LOSSES_MILLI_MAX
+    return _MOBILITY.get(node.device.device_class, 0) + (node.device.power_source == "battery") + absent + flaky
+
+
+def _space(state: State, demand: VolumeDemand) -> filters.Check:
+    def check(node_id: str) -> str | None:
+        node = state.nodes[node_id]
+        if not lent_bytes(node):
+            return "it lends no disk space for volumes"
+        if free_bytes(state, node) < demand.new_bytes:
+            return f"less than {format_bytes(demand.new_bytes)} of its lent disk space is free"
+        if demand.clones and not takes_snapshots(node):
+            return "its agent cannot restore snapshots"
+        return None
+
+    return check
+
+
+def broken_rule(node: Node, namespace: str, users: Iterable[WorkloadRecord]) -> str:
+    """Why the node may not be given the data of these workloads; empty if it may. Its present condition is no rule."""
+    if (owner := node.device.owner) is not None and owner.namespaces and namespace not in owner.namespaces:
+        return "its owner does not allow the namespace"
+    for record in users:
+        for part in (part for each in filters.kind_filters(record.spec) if each.name in _RULES for part in each.parts):
+            if why := part.check(attributes.value(part.facet, node, None)):
+                return f"the rules of {record.metadata.name}, which uses the data, exclude it: {why}"
+    return ""
+
+
+def _clone_rules(state: State, record: WorkloadRecord, ordinal: int | None) -> filters.Check:
+    """A clone gets the data of another volume, so the users of both decide. A node that has the data gains nothing."""
+    namespace, volumes = record.metadata.namespace, state.table(PersistentVolume)
+    rules: list[tuple[str, list[WorkloadRecord]]] = []  # the node that is exempt, and the users
+    for _, name in claims(record.metadata.name, record.spec, ordinal):
+        clone = volumes.get((namespace, name))
+        if clone is not None and not clone.status.node_id and clone.spec.source is not None:
+            rules.append(("", mounting(state, namespace, name)))
+            if origin := origin_of(state, namespace, clone.spec.source.snapshot):
+                holder = volumes[namespace, origin].status.node_id if (namespace, origin) in volumes else ""
+                rules.append((holder, mounting(state, namespace, origin)))
+
+    def check(node_id: str) -> str | None:
+        causes = (broken_rule(state.nodes[node_id], namespace, users) for exempt, users in rules if exempt != node_id)
+        return next(filter(None, causes), None)
+
+    return check
+
+
+def _shared_names(record: WorkloadRecord) -> set[str]:
+    return {name for _, name in claims(record.metadata.name, record.spec, None)}
+
+
+def _sharers(state: State, record: WorkloadRecord) -> list[WorkloadRecord]:
+    """The other workloads that must end up on this one's node, through a chain of shared volumes."""
+    wanted = _shared_names(record)
+    if not wanted:
+        return []
+    users: dict[str, list[WorkloadRecord]] = {}
+    for (namespace, _), other in state.workloads.items():
+        if namespace == record.metadata.namespace and not other.deleting:
+            for name in _shared_names(other):
+                users.setdefault(name, []).append(other)
+    found = {record.metadata.name: record}
+    while wanted:
+        for other in users.pop(wanted.pop(), ()):
+            if found.setdefault(other.metadata.name, other) is other:
+                wanted |= _shared_names(other) & users.keys()
+    return [found[name] for name in sorted(found) if name != record.metadata.name]
+
+
+def _unsuitability(state: State, record: WorkloadRecord, others: list[WorkloadRecord]) -> Callable[[str], float]:
+    """Counts the sharers that a node's kind excludes, and whether it lacks the capacity or the ports for all."""
+    kinds = [[part for each in filters.kind_filters(other.spec) for part in each.parts] for other in others]
+    everyone = (record, *others)
+    asked = resources.total(
+        resources.fragment_of(each.spec) for each in everyone for _ in range(max(1, each.spec.replicas))
+    )
+    ports = {port for each in others for port in resources.host_ports_of(each.spec)}
+
+    def points(node_id: str) -> float:
+        node = state.nodes[node_id]
+        excluded = sum(any(part.check(attributes.value(part.facet, node, None)) for part in parts) for parts in kinds)
+        used = resources.plus(state.reserved.get(node_id, resources.NOTHING), asked)
+        cramped = resources.exceeded(used, node.device.capacity) or (ports and ports & state.host_ports_on(node_id))
+        return score.points(excluded + bool(cramped))
+
+    return points

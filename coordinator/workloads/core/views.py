@@ -1,0 +1,185 @@
+"""Builds the views that users read: stored resources with their derived status."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from cloudless.coordinator.core import failing
+from cloudless.coordinator.core.state import State
+from cloudless.coordinator.workloads.core import run_views
+from cloudless.coordinator.workloads.core.records import resources
+from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES
+from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_nodes, matching_nodes
+from cloudless.coordinator.workloads.core.steady_replicas import SteadyIndex
+from cloudless.core.model import (
+    NodeState,
+    Replica,
+    ReplicaPhase,
+    Workload,
+    WorkloadPhase,
+    WorkloadRecord,
+    WorkloadStatus,
+)
+from cloudless.core.spec import ResourceAmounts, WorkloadType
+
+_RUNS = (ReplicaPhase.RUNNING, ReplicaPhase.READY)
+_ON_ITS_WAY = (ReplicaPhase.ASSIGNED, ReplicaPhase.PREPARING, ReplicaPhase.STARTING)
+
+_index = SteadyIndex()
+
+
+def workload_view(state: State, record: WorkloadRecord) -> Workload:
+    """The workload as the API shows it, with its status as of `state`."""
+    return Workload(
+        metadata=record.metadata,
+        spec=record.spec,
+        generation=record.generation,
+        revision=record.revision,
+        created_at_ms=record.created_at_ms,
+        updated_at_ms=record.updated_at_ms,
+        deleting=record.deleting,
+        status=workload_status(state, record),
+        rollout=record.rollout,
+        runs=run_views.runs_view(state, record) if record.runs else (),
+        next_run_at_ms=run_views.next_run_at_ms(record) if record.spec.schedule else 0,
+    )
+
+
+def node_reserved(state: State, node_id: str) -> ResourceAmounts:
+    """The sum of the fragments that replicas hold on the node."""
+    return state.reserved.get(node_id, resources.NOTHING)
+
+
+def wanted(state: State, record: WorkloadRecord) -> int:
+    """How many replicas the workload should have: as many as it says, or one on each matching node that
+    takes work or has one already."""
+    if record.deleting:
+        return 0
+    if record.spec.type is WorkloadType.SYSTEM:
+        namespace, name = record.metadata.namespace, record.metadata.name
+        matching = set(matching_nodes(state, record.spec))
+        present = {r.node_id for r in state.replicas_of(namespace, name) if not r.stopping and r.node_id in matching}
+        return len(present.union(eligible_nodes(state, record.spec, namespace=record.metadata.namespace)))
+    return record.spec.replicas
+
+
+def workload_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
+    """Counts what is wanted, placed, running and ready. A replica on a node that is out of reach counts as
+    running and not as ready: nobody knows."""
+    if record.spec.type in RUN_TYPES:
+        return run_views.run_status(state, record)
+    desired, key = wanted(state, record), (record.metadata.namespace, record.metadata.name)
+    if key not in state.replicas_by_workload:
+        if record.deleting:
+            return WorkloadStatus(WorkloadPhase.TERMINATING)
+        awaited = WorkloadPhase.PROGRESSING if desired else WorkloadPhase.AVAILABLE
+        return WorkloadStatus(awaited, desired, message=_rollout(record))
+    with _index.partition(state, key, lambda r: _is_steady(state, record, r), terms=record.generation) as found:
+        replicas = [replica for replica in found.others if not replica.stopping]
+        steady = {phase: count for phase, count in found.phases.items() if count}
+    ready = steady.get(ReplicaPhase.READY, 0)
+    running, pending, updated = ready + steady.get(ReplicaPhase.RUNNING, 0), 0, sum(steady.values())
+    for replica in replicas:
+        phase = replica.status.phase
+        running += phase in _RUNS
+        ready += phase is ReplicaPhase.READY and _reachable(state, replica)
+        pending += not replica.node_id
+        updated += replica.generation == record.generation
+    finished = [replica for replica in replicas if replica.finished and replica.generation == record.generation]
+    failed = [replica for replica in finished if replica.status.phase is ReplicaPhase.FAILED]
+    completed = len(finished) - len(failed)
+    troubled = [] if record.deleting else failing.failing(state, replicas)
+    rollout, why = _rollout(record), failing.in_words(troubled[0]) if troubled else _message(state, replicas)
+    overall = _phase(record, replicas, steady, desired=desired, ready=ready + completed, updated=updated)
+    if overall is WorkloadPhase.FAILED:
+        troubled, why = [], _message(state, replicas)
+    return WorkloadStatus(
+        phase=WorkloadPhase.DEGRADED if troubled else overall,
+        desired=desired,
+        ready=ready,
+        running=running,
+        pending=pending,
+        updated=updated,
+        message=why if why.endswith(rollout) else "; ".join(words for words in (rollout, why) if words),
+        completed=completed,
+        failed=len(failed),
+        exit_code=_exit_code(failed[0]) if failed else 0,
+        reason=failing.failing_reason(troubled[0]) if troubled else "",
+    )
+
+
+def _is_steady(state: State, record: WorkloadRecord, replica: Replica) -> bool:
+    """Whether the status needs only the replica's phase: no message is about it."""
+    status = replica.status
+    if replica.generation != record.generation or replica.stopping or replica.finished:
+        return False
+    quiet = status.phase is ReplicaPhase.READY or (not status.reason and status.phase is not ReplicaPhase.FAILED)
+    return quiet and not failing.failing_reason(replica) and _reachable(state, replica) and not _drains(state, replica)
+
+
+def _exit_code(replica: Replica) -> int:
+    return next((container.exit_code for container in replica.status.containers if container.exit_code), 0)
+
+
+def _rollout(record: WorkloadRecord) -> str:
+    """How the rollout stands, where that is not plain from the counts."""
+    progress = record.rollout
+    if record.deleting or progress is None or progress.generation != record.generation:
+        return ""
+    return progress.message
+
+
+def _reachable(state: State, replica: Replica) -> bool:
+    node = state.nodes.get(replica.node_id)
+    return node is not None and node.state is NodeState.READY
+
+
+def _drains(state: State, replica: Replica) -> bool:
+    node = state.nodes.get(replica.node_id)
+    return node is not None and node.draining
+
+
+def _phase(
+    record: WorkloadRecord,
+    replicas: Sequence[Replica],
+    steady: Mapping[ReplicaPhase | None, int],
+    *,
+    desired: int,
+    ready: int,
+    updated: int,
+) -> WorkloadPhase:
+    """`steady` has the phases of the steady replicas, and `replicas` are the others."""
+    phases = {*steady, *(replica.status.phase for replica in replicas)}
+    if record.deleting:
+        return WorkloadPhase.TERMINATING
+    if ready >= desired and updated >= desired and updated == len(replicas) + sum(steady.values()):
+        return WorkloadPhase.AVAILABLE
+    if replicas and not steady and not any(r.node_id for r in replicas):
+        return WorkloadPhase.PENDING
+    if ReplicaPhase.FAILED in phases:
+        return WorkloadPhase.DEGRADED if ready else WorkloadPhase.FAILED
+    if ready and ready < desired and updated >= desired and phases.isdisjoint(_ON_ITS_WAY):
+        return WorkloadPhase.DEGRADED
+    return WorkloadPhase.PROGRESSING
+
+
+def _message(state: State, replicas: Sequence[Replica]) -> str:
+    """What keeps it from being available, the most telling cause first; empty when nothing does."""
+    failed = [r for r in replicas if r.status.phase is ReplicaPhase.FAILED]
+    if failed:
+        why = failed[0].status.message or failed[0].status.reason or "no reason given"
+        code = _exit_code(failed[0]) if failed[0].finished else 0
+        return f"{len(failed)} failed{f' with exit code {code}' if code else ''}: {why}"
+    pending = [r for r in replicas if not r.node_id]
+    if pending:
+        leaving = sorted({r.node_id for r in replicas if r.node_id and _drains(state, r)})
+        whose = f" to replace replicas on draining {', '.join(leaving[:5])}" if leaving else ""
+        return f"{len(pending)} pending{whose}: {pending[0].placement.summary or 'not placed yet'}"
+    away = [r for r in replicas if not _reachable(state, r) and not r.finished]
+    if away:
+        nodes = sorted({r.node_id for r in away})
+        return f"{len(away)} unreachable on {', '.join(nodes[:5])}{' ...' if len(nodes) > 5 else ''}"
+    waiting = [r for r in replicas if r.status.reason and r.status.phase is not ReplicaPhase.READY and not r.finished]
+    if waiting:
+        return f"{waiting[0].id}: {waiting[0].status.message or waiting[0].status.reason}"
+    return ""
