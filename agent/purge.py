@@ -22,13 +22,13 @@ from cloudless.agent.ingress import proxy
 from cloudless.agent.logs import retention
 from cloudless.agent.network.bridge import ReplicaNetworks
 from cloudless.agent.paths import INGRESS_DIRECTORY
-from cloudless.agent.runtime.containerd import cgroups
 from cloudless.agent.runtime.containerd.client import Client
+from cloudless.agent.runtime.containerd.oci import cgroups
 from cloudless.agent.runtime.containerd.pipes import AbandonedFifos
 from cloudless.agent.runtime.containerd.purge import purge_namespace, remove_runtime_state
-from cloudless.agent.runtime.containerd.sandbox_files import Folders
-from cloudless.agent.runtime.containerd.storage import Storage
-from cloudless.agent.runtime.containerd.sub_paths import SubPaths
+from cloudless.agent.runtime.containerd.sandbox.sandbox_files import Folders
+from cloudless.agent.runtime.containerd.volumes.storage import Storage
+from cloudless.agent.runtime.containerd.volumes.sub_paths import SubPaths
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
 from cloudless.agent.runtime.wasm.runtime import WasmRuntime
 from cloudless.agent.storage.holder import layout

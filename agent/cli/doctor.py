@@ -217,7 +217,7 @@ def _why_no_containerd(address: str) -> str:
 def _containerd_features(config: AgentConfig) -> Sequence[Feature]:
     from cloudless.agent.network.families import why_no_ipv6
     from cloudless.agent.runtime.containerd import host
-    from cloudless.agent.runtime.containerd.images import this_platform
+    from cloudless.agent.runtime.containerd.image_store.images import this_platform
 
     here = host.detect(architecture=this_platform().architecture, cgroup_prefix=config.runtime.cgroup_prefix)
     with tempfile.TemporaryDirectory() as scratch:

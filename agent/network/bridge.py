@@ -26,9 +26,7 @@ from prometheus_client import Gauge, Histogram
 
 from cloudless.agent.network import (
     addresses,
-    docker_resolver,
     forwarding,
-    host_firewall,
     isolation,
     load_balancer,
     namespaces,
@@ -37,7 +35,9 @@ from cloudless.agent.network import (
     ports,
     shaping,
 )
+from cloudless.agent.network.dns import docker_resolver
 from cloudless.agent.network.families import families
+from cloudless.agent.network.firewall import host_firewall
 from cloudless.agent.network.isolation import Isolation, NameServers, Resident
 from cloudless.agent.network.netlink import Netlink
 from cloudless.agent.network.porttable import PortTable

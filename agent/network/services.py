@@ -25,13 +25,13 @@ from cloudless.agent.core.service_dns import Names
 from cloudless.agent.network import conntrack, denials, load_balancer, netfilter, nft
 from cloudless.agent.network.addresses import gateway
 from cloudless.agent.network.catalogue import CatalogueCopy
+from cloudless.agent.network.dns.resolver import Resolver
+from cloudless.agent.network.dns.upstream import HostServers, Upstream
 from cloudless.agent.network.families import families
 from cloudless.agent.network.isolation import Isolation, elsewhere
 from cloudless.agent.network.netlink import Netlink
 from cloudless.agent.network.node_ports import Entrances
 from cloudless.agent.network.outlier_detection import Silent
-from cloudless.agent.network.resolver import Resolver
-from cloudless.agent.network.upstream import HostServers, Upstream
 from cloudless.agent.state.status import ReportBook
 from cloudless.api.v1.session_pb2 import EgressDenial
 from cloudless.core.model import ReplicaPhase

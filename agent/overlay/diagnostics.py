@@ -14,8 +14,10 @@ import structlog
 
 from cloudless.agent.device.network import routes
 from cloudless.agent.device.system import System
-from cloudless.agent.network import firewalls, host_firewall, nft, rulesets
+from cloudless.agent.network import nft
 from cloudless.agent.network.addresses import mesh_link
+from cloudless.agent.network.firewall import diagnosis as firewalls
+from cloudless.agent.network.firewall import host_firewall, rulesets
 from cloudless.agent.network.netlink import Netlink
 from cloudless.agent.overlay.membership import Membership
 from cloudless.config import MeshConfig

@@ -9,7 +9,7 @@ from ipaddress import IPv4Network
 from cloudless.agent.device.network import router, routes
 from cloudless.agent.device.system import System
 from cloudless.agent.network.addresses import LINK_GROUP
-from cloudless.agent.network.upstream import nameservers
+from cloudless.agent.network.dns.upstream import nameservers
 
 
 def networks(system: System, coordinators: Iterable[str]) -> tuple[IPv4Network, ...]:

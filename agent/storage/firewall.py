@@ -8,8 +8,9 @@ from typing import Final
 
 import structlog
 
-from cloudless.agent.network import host_firewall, nft
+from cloudless.agent.network import nft
 from cloudless.agent.network.addresses import mesh_link
+from cloudless.agent.network.firewall import host_firewall
 from cloudless.agent.network.isolation import Isolation
 from cloudless.errors import CloudlessError
 

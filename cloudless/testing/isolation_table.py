@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.runtime.containerd.security import ALL_CAPABILITIES
+from cloudless.agent.runtime.containerd.oci.security import ALL_CAPABILITIES
 from cloudless.core.spec import Capabilities, SecurityContext, SecurityProfile
 
 BEGIN, END = "<!-- isolation: begin -->", "<!-- isolation: end -->"

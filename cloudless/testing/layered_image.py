@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from cloudless.agent.runtime.containerd.images import this_platform
+from cloudless.agent.runtime.containerd.image_store.images import this_platform
 from cloudless.dev.image import BUSYBOX
 
 

@@ -16,8 +16,8 @@ from cloudless.agent.core import dns
 from cloudless.agent.core.backends import backends_of
 from cloudless.agent.core.service_dns import Names
 from cloudless.agent.network import load_balancer, nft
-from cloudless.agent.network.resolver import Resolver
-from cloudless.agent.network.upstream import Upstream
+from cloudless.agent.network.dns.resolver import Resolver
+from cloudless.agent.network.dns.upstream import Upstream
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.core.spec import Protocol
 from cloudless.dev.bench import Report, sample, timed_ms

@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cloudless.agent.core import health_checks
-from cloudless.agent.runtime.containerd import cdi
+from cloudless.agent.runtime.containerd.oci import cdi
 from cloudless.core.spec import HealthCheck
 
 FUZZ = settings(max_examples=150, deadline=None)

@@ -9,8 +9,9 @@ import tarfile
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from cloudless.agent.runtime.containerd import archive, users
-from cloudless.agent.runtime.containerd.tarindex import BadArchive, TarIndex, read_index
+from cloudless.agent.runtime.containerd.image_store import archive
+from cloudless.agent.runtime.containerd.image_store.tarindex import BadArchive, TarIndex, read_index
+from cloudless.agent.runtime.containerd.oci import users
 from cloudless.agent.runtime.wasm.pull import unpack
 from cloudless.errors import InvalidArgument
 

@@ -6,7 +6,7 @@ from importlib.resources import files
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cloudless.agent.runtime.containerd import seccomp
+from cloudless.agent.runtime.containerd.oci import seccomp
 from cloudless.errors import InvalidArgument
 
 FUZZ = settings(max_examples=150, deadline=None)

@@ -7,9 +7,9 @@ import signal
 
 import pytest
 
-from cloudless.agent.runtime.containerd import content
 from cloudless.agent.runtime.containerd.api import content_pb2
 from cloudless.agent.runtime.containerd.client import Client
+from cloudless.agent.runtime.containerd.image_store import content
 from cloudless.dev.containerd import PrivateContainerd
 from cloudless.errors import Unavailable
 from cloudless.testing.fabric import require_containerd

@@ -11,8 +11,9 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from cloudless.agent.runtime.containerd import ContainerdRuntime, classes
-from cloudless.agent.runtime.containerd.storage import Storage
+from cloudless.agent.runtime.containerd import ContainerdRuntime
+from cloudless.agent.runtime.containerd.oci import classes
+from cloudless.agent.runtime.containerd.volumes.storage import Storage
 from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
 from cloudless.clock import SystemClock
 from cloudless.core.spec import (

@@ -10,7 +10,9 @@ from ipaddress import IPv4Interface
 
 import pytest
 
-from cloudless.agent.network import firewalls, host_firewall, namespaces, rulesets
+from cloudless.agent.network import namespaces
+from cloudless.agent.network.firewall import diagnosis as firewalls
+from cloudless.agent.network.firewall import host_firewall, rulesets
 from cloudless.agent.overlay import diagnostics
 from cloudless.testing.fabric import require_containerd
 

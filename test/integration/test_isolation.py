@@ -18,7 +18,8 @@ from unittest import mock
 
 import pytest
 
-from cloudless.agent.runtime.containerd import ContainerdRuntime, host, storage
+from cloudless.agent.runtime.containerd import ContainerdRuntime, host
+from cloudless.agent.runtime.containerd.volumes import storage
 from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
 from cloudless.clock import SystemClock
 from cloudless.core.spec import (

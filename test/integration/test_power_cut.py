@@ -9,7 +9,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from cloudless.agent.runtime.containerd import ContainerdRuntime
-from cloudless.agent.runtime.containerd.storage import why_no_limits
+from cloudless.agent.runtime.containerd.volumes.storage import why_no_limits
 from cloudless.agent.runtime.process.state import ReplicaFolder
 from cloudless.agent.runtime.wasm.modules import MAGIC, Modules
 from cloudless.agent.runtime_api import Sandbox

@@ -13,8 +13,9 @@ from typing import Final
 
 import structlog
 
-from cloudless.agent.runtime.containerd import cgroups, labels, spec
+from cloudless.agent.runtime.containerd import labels
 from cloudless.agent.runtime.containerd.api import containers_pb2, process_pb2
+from cloudless.agent.runtime.containerd.oci import cgroups, spec
 from cloudless.agent.runtime.containerd.tasks import Tasks
 from cloudless.agent.runtime_api import ContainerView, ReplicaVolume
 from cloudless.errors import FailedPrecondition, NotFound

@@ -14,9 +14,10 @@ from typing import Any
 
 from google.protobuf import any_pb2
 
-from cloudless.agent.runtime.containerd import descendants, spec
+from cloudless.agent.runtime.containerd import descendants
 from cloudless.agent.runtime.containerd.api import tasks_pb2
 from cloudless.agent.runtime.containerd.client import TASK_TIMEOUT_S, Client
+from cloudless.agent.runtime.containerd.oci import spec
 from cloudless.agent.runtime.containerd.pipes import FifoReader, FifoWriter
 from cloudless.agent.runtime.containerd.secret_env import Process, keep_in_memory
 from cloudless.agent.runtime.containerd.tasks import PROCESS_TYPE, start_failure

@@ -6,11 +6,11 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.runtime.containerd import file_trees, volume_files
 from cloudless.agent.runtime.containerd.plans import fs_group_of
-from cloudless.agent.runtime.containerd.sandbox_files import MOUNTED_FILES
-from cloudless.agent.runtime.containerd.storage import Storage
-from cloudless.agent.runtime.containerd.volume_files import Files, Parts
+from cloudless.agent.runtime.containerd.sandbox.sandbox_files import MOUNTED_FILES
+from cloudless.agent.runtime.containerd.volumes import file_trees, volume_files
+from cloudless.agent.runtime.containerd.volumes.storage import Storage
+from cloudless.agent.runtime.containerd.volumes.volume_files import Files, Parts
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.downward import ReplicaFacts
 from cloudless.core.file_rules import is_file_volume, path_parts

@@ -13,8 +13,9 @@ from pathlib import Path
 
 from cloudless.agent.images import builtin_worker
 from cloudless.agent.network import egress, families, isolation, load_balancer, policies, ports, shaping
-from cloudless.agent.runtime.containerd import apparmor, cgroups, classes, idmap, init, profiles, security, storage
-from cloudless.agent.runtime.containerd.spec import APP_ARMOR_PROFILE, CONTROLLERS, Host
+from cloudless.agent.runtime.containerd.oci import apparmor, cgroups, classes, idmap, init, profiles, security
+from cloudless.agent.runtime.containerd.oci.spec import APP_ARMOR_PROFILE, CONTROLLERS, Host
+from cloudless.agent.runtime.containerd.volumes import storage
 from cloudless.agent.volumes import filesystems
 from cloudless.core import volume_tasks
 from cloudless.core.model import Feature

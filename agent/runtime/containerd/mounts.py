@@ -13,11 +13,11 @@ import structlog
 
 from cloudless.agent.runtime import sources
 from cloudless.agent.runtime.containerd.file_mounts import FileMounts
-from cloudless.agent.runtime.containerd.image_volumes import Seed, declared
 from cloudless.agent.runtime.containerd.plans import Room, fs_group_of
-from cloudless.agent.runtime.containerd.storage import Storage
-from cloudless.agent.runtime.containerd.sub_paths import SubPaths
-from cloudless.agent.runtime.containerd.volume_files import Parts
+from cloudless.agent.runtime.containerd.volumes.image_volumes import Seed, declared
+from cloudless.agent.runtime.containerd.volumes.storage import Storage
+from cloudless.agent.runtime.containerd.volumes.sub_paths import SubPaths
+from cloudless.agent.runtime.containerd.volumes.volume_files import Parts
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.agent.volumes import fs_group
 from cloudless.core import step_jobs

@@ -19,11 +19,12 @@ import structlog
 
 from cloudless import linux
 from cloudless.agent.core.volumes import VOLUME_MISSING, VOLUME_UNAVAILABLE
-from cloudless.agent.runtime.containerd import idmap, image_volumes, storage
 from cloudless.agent.runtime.containerd.api import snapshots_pb2
 from cloudless.agent.runtime.containerd.client import Client
+from cloudless.agent.runtime.containerd.oci import idmap
 from cloudless.agent.runtime.containerd.plans import fs_group_of
-from cloudless.agent.runtime.containerd.rootfs import Entry, RootFilesystem
+from cloudless.agent.runtime.containerd.volumes import image_volumes, storage
+from cloudless.agent.runtime.containerd.volumes.rootfs import Entry, RootFilesystem
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.agent.volumes import copy_from, filesystems, fs_group
 from cloudless.agent.volumes.store import NEW_ROOT_MODE, VolumeStore

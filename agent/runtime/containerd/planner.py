@@ -8,22 +8,24 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from cloudless.agent.runtime import environment, sources
-from cloudless.agent.runtime.containerd import host, host_paths, spec
+from cloudless.agent.runtime.containerd import host
 from cloudless.agent.runtime.containerd.client import Client
-from cloudless.agent.runtime.containerd.devices import with_devices
-from cloudless.agent.runtime.containerd.image_volumes import with_kept
-from cloudless.agent.runtime.containerd.images import ImageStore, ResolvedImage
+from cloudless.agent.runtime.containerd.image_store.images import ImageStore, ResolvedImage
 from cloudless.agent.runtime.containerd.mounts import Rooms
+from cloudless.agent.runtime.containerd.oci import spec
+from cloudless.agent.runtime.containerd.oci.devices import with_devices
+from cloudless.agent.runtime.containerd.oci.shared_namespaces import Shared
 from cloudless.agent.runtime.containerd.persistent_volumes import PersistentVolumes, image_files
 from cloudless.agent.runtime.containerd.plans import Room, fabric_variables, make_plan, user_of
-from cloudless.agent.runtime.containerd.replica_secrets import ReplicaSecrets
-from cloudless.agent.runtime.containerd.sandbox_files import Folders
-from cloudless.agent.runtime.containerd.sandboxes import Sandboxes
+from cloudless.agent.runtime.containerd.sandbox.sandbox_files import Folders
+from cloudless.agent.runtime.containerd.sandbox.sandboxes import Sandboxes
 from cloudless.agent.runtime.containerd.secret_env import Process, Starter, with_secrets
-from cloudless.agent.runtime.containerd.shared_namespaces import Shared
-from cloudless.agent.runtime.containerd.storage import VARIABLES, Storage
-from cloudless.agent.runtime.containerd.sub_paths import SubPaths
 from cloudless.agent.runtime.containerd.tasks import Plan
+from cloudless.agent.runtime.containerd.volumes import host_paths
+from cloudless.agent.runtime.containerd.volumes.image_volumes import with_kept
+from cloudless.agent.runtime.containerd.volumes.replica_secrets import ReplicaSecrets
+from cloudless.agent.runtime.containerd.volumes.storage import VARIABLES, Storage
+from cloudless.agent.runtime.containerd.volumes.sub_paths import SubPaths
 from cloudless.agent.runtime.host_access import HostAccess
 from cloudless.agent.runtime.parent_cgroup import ParentCgroup
 from cloudless.agent.runtime.service_accounts import CONTAINER_PATH, ServiceAccounts

@@ -11,15 +11,16 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from cloudless.agent.core import health_checks
-from cloudless.agent.runtime.containerd import classes, labels, profiles, spec, users
-from cloudless.agent.runtime.containerd.idmap import Users
-from cloudless.agent.runtime.containerd.image_volumes import Seed
-from cloudless.agent.runtime.containerd.images import ResolvedImage
-from cloudless.agent.runtime.containerd.sandbox_files import Folders
-from cloudless.agent.runtime.containerd.sandbox_names import hostname
-from cloudless.agent.runtime.containerd.seccomp import Profile
-from cloudless.agent.runtime.containerd.shared_namespaces import Shared
+from cloudless.agent.runtime.containerd import labels
+from cloudless.agent.runtime.containerd.image_store.images import ResolvedImage
+from cloudless.agent.runtime.containerd.oci import classes, profiles, spec, users
+from cloudless.agent.runtime.containerd.oci.idmap import Users
+from cloudless.agent.runtime.containerd.oci.seccomp import Profile
+from cloudless.agent.runtime.containerd.oci.shared_namespaces import Shared
+from cloudless.agent.runtime.containerd.sandbox.sandbox_files import Folders
+from cloudless.agent.runtime.containerd.sandbox.sandbox_names import hostname
 from cloudless.agent.runtime.containerd.tasks import Plan
+from cloudless.agent.runtime.containerd.volumes.image_volumes import Seed
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core import security_rules
 from cloudless.core.spec import Container, SecurityContext, WorkloadSpec

@@ -26,7 +26,7 @@ from cloudless.agent.network.addresses import ServerFor
 from cloudless.agent.network.isolation import Isolation
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.runtime import step_variables
-from cloudless.agent.runtime.containerd import apparmor, files, host, labels, spec, stats
+from cloudless.agent.runtime.containerd import files, host, labels, stats
 from cloudless.agent.runtime.containerd.api import (
     containers_pb2,
     introspection_pb2,
@@ -37,20 +37,21 @@ from cloudless.agent.runtime.containerd.client import Client
 from cloudless.agent.runtime.containerd.containers import Containers
 from cloudless.agent.runtime.containerd.events import subscribe
 from cloudless.agent.runtime.containerd.execs import ContainerdExec
-from cloudless.agent.runtime.containerd.image_service import ImageService
-from cloudless.agent.runtime.containerd.images import ImageStore, this_platform
+from cloudless.agent.runtime.containerd.image_store.image_service import ImageService
+from cloudless.agent.runtime.containerd.image_store.images import ImageStore, this_platform
 from cloudless.agent.runtime.containerd.mounts import Rooms
+from cloudless.agent.runtime.containerd.oci import apparmor, spec
 from cloudless.agent.runtime.containerd.persistent_volumes import PersistentVolumes
 from cloudless.agent.runtime.containerd.pipes import AbandonedFifos
 from cloudless.agent.runtime.containerd.planner import Planner
 from cloudless.agent.runtime.containerd.plans import signal_number
-from cloudless.agent.runtime.containerd.replica_secrets import ReplicaSecrets
-from cloudless.agent.runtime.containerd.sandbox_files import Folders
-from cloudless.agent.runtime.containerd.sandboxes import Sandboxes
+from cloudless.agent.runtime.containerd.sandbox.sandbox_files import Folders
+from cloudless.agent.runtime.containerd.sandbox.sandboxes import Sandboxes
 from cloudless.agent.runtime.containerd.secret_env import Process, Starter
-from cloudless.agent.runtime.containerd.storage import Storage
-from cloudless.agent.runtime.containerd.sub_paths import SubPaths
 from cloudless.agent.runtime.containerd.tasks import Tasks
+from cloudless.agent.runtime.containerd.volumes.replica_secrets import ReplicaSecrets
+from cloudless.agent.runtime.containerd.volumes.storage import Storage
+from cloudless.agent.runtime.containerd.volumes.sub_paths import SubPaths
 from cloudless.agent.runtime.host_access import HostAccess
 from cloudless.agent.runtime.parent_cgroup import ParentCgroup
 from cloudless.agent.runtime.secret_source import ReadSecret, no_secrets

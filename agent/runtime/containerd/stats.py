@@ -5,9 +5,9 @@ from __future__ import annotations
 import contextlib
 from typing import Any
 
-from cloudless.agent.runtime.containerd import cgroups
 from cloudless.agent.runtime.containerd.api import cgroup1_metrics_pb2, cgroup2_metrics_pb2, tasks_pb2
 from cloudless.agent.runtime.containerd.client import Client
+from cloudless.agent.runtime.containerd.oci import cgroups
 from cloudless.agent.runtime_api import ContainerStats
 from cloudless.errors import FailedPrecondition, Internal
 

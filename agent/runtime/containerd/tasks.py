@@ -31,9 +31,9 @@ from cloudless.agent.runtime.containerd.api import (
     types_pb2,
 )
 from cloudless.agent.runtime.containerd.client import TASK_TIMEOUT_S, Client
-from cloudless.agent.runtime.containerd.idmap import Users, release, shifted
-from cloudless.agent.runtime.containerd.image_volumes import Seed, fill
-from cloudless.agent.runtime.containerd.rootfs import RootFilesystem
+from cloudless.agent.runtime.containerd.oci.idmap import Users, release, shifted
+from cloudless.agent.runtime.containerd.volumes.image_volumes import Seed, fill
+from cloudless.agent.runtime.containerd.volumes.rootfs import RootFilesystem
 from cloudless.agent.runtime_api import COMMAND_NOT_EXECUTABLE, COMMAND_NOT_FOUND
 from cloudless.errors import (
     AlreadyExists,

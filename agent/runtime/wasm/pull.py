@@ -196,7 +196,7 @@ def _append(path: Path, piece: bytes) -> None:
 def unpack(layer: Path, into: Path) -> None:
     """The one .wasm file of an image's layer, a tar that may be packed with gzip. Blocks. Raises BadDocument."""
     # Of the other runtime, for its archives; loaded only for such an image.
-    from cloudless.agent.runtime.containerd.tarindex import read_index
+    from cloudless.agent.runtime.containerd.image_store.tarindex import read_index
 
     tar = layer.with_suffix(".tar")
     try:

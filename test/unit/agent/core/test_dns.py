@@ -10,7 +10,7 @@ import pytest
 
 from cloudless.agent.core import dns
 from cloudless.agent.core.service_dns import Names
-from cloudless.agent.runtime.containerd.sandbox_files import own_configuration
+from cloudless.agent.runtime.containerd.sandbox.sandbox_files import own_configuration
 from cloudless.core.overlay.embedded import Embedding
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.core.spec import Protocol

@@ -13,7 +13,7 @@ from cloudless.agent.images.documents import Platform
 from cloudless.agent.images.progress import Progress
 from cloudless.agent.images.selection import candidates
 from cloudless.agent.images.settings import hosts_of
-from cloudless.agent.runtime.containerd.images import reference_candidates
+from cloudless.agent.runtime.containerd.image_store.images import reference_candidates
 from cloudless.config import AgentConfig, RegistriesConfig, load
 from cloudless.core import registry_credentials
 from cloudless.core.image_rules import pull_policy

@@ -13,9 +13,9 @@ import pytest
 
 from cloudless.agent.core import dns
 from cloudless.agent.core.service_dns import Names
-from cloudless.agent.network import resolver as resolver_module
-from cloudless.agent.network.resolver import Resolver
-from cloudless.agent.network.upstream import Upstream, nameservers
+from cloudless.agent.network.dns import resolver as resolver_module
+from cloudless.agent.network.dns.resolver import Resolver
+from cloudless.agent.network.dns.upstream import Upstream, nameservers
 from cloudless.core.service import CatalogueService, ServicePort
 from cloudless.errors import FailedPrecondition
 from cloudless.testing.dns import Answer, ask, read_answer

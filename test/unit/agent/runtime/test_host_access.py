@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from cloudless.agent.runtime.containerd.devices import with_devices
+from cloudless.agent.runtime.containerd.oci.devices import with_devices
 from cloudless.agent.runtime.host_access import HostAccess
 from cloudless.core.model import OwnerTerms
 from cloudless.core.spec import Device

@@ -12,7 +12,7 @@ import pytest
 
 from cloudless.agent.runtime.containerd import persistent_volumes
 from cloudless.agent.runtime.containerd.api import types_pb2
-from cloudless.agent.runtime.containerd.rootfs import RootFilesystem
+from cloudless.agent.runtime.containerd.volumes.rootfs import RootFilesystem
 from cloudless.agent.volumes import fs_group
 from cloudless.agent.volumes.copy_from import Verdict, compare, copy_changed
 from cloudless.agent.volumes.store import NEW_ROOT_MODE

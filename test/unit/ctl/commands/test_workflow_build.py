@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.runtime.containerd.archive import read_archive
-from cloudless.agent.runtime.containerd.images import this_platform
+from cloudless.agent.runtime.containerd.image_store.archive import read_archive
+from cloudless.agent.runtime.containerd.image_store.images import this_platform
 from cloudless.ctl.commands.workflow.building.archive import write_archive
 from cloudless.ctl.commands.workflow.building.base import python_of, read_base
 from cloudless.dev.image import build_image

@@ -8,9 +8,9 @@ import tarfile
 
 import pytest
 
-from cloudless.agent.runtime.containerd import archive
-from cloudless.agent.runtime.containerd.images import chain_ids
-from cloudless.agent.runtime.containerd.tarindex import BadArchive, read_index
+from cloudless.agent.runtime.containerd.image_store import archive
+from cloudless.agent.runtime.containerd.image_store.images import chain_ids
+from cloudless.agent.runtime.containerd.image_store.tarindex import BadArchive, read_index
 from cloudless.dev.image import build_image
 from cloudless.errors import InvalidArgument
 

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.runtime.containerd import file_trees
-from cloudless.agent.runtime.containerd.file_trees import Ownership
-from cloudless.agent.runtime.containerd.volume_files import File
+from cloudless.agent.runtime.containerd.volumes import file_trees
+from cloudless.agent.runtime.containerd.volumes.file_trees import Ownership
+from cloudless.agent.runtime.containerd.volumes.volume_files import File
 
 OWNER = Ownership()
 

@@ -10,7 +10,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from cloudless.agent.runtime.containerd import apparmor, cgroups, host, init, profiles, spec, stats
+from cloudless.agent.runtime.containerd import host, stats
+from cloudless.agent.runtime.containerd.oci import apparmor, cgroups, init, profiles, spec
 from cloudless.core.model import Feature
 from cloudless.core.spec import ResourceAmounts, Resources
 from cloudless.findings import missed

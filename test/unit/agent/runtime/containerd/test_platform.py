@@ -5,7 +5,7 @@ import platform
 import pytest
 
 from cloudless.agent.images.documents import choose_platform
-from cloudless.agent.runtime.containerd.images import this_platform
+from cloudless.agent.runtime.containerd.image_store.images import this_platform
 
 PUBLISHED = ("amd64", "arm/v5", "arm/v6", "arm/v7", "arm64/v8", "386", "loong64", "ppc64le", "riscv64", "s390x")
 

@@ -13,8 +13,8 @@ import pytest
 
 from cloudless.agent.images.reference import Reference, parse
 from cloudless.agent.runtime.containerd.api import images_pb2, leases_pb2
-from cloudless.agent.runtime.containerd.images import PINNED, USED_AT, ImageStore
-from cloudless.agent.runtime.containerd.pruning import Pruner
+from cloudless.agent.runtime.containerd.image_store.images import PINNED, USED_AT, ImageStore
+from cloudless.agent.runtime.containerd.image_store.pruning import Pruner
 from cloudless.agent.runtime.wasm.modules import MAGIC, Modules
 from cloudless.errors import CloudlessError, NotFound
 

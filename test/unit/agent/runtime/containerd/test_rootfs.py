@@ -5,9 +5,9 @@ import stat
 
 import pytest
 
-from cloudless.agent.runtime.containerd import image_volumes
 from cloudless.agent.runtime.containerd.api import types_pb2
-from cloudless.agent.runtime.containerd.rootfs import RootFilesystem
+from cloudless.agent.runtime.containerd.volumes import image_volumes
+from cloudless.agent.runtime.containerd.volumes.rootfs import RootFilesystem
 from cloudless.core.spec import Container, VolumeMount
 from cloudless.errors import InvalidArgument
 

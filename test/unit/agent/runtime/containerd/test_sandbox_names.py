@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.runtime.containerd import sandbox_names
-from cloudless.agent.runtime.containerd.sandbox_files import Folders
+from cloudless.agent.runtime.containerd.sandbox import sandbox_names
+from cloudless.agent.runtime.containerd.sandbox.sandbox_files import Folders
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.host_name_rules import host_name_violations
 from cloudless.core.spec import Container, DnsConfig, HostAlias, WorkloadSpec

@@ -9,23 +9,10 @@ from pathlib import Path
 import pytest
 
 from cloudless.agent.runtime import ids
-from cloudless.agent.runtime.containerd import (
-    cgroups,
-    classes,
-    host,
-    idmap,
-    images,
-    labels,
-    plans,
-    profiles,
-    seccomp,
-    security,
-    spec,
-    stats,
-    tasks,
-    users,
-)
+from cloudless.agent.runtime.containerd import host, labels, plans, stats, tasks
 from cloudless.agent.runtime.containerd.api import cgroup1_metrics_pb2, cgroup2_metrics_pb2, types_pb2
+from cloudless.agent.runtime.containerd.image_store import images
+from cloudless.agent.runtime.containerd.oci import cgroups, classes, idmap, profiles, seccomp, security, spec, users
 from cloudless.agent.runtime.containerd.tasks import start_failure
 from cloudless.agent.runtime_api import ContainerState, Sandbox
 from cloudless.core import security_rules

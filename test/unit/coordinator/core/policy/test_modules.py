@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.runtime.containerd import apparmor, host, spec
+from cloudless.agent.runtime.containerd import host
+from cloudless.agent.runtime.containerd.oci import apparmor, spec
 from cloudless.testing import intruder, isolation_table
 
 PROFILES = Path(str(files("cloudless"))) / "profiles"

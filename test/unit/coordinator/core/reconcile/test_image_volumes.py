@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cloudless.agent.runtime.containerd.image_volumes import with_kept
+from cloudless.agent.runtime.containerd.volumes.image_volumes import with_kept
 from cloudless.agent.runtime_api import VolumesRequested
 from cloudless.api.v1 import control_pb2
 from cloudless.api.v1.convert import fill

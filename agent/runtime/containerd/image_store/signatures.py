@@ -12,9 +12,9 @@ from typing import Final
 
 from cloudless.agent.images.documents import BadDocument, digest_of
 from cloudless.agent.images.simplesigning import Signed, decode, encode
-from cloudless.agent.runtime.containerd import content
 from cloudless.agent.runtime.containerd.api import content_pb2
 from cloudless.agent.runtime.containerd.client import Client
+from cloudless.agent.runtime.containerd.image_store import content
 from cloudless.errors import Corrupt, NotFound
 
 LABEL: Final = "containerd.io/gc.ref.content.cloudless-signatures"

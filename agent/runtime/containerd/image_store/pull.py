@@ -23,11 +23,11 @@ from cloudless.agent.images.reference import Reference
 from cloudless.agent.images.registry import MISMATCH, Document, mismatch
 from cloudless.agent.images.selection import PLATFORM_MISSING, candidates
 from cloudless.agent.images.sources import Sources
-from cloudless.agent.runtime.containerd import archive, content
-from cloudless.agent.runtime.containerd.archive import Blob
 from cloudless.agent.runtime.containerd.client import Client
-from cloudless.agent.runtime.containerd.images import ImageStore, chain_ids, this_platform
-from cloudless.agent.runtime.containerd.tarindex import BadArchive
+from cloudless.agent.runtime.containerd.image_store import archive, content
+from cloudless.agent.runtime.containerd.image_store.archive import Blob
+from cloudless.agent.runtime.containerd.image_store.images import ImageStore, chain_ids, this_platform
+from cloudless.agent.runtime.containerd.image_store.tarindex import BadArchive
 from cloudless.agent.runtime_api import Image
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound
 

@@ -8,8 +8,9 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from cloudless.agent.network import namespaces
-from cloudless.agent.runtime.containerd import idmap, sandbox_names, shared_namespaces
-from cloudless.agent.runtime.containerd.sandbox_names import Addresses
+from cloudless.agent.runtime.containerd.oci import idmap, shared_namespaces
+from cloudless.agent.runtime.containerd.sandbox import sandbox_names
+from cloudless.agent.runtime.containerd.sandbox.sandbox_names import Addresses
 from cloudless.core.service import DOMAIN
 
 MOUNTED_FILES = ("/etc/hosts", "/etc/hostname", "/etc/resolv.conf")

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from typing import TypeAlias
 
 from cloudless.agent.runtime import environment, sources
-from cloudless.agent.runtime.containerd import volume_files
-from cloudless.agent.runtime.containerd.storage import VARIABLES, VOLUMES, Storage
+from cloudless.agent.runtime.containerd.volumes import volume_files
+from cloudless.agent.runtime.containerd.volumes.storage import VARIABLES, VOLUMES, Storage
 from cloudless.agent.runtime.secret_source import ReadSecret, read_all
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.references import environment_secrets, secret_sources

@@ -12,8 +12,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 from typing import Any, Final
 
-from cloudless.agent.runtime.containerd import storage
-from cloudless.agent.runtime.containerd.rootfs import Entry, RootFilesystem
+from cloudless.agent.runtime.containerd.volumes import storage
+from cloudless.agent.runtime.containerd.volumes.rootfs import Entry, RootFilesystem
 from cloudless.agent.runtime_api import VolumesRequested
 from cloudless.agent.volumes import fs_group
 from cloudless.core import image_volumes as keeping

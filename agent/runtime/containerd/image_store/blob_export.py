@@ -13,9 +13,9 @@ from typing import Final
 
 from cloudless.agent.images import reference as references
 from cloudless.agent.images.documents import INDEX_DEPTH_MAX, BadDocument, check_descriptor, parse_manifest
-from cloudless.agent.runtime.containerd import content
 from cloudless.agent.runtime.containerd.api import content_pb2, images_pb2
 from cloudless.agent.runtime.containerd.client import Client
+from cloudless.agent.runtime.containerd.image_store import content
 from cloudless.agent.runtime_api import BLOB_NOT_FOUND, ImageBlob
 from cloudless.errors import Corrupt, InvalidArgument, NotFound
 

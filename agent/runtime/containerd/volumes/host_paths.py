@@ -8,7 +8,7 @@ import stat
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.runtime.containerd.sub_paths import SubPaths
+from cloudless.agent.runtime.containerd.volumes.sub_paths import SubPaths
 from cloudless.agent.runtime.host_access import HostAccess
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.host_access import is_written

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from cloudless.agent.runtime.containerd.rootfs import RootFilesystem
+from cloudless.agent.runtime.containerd.volumes.rootfs import RootFilesystem
 from cloudless.errors import InvalidArgument
 
 _FILE_BYTES_MAX = 2**20

@@ -10,11 +10,11 @@ from pathlib import Path
 from typing import Any
 
 from cloudless.agent.runtime import variables
-from cloudless.agent.runtime.containerd import init, seccomp, security
-from cloudless.agent.runtime.containerd.idmap import Users
-from cloudless.agent.runtime.containerd.seccomp import Profile
-from cloudless.agent.runtime.containerd.shared_namespaces import SHM_BYTES_DEFAULT, Shared
-from cloudless.agent.runtime.containerd.users import User
+from cloudless.agent.runtime.containerd.oci import init, seccomp, security
+from cloudless.agent.runtime.containerd.oci.idmap import Users
+from cloudless.agent.runtime.containerd.oci.seccomp import Profile
+from cloudless.agent.runtime.containerd.oci.shared_namespaces import SHM_BYTES_DEFAULT, Shared
+from cloudless.agent.runtime.containerd.oci.users import User
 from cloudless.agent.runtime.parent_cgroup import PIDS_WITHOUT_PARENT, Bounds
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core import security_rules

@@ -24,11 +24,12 @@ from prometheus_client import Counter
 from cloudless import linux
 from cloudless.agent.images import reference as references
 from cloudless.agent.paths import nearest_existing
-from cloudless.agent.runtime.containerd import archive, content, users
 from cloudless.agent.runtime.containerd.api import diff_pb2, images_pb2, snapshots_pb2, types_pb2
 from cloudless.agent.runtime.containerd.client import TASK_TIMEOUT_S, Client
-from cloudless.agent.runtime.containerd.signatures import KeptSignatures
-from cloudless.agent.runtime.containerd.tarindex import BadArchive
+from cloudless.agent.runtime.containerd.image_store import archive, content
+from cloudless.agent.runtime.containerd.image_store.signatures import KeptSignatures
+from cloudless.agent.runtime.containerd.image_store.tarindex import BadArchive
+from cloudless.agent.runtime.containerd.oci import users
 from cloudless.agent.runtime_api import Image
 from cloudless.clock import SystemClock
 from cloudless.errors import (

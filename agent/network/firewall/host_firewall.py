@@ -13,8 +13,9 @@ from typing import Final
 
 import structlog
 
-from cloudless.agent.network import iptables_legacy, netfilter, nft
+from cloudless.agent.network import netfilter, nft
 from cloudless.agent.network.addresses import mesh_link
+from cloudless.agent.network.firewall import iptables_legacy
 from cloudless.agent.network.netfilter import Chain
 from cloudless.agent.network.ports import table_name
 

@@ -13,7 +13,7 @@ from typing import Final
 
 import structlog
 
-from cloudless.agent.runtime.containerd.spec import APP_ARMOR_PROFILE
+from cloudless.agent.runtime.containerd.oci.spec import APP_ARMOR_PROFILE
 
 log = structlog.get_logger(__name__)
 

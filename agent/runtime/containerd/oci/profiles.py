@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.runtime.containerd.seccomp import PROFILE_BYTES_MAX, Profile, parse
+from cloudless.agent.runtime.containerd.oci.seccomp import PROFILE_BYTES_MAX, Profile, parse
 from cloudless.core.security_rules import is_profile_name
 from cloudless.errors import FailedPrecondition, InvalidArgument
 

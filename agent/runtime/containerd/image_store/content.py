@@ -11,14 +11,9 @@ from typing import Any, BinaryIO, Final, TypeAlias
 import grpc
 
 from cloudless.agent.runtime.containerd.api import content_pb2
-from cloudless.agent.runtime.containerd.archive import (
-    DOCUMENT_BYTES_MAX,
-    Blob,
-    blob_chunks,
-    parse_document,
-)
 from cloudless.agent.runtime.containerd.client import TASK_TIMEOUT_S, Client, translate
-from cloudless.agent.runtime.containerd.tarindex import BadArchive
+from cloudless.agent.runtime.containerd.image_store.archive import DOCUMENT_BYTES_MAX, Blob, blob_chunks, parse_document
+from cloudless.agent.runtime.containerd.image_store.tarindex import BadArchive
 from cloudless.errors import (
     AlreadyExists,
     CloudlessError,

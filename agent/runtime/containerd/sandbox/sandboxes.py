@@ -18,13 +18,15 @@ from cloudless.agent.network.addresses import ServerFor, gateway
 from cloudless.agent.network.bridge import ReplicaNetworks
 from cloudless.agent.network.isolation import Isolation
 from cloudless.agent.network.subnets import Subnets
-from cloudless.agent.runtime.containerd import idmap, labels, sandbox_names, shared_namespaces
+from cloudless.agent.runtime.containerd import labels
 from cloudless.agent.runtime.containerd.api import containers_pb2
 from cloudless.agent.runtime.containerd.client import Client
-from cloudless.agent.runtime.containerd.idmap import Users
-from cloudless.agent.runtime.containerd.sandbox_files import Folders
-from cloudless.agent.runtime.containerd.storage import Storage
+from cloudless.agent.runtime.containerd.oci import idmap, shared_namespaces
+from cloudless.agent.runtime.containerd.oci.idmap import Users
+from cloudless.agent.runtime.containerd.sandbox import sandbox_names
+from cloudless.agent.runtime.containerd.sandbox.sandbox_files import Folders
 from cloudless.agent.runtime.containerd.tasks import RUNTIME, SPEC_TYPE, Tasks
+from cloudless.agent.runtime.containerd.volumes.storage import Storage
 from cloudless.agent.runtime.ids import CONTAINERS, IdBook
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.config import RuntimeConfig

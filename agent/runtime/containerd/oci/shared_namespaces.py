@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.network import namespaces
-from cloudless.agent.runtime.containerd.idmap import Users
+from cloudless.agent.runtime.containerd.oci.idmap import Users
 from cloudless.errors import FailedPrecondition
 
 SHM_BYTES_DEFAULT: Final = 64 * 2**20

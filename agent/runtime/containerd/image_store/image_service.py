@@ -15,11 +15,11 @@ from cloudless.agent.images.reference import Reference
 from cloudless.agent.images.registry import Registry
 from cloudless.agent.images.sources import Sources
 from cloudless.agent.images.trust import Trust
-from cloudless.agent.runtime.containerd.blob_export import Shelf
 from cloudless.agent.runtime.containerd.client import Client
-from cloudless.agent.runtime.containerd.images import ImageStore, this_platform
-from cloudless.agent.runtime.containerd.pruning import Pruner
-from cloudless.agent.runtime.containerd.pull import Puller
+from cloudless.agent.runtime.containerd.image_store.blob_export import Shelf
+from cloudless.agent.runtime.containerd.image_store.images import ImageStore, this_platform
+from cloudless.agent.runtime.containerd.image_store.pruning import Pruner
+from cloudless.agent.runtime.containerd.image_store.pull import Puller
 from cloudless.agent.runtime_api import Image
 from cloudless.config import RegistriesConfig
 from cloudless.errors import ResourceExhausted

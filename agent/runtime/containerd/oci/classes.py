@@ -12,7 +12,7 @@ import shutil
 from dataclasses import dataclass
 from typing import Final
 
-from cloudless.agent.runtime.containerd import cgroups
+from cloudless.agent.runtime.containerd.oci import cgroups
 from cloudless.core.model import Feature
 from cloudless.core.security_rules import runtime_class_feature
 from cloudless.errors import FailedPrecondition

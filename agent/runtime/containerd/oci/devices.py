@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from cloudless.agent.runtime.containerd import cdi
+from cloudless.agent.runtime.containerd.oci import cdi
 from cloudless.agent.runtime.host_access import HostAccess
 from cloudless.core.spec import Device
 from cloudless.errors import FailedPrecondition

@@ -65,7 +65,7 @@ from cloudless.agent.images.documents import (
     parse_manifest as parse_manifest,
 )
 from cloudless.agent.images.simplesigning import Signed, parse_layers
-from cloudless.agent.runtime.containerd.tarindex import BadArchive, Member, TarIndex, read_bytes, read_index
+from cloudless.agent.runtime.containerd.image_store.tarindex import BadArchive, Member, TarIndex, read_bytes, read_index
 from cloudless.errors import InvalidArgument
 
 _CHUNK = 2**20

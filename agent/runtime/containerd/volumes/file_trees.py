@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from cloudless.agent.runtime.containerd.volume_files import Files, Parts
+from cloudless.agent.runtime.containerd.volumes.volume_files import Files, Parts
 
 _DATA: Final = "..data"
 # Other users of the node may enter the parent directories but not list them, so a random name keeps them out.

@@ -9,9 +9,9 @@ from ipaddress import IPv4Interface, IPv6Interface
 from pathlib import PurePath
 from typing import Final
 
-from cloudless.agent.network import rule_evaluation
 from cloudless.agent.network.addresses import mesh_link
-from cloudless.agent.network.rule_evaluation import BaseChain, Drop, Packet, Ruleset
+from cloudless.agent.network.firewall import rule_evaluation
+from cloudless.agent.network.firewall.rule_evaluation import BaseChain, Drop, Packet, Ruleset
 from cloudless.core.overlay.diagnosis import Blockage
 
 _RULE_CHARS_MAX: Final = 200

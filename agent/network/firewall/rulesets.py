@@ -15,8 +15,8 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from cloudless.agent.network import iptables_legacy
-from cloudless.agent.network.rule_evaluation import (
+from cloudless.agent.network.firewall import iptables_legacy
+from cloudless.agent.network.firewall.rule_evaluation import (
     ACCEPT,
     DROP,
     GOTO,

@@ -10,8 +10,8 @@ from prometheus_client import Counter
 from cloudless.agent.images.reference import Reference
 from cloudless.agent.runtime.containerd.api import images_pb2, leases_pb2
 from cloudless.agent.runtime.containerd.client import TASK_TIMEOUT_S, Client
-from cloudless.agent.runtime.containerd.images import PINNED, ImageStore, reference_candidates, used_at_ms
-from cloudless.agent.runtime.containerd.pull import PULL_LEASES, lease_name
+from cloudless.agent.runtime.containerd.image_store.images import PINNED, ImageStore, reference_candidates, used_at_ms
+from cloudless.agent.runtime.containerd.image_store.pull import PULL_LEASES, lease_name
 from cloudless.agent.runtime_api import Image
 from cloudless.errors import NotFound
 

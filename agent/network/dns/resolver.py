@@ -24,8 +24,8 @@ from cloudless.agent.core import dns
 from cloudless.agent.core.service_dns import Client, Names, Referral
 from cloudless.agent.core.service_names import zone_of
 from cloudless.agent.network.addresses import gateway
+from cloudless.agent.network.dns.upstream import Upstream
 from cloudless.agent.network.isolation import NameServers, Resident
-from cloudless.agent.network.upstream import Upstream
 from cloudless.errors import FailedPrecondition
 
 log = structlog.get_logger(__name__)

@@ -1,0 +1,1 @@
+"""Builds a container's OCI runtime spec: users, capabilities, security profiles, namespaces, devices and cgroups."""

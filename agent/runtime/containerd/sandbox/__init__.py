@@ -1,0 +1,1 @@
+"""What a replica's containers share: its network, host name and generated files."""
