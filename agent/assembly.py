@@ -50,13 +50,13 @@ from cloudless.agent.supervisor.leases import Tenure, boottime_ms
 from cloudless.agent.supervisor.node_limits import NodeLimits
 from cloudless.agent.supervisor.probes import NetworkProber
 from cloudless.agent.supervisor.supervisor import Supervisor
+from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import session_pb2
 from cloudless.build import version
-from cloudless.clock import SystemClock
 from cloudless.config import AgentConfig
 from cloudless.core.model import NodeUsage
-from cloudless.core.registry_credentials import Credential
 from cloudless.core.spec import all_containers
+from cloudless.core.syntax.registry_credentials import Credential
 from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition, Unavailable
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.files import write_private

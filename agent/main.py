@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import os
 
-import cloudless.interrupts  # noqa: F401 (for what it does)
+import cloudless.aio.interrupts  # noqa: F401 (for what it does)
 
 # gRPC reads it once, when it is imported; its own lines would stand between those of the JSON log.
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")
@@ -26,8 +26,8 @@ import sys
 from collections.abc import Sequence
 from typing import Final, TextIO
 
-from cloudless import extras
-from cloudless.deferred_imports import deferred
+from cloudless.host import extras
+from cloudless.host.deferred_imports import deferred
 
 # Imported for protobuf without its C extension, for error pages of metrics, and for hints on misspelt names.
 _RARELY_USED: Final = ("google.protobuf.internal.python_message", "html", "difflib")
@@ -48,7 +48,7 @@ with extras.required("agent"), extras.hidden("rich"), deferred(*_RARELY_USED):
         PermissionDenied,
         Unauthenticated,
     )
-    from cloudless.file_errors import explained
+    from cloudless.host.file_errors import explained
     from cloudless.observe import exporting
     from cloudless.observe import log as logging_setup
 

@@ -33,7 +33,7 @@ from cloudless.agent.runtime.process.runtime import ProcessRuntime
 from cloudless.agent.runtime.wasm.runtime import WasmRuntime
 from cloudless.agent.storage.holder import layout
 from cloudless.agent.volumes.store import VolumeStore
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.config import AgentConfig, load
 from cloudless.errors import CloudlessError, Unavailable
 

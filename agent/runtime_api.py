@@ -21,9 +21,9 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Final, Protocol
 
-from cloudless.core.image_volumes import REQUESTED
 from cloudless.core.model import ConfigMapData, Feature, PortBinding, RuntimeInfo, SignatureDemand, VolumeAttachment
 from cloudless.core.spec import Container, HealthCheck, WorkloadSpec
+from cloudless.core.translated.image_volumes import REQUESTED
 from cloudless.errors import FailedPrecondition, Unavailable
 
 

@@ -23,7 +23,7 @@ from cloudless.agent.runtime.router import RouterRuntime
 from cloudless.agent.runtime.service_accounts import ServiceAccounts
 from cloudless.agent.runtime_api import Runtime
 from cloudless.agent.volumes.store import VolumeStore
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.config import AgentConfig
 from cloudless.core.downward import NodeFacts
 from cloudless.core.model import DeviceInfo, Feature, RuntimeInfo

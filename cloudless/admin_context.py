@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from cloudless import contexts
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.contexts import Context
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.identity.ca import CertificateAuthority

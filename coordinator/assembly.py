@@ -13,8 +13,8 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.backup import BackupInfo
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
+from cloudless.backups.file_format import BackupInfo
 from cloudless.config import CoordinatorConfig, MetricsConfig
 from cloudless.coordinator import bootstrap, engine_factory
 from cloudless.coordinator.access.audit.checkpoints import Checkpoints

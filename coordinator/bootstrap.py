@@ -27,7 +27,7 @@ from typing import Final
 import structlog
 
 from cloudless import admin_context, contexts
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.access.core import rbac
 from cloudless.coordinator.access.core.policy.defaults import default_policies

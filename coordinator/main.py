@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import os
 
-import cloudless.interrupts  # noqa: F401 (for what it does)
+import cloudless.aio.interrupts  # noqa: F401 (for what it does)
 
 # gRPC reads these once, when it is imported. Its own lines would stand between those of the JSON log. The listener that
 # version 1.80 prefers passes what comes on a connection from thread to thread; the one that it had before serves it
@@ -26,21 +26,21 @@ import sys
 from collections.abc import Coroutine, Mapping, Sequence
 from typing import Any
 
-from cloudless import extras
+from cloudless.host import extras
 
 # structlog imports rich if it can, for tracebacks that we render ourselves. That takes 4 MiB.
 with extras.required("coordinator"), extras.hidden("rich"):
     import structlog
 
+    from cloudless.aio.clock import Clock, SystemClock
     from cloudless.build import version
-    from cloudless.clock import Clock, SystemClock
     from cloudless.config import CoordinatorConfig, load
     from cloudless.coordinator.assembly import Coordinator
     from cloudless.coordinator.etcd.client import EtcdClient
     from cloudless.coordinator.etcd.layout import Keys
     from cloudless.coordinator.wal import gc_tuning
     from cloudless.errors import CloudlessError, Corrupt, Internal, InvalidArgument
-    from cloudless.file_errors import explained
+    from cloudless.host.file_errors import explained
     from cloudless.observe import exporting
     from cloudless.observe import log as logs
 

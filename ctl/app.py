@@ -10,7 +10,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TextIO
 
-from cloudless.clock import Clock, SystemClock
+from cloudless.aio.clock import Clock, SystemClock
 from cloudless.ctl.terminal.terminal import harmless
 from cloudless.errors import InvalidArgument
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from cloudless.core import quantity
+from cloudless.core.syntax import quantity
 from cloudless.errors import InvalidArgument
 
 

@@ -7,7 +7,7 @@ timeout; 130 SIGINT; 129 SIGHUP; 143 SIGTERM. `exec` exits with the remote progr
 
 from __future__ import annotations
 
-import cloudless.interrupts  # noqa: F401 (for what it does)
+import cloudless.aio.interrupts  # noqa: F401 (for what it does)
 
 # isort: split
 import gc
@@ -24,9 +24,9 @@ from cloudless.ctl.cli.tree import PROGRAM, root
 from cloudless.ctl.cli.typer_internals import NoArgsIsHelpError
 from cloudless.ctl.terminal import signals, streams
 from cloudless.ctl.terminal.terminal import harmless
-from cloudless.deferred_imports import deferred
 from cloudless.errors import CloudlessError, InvalidArgument
-from cloudless.file_errors import explained
+from cloudless.host.deferred_imports import deferred
+from cloudless.host.file_errors import explained
 
 INTERRUPTED = 130
 _ALLOCATIONS = 100_000  # between collections; the default of 700 spends a tenth of a short command on its imports

@@ -19,16 +19,16 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless import linux
 from cloudless.agent.channels.frames import Stream, Window, receive, send, until_hung_up
 from cloudless.agent.copier import Plan
 from cloudless.agent.runtime_api import FileAccess, Runtime
 from cloudless.agent.volumes import copy_from
+from cloudless.aio.flow import Receipts
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.archive.tarstream import BadArchive
 from cloudless.archive.unpacking import Owners
 from cloudless.errors import FailedPrecondition, Internal, InvalidArgument, from_code
-from cloudless.flow import Receipts
+from cloudless.host import linux
 
 log = structlog.get_logger(__name__)
 

@@ -10,11 +10,11 @@ import asyncio
 from collections.abc import Awaitable
 from typing import TypeAlias
 
+from cloudless.aio.flow import WINDOW_BYTES
+from cloudless.aio.streams import MessageStream
+from cloudless.aio.waiting import first_done
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.errors import CloudlessError, Unavailable
-from cloudless.flow import WINDOW_BYTES
-from cloudless.streams import MessageStream
-from cloudless.waiting import first_done
 
 Stream: TypeAlias = MessageStream[pb.ChannelRequest, pb.ChannelResponse]
 
@@ -49,7 +49,7 @@ async def receive(stream: Stream) -> pb.ChannelResponse:
 
 
 class Window:
-    """How much of what is sent may be under way; as `cloudless.flow.Window`, of the event loop."""
+    """How much of what is sent may be under way; as `cloudless.aio.flow.Window`, of the event loop."""
 
     def __init__(self) -> None:
         self._sent = 0

@@ -12,10 +12,10 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from cloudless.agent.channels.frames import Stream, Window, receive, send
+from cloudless.aio.flow import WINDOW_BYTES, Receipts
+from cloudless.aio.streams import MessageStream
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.errors import FailedPrecondition, InvalidArgument
-from cloudless.flow import WINDOW_BYTES, Receipts
-from cloudless.streams import MessageStream
 
 CONNECT_TIMEOUT_S: Final = 10.0
 _FRAME_BYTES: Final = 128 * 1024

@@ -28,6 +28,7 @@ from cloudless.agent.logs.reader import LogReader
 from cloudless.agent.logs.recorder import LogBook
 from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.runtime_api import ExecRequest, ExecSession, Image, Runtime
+from cloudless.aio.streams import MessageStream
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.core.model import Assignment, ReplicaPhase
@@ -42,7 +43,6 @@ from cloudless.errors import (
     Unavailable,
 )
 from cloudless.observe import tracing
-from cloudless.streams import MessageStream
 
 log = structlog.get_logger(__name__)
 _tracer = trace.get_tracer("cloudless.agent")

@@ -25,7 +25,7 @@ from cloudless.agent.core.owner import Terms
 from cloudless.agent.owner import terms_file
 from cloudless.agent.owner.watcher import SETTINGS, STATE_FILE, local_time
 from cloudless.config import AgentConfig, OwnerTermsConfig, leaves, load
-from cloudless.core import hours, quantity
+from cloudless.core.syntax import hours, quantity
 from cloudless.errors import CloudlessError, InvalidArgument
 
 PROGRAM: Final = "cloudless-agent owner"

@@ -7,9 +7,8 @@ from typing import Any, Final
 from cloudless.agent.core import backoff, probes
 from cloudless.agent.core.model import ContainerFacts, ContainerTrack, Role, Stage
 from cloudless.agent.runtime_api import ContainerState, ContainerView
-from cloudless.core.defaults import MEMORY_LIMIT_FACTOR
-from cloudless.core.quantity import format_bytes
 from cloudless.core.replacing import replace
+from cloudless.core.rules.defaults import MEMORY_LIMIT_FACTOR
 from cloudless.core.spec import (
     Container,
     Resources,
@@ -19,6 +18,7 @@ from cloudless.core.spec import (
     WorkloadType,
     all_containers,
 )
+from cloudless.core.syntax.quantity import format_bytes
 
 EXIT_CODE_UNKNOWN: Final = 255
 

@@ -6,9 +6,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import StrEnum
 
-from cloudless.core.host_access_rules import device_entries, host_path_entries
-from cloudless.core.hours import Window, inside, parse
 from cloudless.core.model import OwnerTerms
+from cloudless.core.rules.host_access import device_entries, host_path_entries
+from cloudless.core.syntax.hours import Window, inside, parse
 
 _RESUME_ABOVE_FLOOR_PERCENT = 10
 

@@ -6,8 +6,8 @@ from cloudless.agent.core import initialization, probes
 from cloudless.agent.core.containers import CRASH_LOOP, instability
 from cloudless.agent.core.health_checks import UNHEALTHY
 from cloudless.agent.core.model import IMAGE_NOTED, ContainerTrack, ReplicaState, Role, SandboxStage, Stage
-from cloudless.core.image_volumes import REQUESTED
 from cloudless.core.model import ContainerStatus, ReplicaPhase, ReplicaStatus
+from cloudless.core.translated.image_volumes import REQUESTED
 
 
 def phase_of(state: ReplicaState) -> ReplicaPhase:

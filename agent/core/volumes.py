@@ -14,7 +14,7 @@ from typing import Final
 from cloudless.agent.core.model import ReplicaState, SandboxStage, Stage
 from cloudless.core.model import AssignedVolume, Assignment, VolumeAttachment, VolumeObservation, VolumePresence
 from cloudless.core.quick import quick_frozen
-from cloudless.core.volume_tasks import VolumeTask
+from cloudless.core.storage.volume_tasks import VolumeTask
 from cloudless.errors import FailedPrecondition
 
 STALE_ATTACHMENT: Final = "StaleAttachment"

@@ -6,7 +6,7 @@ import asyncio
 
 from cloudless.agent.device import network, power
 from cloudless.agent.device.system import System
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 
 _INTERVAL_MS = 5_000  # embedded controllers take milliseconds to tell the battery's state
 _PROGRAMS_INTERVAL_S = 30.0

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 
 from cloudless.agent.device import capacity, classify, features, iops, network, power
 from cloudless.agent.device.system import System
+from cloudless.aio.clock import Clock, SystemClock
 from cloudless.build import version
-from cloudless.clock import Clock, SystemClock
 from cloudless.config import AgentConfig
-from cloudless.core import authority
+from cloudless.core.access import authority
 from cloudless.core.model import DeviceClass, DeviceInfo, Feature, RuntimeInfo
 from cloudless.core.spec_schema import SPEC_SCHEMA
 from cloudless.errors import InvalidArgument

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from cloudless.agent.device.system import System
 from cloudless.core.model import Feature
-from cloudless.core.security_rules import PRIVILEGED_FEATURE
+from cloudless.core.rules.security import PRIVILEGED_FEATURE
 from cloudless.errors import Unavailable
 
 _CAPABILITIES = {"sys-admin": 21, "net-admin": 12, "sys-resource": 24}

@@ -9,7 +9,7 @@ from cloudless.agent.device import capacity
 from cloudless.agent.device.conditions import Conditions
 from cloudless.agent.device.system import System
 from cloudless.agent.paths import nearest_existing
-from cloudless.clock import Clock, SystemClock
+from cloudless.aio.clock import Clock, SystemClock
 from cloudless.core.model import NodeUsage
 
 

@@ -14,9 +14,9 @@ from typing import Final
 import structlog
 
 from cloudless.agent.state.journal import FACTS
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.config import AgentConfig
-from cloudless.core.labels import is_dns_label
+from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import (
     CloudlessError,
     DeadlineExceeded,

@@ -19,7 +19,7 @@ from cloudless.agent.identity.enrollment import (
     read_token,
     say_not_renewed,
 )
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.config import AgentConfig
 from cloudless.errors import CloudlessError, Unauthenticated, Unavailable
 from cloudless.identity.credentials import Credentials

@@ -27,15 +27,15 @@ from typing import IO, Final
 import cloudless
 from cloudless.agent.images.archive_import import check_space
 from cloudless.agent.runtime_api import Image
-from cloudless.core.workflow.builtin import IMAGE
-from cloudless.deferred_imports import deferred
 from cloudless.errors import FailedPrecondition
+from cloudless.host.deferred_imports import deferred
+from cloudless.workflow.engine.builtin import IMAGE
 
 with deferred("tarfile"):  # every agent asks `why_unavailable`, and few build the image
     import tarfile
 
 _DISTRIBUTIONS: Final = ("grpcio", "protobuf", "httpx", "jsonschema", "google-re2", "msgspec")
-_OWN_PACKAGES: Final = ("api", "builtin_worker", "core", "identity")
+_OWN_PACKAGES: Final = ("aio", "api", "builtin_worker", "core", "host", "identity", "workflow")
 _NEVER_LOADED: Final = re.compile(r"tests?|.*\.(opt-\d\.pyc|pyi|a)")
 _UNUSED_STDLIB: Final = re.compile(
     r"(site|dist)-packages|config-.*|_test.*|idlelib|ensurepip|lib2to3|distutils|pydoc_data|turtledemo"

@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Final, Protocol, TypeAlias
 
 from cloudless.agent.images.reference import PullSecrets
-from cloudless.core import registry_credentials as registries
-from cloudless.core.registry_credentials import CONFIG_BYTES_MAX, Credential
+from cloudless.core.syntax import registry_credentials as registries
+from cloudless.core.syntax.registry_credentials import CONFIG_BYTES_MAX, Credential
 from cloudless.errors import FailedPrecondition
 
 SECRET_MISSING: Final = "SecretMissing"  # noqa: S105 (a reason: a workload names one that does not exist)

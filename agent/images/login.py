@@ -23,7 +23,7 @@ from cloudless.agent.images.credentials import Credentials
 from cloudless.agent.images.reference import PullSecrets, Reference
 from cloudless.agent.images.settings import Host
 from cloudless.agent.images.transport import Transport, origin, quoted, read_all
-from cloudless.core.registry_credentials import Credential
+from cloudless.core.syntax.registry_credentials import Credential
 from cloudless.errors import FailedPrecondition
 from cloudless.observe.redaction import SecretValues
 

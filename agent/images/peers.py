@@ -22,10 +22,10 @@ from cloudless.agent.images.progress import Progress
 from cloudless.agent.images.reference import Reference
 from cloudless.agent.images.registry import FRAME_BYTES, MISMATCH, mismatch
 from cloudless.agent.images.slow_source import Pace
+from cloudless.aio.flow import Receipts
+from cloudless.aio.streams import MessageStream
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
-from cloudless.flow import Receipts
-from cloudless.streams import MessageStream
 
 log = structlog.get_logger(__name__)
 ALTERED = Counter("cloudless_image_altered_blobs_total", "Blobs from other nodes that did not match their digest.")

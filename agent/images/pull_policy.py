@@ -24,8 +24,8 @@ from cloudless.agent.images.registry import NOT_FOUND, Registry
 from cloudless.agent.images.transport import UNAVAILABLE
 from cloudless.agent.images.trust import Trust
 from cloudless.agent.runtime_api import Image
-from cloudless.core.image_rules import pull_policy
 from cloudless.core.model import SignatureDemand
+from cloudless.core.rules.image import pull_policy
 from cloudless.core.spec import Container, ImagePullPolicy
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
 

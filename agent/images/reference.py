@@ -6,8 +6,8 @@ import re
 from dataclasses import dataclass
 from typing import Final
 
-from cloudless.core.registry_credentials import DOCKER_HUB
 from cloudless.core.spec import WorkloadSpec
+from cloudless.core.syntax.registry_credentials import DOCKER_HUB
 from cloudless.errors import InvalidArgument
 
 DOCKER_HUB_NAMES: Final = ("", "docker.io", "index.docker.io", "registry-1.docker.io")

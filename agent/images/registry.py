@@ -31,8 +31,8 @@ from cloudless.agent.images.settings import Host, hosts_of
 from cloudless.agent.images.slow_source import Pace
 from cloudless.agent.images.transport import UNAVAILABLE, Transport, read_all, unreachable
 from cloudless.config import RegistriesConfig
-from cloudless.core.image_rules import BUILT_REGISTRY
-from cloudless.core.signatures import SIGNATURE_INVALID, SIGNATURE_MISSING
+from cloudless.core.access.signatures import SIGNATURE_INVALID, SIGNATURE_MISSING
+from cloudless.core.rules.image import BUILT_REGISTRY
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
 
 log = structlog.get_logger(__name__)

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from cloudless.agent.images.reference import Reference
 from cloudless.config import RegistriesConfig
-from cloudless.core.image_rules import BUILT_REGISTRY
+from cloudless.core.rules.image import BUILT_REGISTRY
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,7 @@ from typing import Any, Final
 from cloudless.agent.images import reference as references
 from cloudless.agent.images.documents import BadDocument, check_descriptor, check_digest, parse_document
 from cloudless.agent.images.reference import Reference
-from cloudless.core.signatures import is_by
+from cloudless.core.access.signatures import is_by
 from cloudless.errors import InvalidArgument
 
 PAYLOAD: Final = "application/vnd.dev.cosign.simplesigning.v1+json"

@@ -20,8 +20,8 @@ from cloudless.agent.images.reference import PullSecrets, Reference
 from cloudless.agent.images.registry import BAD_MANIFEST, NOT_FOUND, Registry, mismatch
 from cloudless.agent.images.settings import Host
 from cloudless.agent.images.simplesigning import Signed, parse_layers, tag_of, why_not
+from cloudless.core.access.signatures import SIGNATURE_INVALID, SIGNATURE_MISSING, is_by
 from cloudless.core.model import SignatureDemand
-from cloudless.core.signatures import SIGNATURE_INVALID, SIGNATURE_MISSING, is_by
 from cloudless.errors import CloudlessError, FailedPrecondition
 
 log = structlog.get_logger(__name__)

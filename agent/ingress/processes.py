@@ -20,10 +20,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from cloudless import linux
 from cloudless.agent.ingress.config import ADMIN_SOCKET, DIRECTORY_VARIABLE, LOG_VARIABLE, MAIN_FILE
 from cloudless.agent.runtime import ids
 from cloudless.errors import FailedPrecondition
+from cloudless.host import linux
 
 VERSION_MIN: Final = (2, 4)
 _SYSTEM_PATH: Final = "/usr/local/sbin:/usr/sbin:/sbin"

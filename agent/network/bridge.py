@@ -42,9 +42,9 @@ from cloudless.agent.network.isolation import Isolation, NameServers, Resident
 from cloudless.agent.network.netlink import Netlink
 from cloudless.agent.network.porttable import PortTable
 from cloudless.agent.network.subnets import Subnets
-from cloudless.core.host_name_rules import DOCKER_RESOLVER
 from cloudless.core.model import PortBinding
 from cloudless.core.overlay.subnets import merged
+from cloudless.core.rules.host_name import DOCKER_RESOLVER
 from cloudless.core.spec import Egress
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument
 

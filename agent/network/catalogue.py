@@ -20,10 +20,10 @@ from cloudless.agent.network.policies import Policies
 from cloudless.agent.state.journal import frame, unframe
 from cloudless.api.v1 import service_pb2, session_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
-from cloudless.core.host_names import parse_address
-from cloudless.core.labels import is_dns_label
 from cloudless.core.service import EVERYBODY, CatalogueNode, CatalogueService, ServiceEndpoint, is_reachable
 from cloudless.core.spec import Metadata
+from cloudless.core.syntax.host_names import parse_address
+from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import Corrupt
 from cloudless.identity.files import write_private
 from cloudless.resources.networkpolicy.matching import admits_anyone

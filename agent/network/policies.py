@@ -20,9 +20,9 @@ from typing import Final
 from cloudless.agent.network import nft, ports
 from cloudless.agent.network.families import IPV4, Family
 from cloudless.agent.network.tables import Table, script
-from cloudless.core.host_names import parse_network
 from cloudless.core.service import CatalogueReplica
 from cloudless.core.spec import Metadata, Protocol
+from cloudless.core.syntax.host_names import parse_network
 from cloudless.errors import CloudlessError
 from cloudless.resources.networkpolicy.matching import applies_to, is_peer, named, numbered
 from cloudless.resources.networkpolicy.model import (

@@ -14,8 +14,8 @@ from typing import Final
 
 from cloudless.agent.network.families import Family
 from cloudless.agent.network.netlink import Netlink
+from cloudless.aio.datagrams import has_ipv6
 from cloudless.core.service import WILDCARDS
-from cloudless.datagrams import has_ipv6
 
 DNS_PORT: Final = 53
 _IP_FREEBIND: Final = 15

@@ -18,10 +18,10 @@ from typing import Any, Final
 
 from cloudless.agent.overlay import quic
 from cloudless.agent.overlay.peer_state import Session
+from cloudless.aio.datagrams import UdpSocket
 from cloudless.core.overlay.embedded import Embedding
 from cloudless.core.overlay.packets import CONNECTION_ID_BYTES
 from cloudless.core.overlay.paths import Endpoint, Path
-from cloudless.datagrams import UdpSocket
 
 MODULE: Final = "cloudless.agent.overlay._fastpath"
 _BUFFER_BYTES: Final = 65536

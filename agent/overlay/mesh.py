@@ -36,6 +36,7 @@ from cloudless.agent.overlay.peers import Roster
 from cloudless.agent.overlay.ping import BYTES_MIN, Echoes
 from cloudless.agent.overlay.relaying import NodeRelay
 from cloudless.agent.overlay.wire import Wire
+from cloudless.aio.datagrams import UdpSocket
 from cloudless.api.v1.session_pb2 import NetworkPath
 from cloudless.core.overlay import packets, paths
 from cloudless.core.overlay.diagnosis import OPEN_PORT
@@ -43,7 +44,6 @@ from cloudless.core.overlay.embedded import Embedding
 from cloudless.core.overlay.paths import Care, Path
 from cloudless.core.overlay.routing import Peer
 from cloudless.core.overlay.subnets import endpoint as in_words
-from cloudless.datagrams import UdpSocket
 from cloudless.errors import NotFound, Unavailable
 from cloudless.identity.credentials import Credentials
 

@@ -20,10 +20,10 @@ from typing import Final
 import structlog
 
 from cloudless.agent.overlay import metrics
+from cloudless.aio.datagrams import UdpSocket
 from cloudless.core.overlay import paths, relay, stun
 from cloudless.core.overlay.paths import Endpoint, Nat, Path
 from cloudless.core.overlay.subnets import endpoint as in_words
-from cloudless.datagrams import UdpSocket
 from cloudless.identity import proof
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.keys import load_key_pem

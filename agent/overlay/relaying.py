@@ -10,10 +10,10 @@ import time
 from collections.abc import Callable, Mapping
 
 from cloudless.agent.overlay import metrics
+from cloudless.aio.datagrams import UdpSocket
 from cloudless.core.overlay.paths import Endpoint
 from cloudless.core.overlay.relay import RELAYED, Relay
 from cloudless.core.overlay.routing import Peer
-from cloudless.datagrams import UdpSocket
 from cloudless.identity import proof
 
 

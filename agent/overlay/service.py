@@ -22,14 +22,14 @@ from cloudless.agent.overlay import device
 from cloudless.agent.overlay.device import Tun
 from cloudless.agent.overlay.membership import Membership
 from cloudless.agent.overlay.port_mapping import Opening
+from cloudless.aio.datagrams import UdpSocket
 from cloudless.api.v1.session_pb2 import NetworkPath
 from cloudless.config import MeshConfig
 from cloudless.core.model import Feature
 from cloudless.core.overlay import packets
 from cloudless.core.overlay.diagnosis import Facts
-from cloudless.datagrams import UdpSocket
-from cloudless.deferred_imports import deferred
 from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.host.deferred_imports import deferred
 from cloudless.identity.credentials import Credentials
 
 if TYPE_CHECKING:

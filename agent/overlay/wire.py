@@ -11,8 +11,8 @@ from aioquic.quic.packet import QuicErrorCode
 
 from cloudless.agent.overlay import quic
 from cloudless.agent.overlay.peer_state import Session
+from cloudless.aio.datagrams import UdpSocket
 from cloudless.core.overlay import relay
-from cloudless.datagrams import UdpSocket
 
 _SENDS_MAX: Final = 64
 

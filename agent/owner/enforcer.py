@@ -16,9 +16,9 @@ from cloudless.agent.owner.watcher import OwnerWatch
 from cloudless.agent.state.status import ReportBook
 from cloudless.core.host_access import host_access_refusal
 from cloudless.core.model import Assignment, ReplicaPhase
-from cloudless.core.quantity import format_bytes, format_cpu
-from cloudless.core.security_rules import reaches_out
+from cloudless.core.rules.security import reaches_out
 from cloudless.core.spec import ResourceAmounts, WorkloadType, running_containers
+from cloudless.core.syntax.quantity import format_bytes, format_cpu
 
 # Why a replica is refused; that it is the owner's will and no fault of the replica is what others go by.
 OWNER_TERMS: Final = "OwnerTerms"

@@ -24,7 +24,7 @@ from cloudless.agent.core import owner
 from cloudless.agent.device import Conditions
 from cloudless.agent.device.power import Power
 from cloudless.agent.owner import terms_file
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.config import AgentConfig, OwnerConfig
 from cloudless.core.model import OwnerTerms
 from cloudless.errors import CloudlessError, InvalidArgument

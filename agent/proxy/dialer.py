@@ -18,9 +18,9 @@ from typing import Final, Protocol, TypeAlias
 from cloudless.agent.channels import port_forward
 from cloudless.agent.channels.frames import Broken, HungUp
 from cloudless.agent.core.proxy_routing import Way
+from cloudless.aio.streams import MessageStream
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.errors import CloudlessError, PermissionDenied, Unavailable
-from cloudless.streams import MessageStream
 
 Relay: TypeAlias = Callable[[], MessageStream[pb.ReachReplicaRequest, pb.ReachReplicaResponse]]
 Address: TypeAlias = IPv4Address | IPv6Address

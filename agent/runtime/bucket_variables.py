@@ -10,10 +10,10 @@ from collections.abc import Awaitable, Mapping
 from typing import Final, Protocol
 
 from cloudless.agent.runtime_api import Sandbox
-from cloudless.core.bucket_access import REGION
 from cloudless.core.model import ConfigMapData
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Container, EnvReference, EnvSource
+from cloudless.core.storage.bucket_access import REGION
 from cloudless.errors import FailedPrecondition
 
 SOURCE: Final = "=bucket"  # no secret or config map can have this name

@@ -12,8 +12,8 @@ from dataclasses import dataclass, field
 from cloudless.agent.runtime import sources, variables
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.downward import ReplicaFacts, field_value, resource_value
-from cloudless.core.file_rules import is_key, relative_path_problem
 from cloudless.core.replacing import replace
+from cloudless.core.rules.file import is_key, relative_path_problem
 from cloudless.core.spec import Container, EnvVar, Substitution, ValueSource, VolumeMount
 from cloudless.errors import FailedPrecondition
 

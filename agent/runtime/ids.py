@@ -10,7 +10,7 @@ import hashlib
 from collections.abc import Mapping
 from typing import Final
 
-from cloudless.core.security_rules import USERS_OF_A_NAMESPACE
+from cloudless.core.rules.security import USERS_OF_A_NAMESPACE
 from cloudless.errors import ResourceExhausted
 
 _FIRST: Final = 2**30

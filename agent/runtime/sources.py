@@ -12,9 +12,9 @@ from typing import TypeVar
 from cloudless.agent.runtime.variables import BAD_ENVIRONMENT
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.downward import NodeFacts, ReplicaFacts
-from cloudless.core.file_rules import is_file_volume
 from cloudless.core.model import ConfigMapData
 from cloudless.core.references import config_map_sources
+from cloudless.core.rules.file import is_file_volume
 from cloudless.core.spec import ConfigMapKeyReference, ConfigMapVolume, Container, EnvReference, Volume
 from cloudless.errors import FailedPrecondition, InvalidArgument
 

@@ -13,11 +13,11 @@ from pathlib import Path
 from typing import Final, TypeAlias
 
 from cloudless.agent.runtime_api import Sandbox, StepDirectory
-from cloudless.core import step_jobs
 from cloudless.core.model import ConfigMapData
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Container, EnvReference, EnvSource, EphemeralVolume, Volume, VolumeMount, all_containers
 from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.workflow import step_jobs
 
 MOUNT_PATH: Final = "/run/cloudless/step"  # in a container
 # Directly in the step's directory, which the program cannot replace, unlike a directory below it.

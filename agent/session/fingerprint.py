@@ -21,7 +21,7 @@ from cloudless.agent.owner.watcher import OwnerWatch
 from cloudless.agent.runtime_discovery import Runtimes
 from cloudless.agent.session.client import Session
 from cloudless.agent.volumes.filesystems import FEATURE
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.config import AgentConfig
 from cloudless.core.model import DeviceClass, DeviceInfo, Feature, NodeUsage
 

@@ -12,10 +12,10 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from cloudless.agent import metrics
+from cloudless.aio.clock import Clock
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import to_proto
-from cloudless.clock import Clock
 from cloudless.core.model import NodeUsage
 from cloudless.errors import Unavailable
 

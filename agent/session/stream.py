@@ -20,15 +20,15 @@ from cloudless.agent.state.assignment_patches import ReceivedSets
 from cloudless.agent.state.config_maps import ReceivedConfigMaps
 from cloudless.agent.state.signed_assignments import REFUSED, Granted, Grants, Renewal
 from cloudless.agent.state.status import Observation, ReportBook
+from cloudless.aio.clock import Clock
+from cloudless.aio.streams import MessageStream
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressTable
 from cloudless.api.v1.service_pb2 import NodePortReport
-from cloudless.clock import Clock
 from cloudless.core.model import Assignment, DeviceInfo, NodeUsage, VolumeObservation
 from cloudless.errors import Corrupt, Unauthenticated, Unavailable
-from cloudless.streams import MessageStream
 
 log = structlog.get_logger(__name__)
 

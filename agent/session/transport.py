@@ -11,15 +11,15 @@ import grpc
 import grpc.aio
 
 from cloudless.agent.images.reference import PullSecrets
+from cloudless.aio.clock import Clock
+from cloudless.aio.waiting import first_done, outcome
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1 import session_pb2_grpc, step_job_pb2_grpc, volume_task_pb2_grpc
-from cloudless.clock import Clock
-from cloudless.core.bucket_access import REPLICA_KEY_PREFIX
-from cloudless.core.registry_credentials import Credential
+from cloudless.core.storage.bucket_access import REPLICA_KEY_PREFIX
+from cloudless.core.syntax.registry_credentials import Credential
 from cloudless.errors import CloudlessError, Unavailable
 from cloudless.identity.channel import SESSION_OPTIONS, error_from_rpc, open_channel, write_to
 from cloudless.identity.credentials import Credentials
-from cloudless.waiting import first_done, outcome
 
 Out = TypeVar("Out")
 In = TypeVar("In")

@@ -15,9 +15,9 @@ import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from cloudless import linux
 from cloudless.agent.snapshots import freeze_guard
 from cloudless.errors import FailedPrecondition
+from cloudless.host import linux
 
 
 def thaw(mount: Path) -> bool:

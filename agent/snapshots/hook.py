@@ -9,7 +9,7 @@ from typing import Final
 
 from cloudless.agent.core.model import ReplicaState, Stage
 from cloudless.agent.runtime_api import ExecRequest, Runtime
-from cloudless.core.volume_tasks import SnapshotHook
+from cloudless.core.storage.volume_tasks import SnapshotHook
 from cloudless.errors import CloudlessError, FailedPrecondition
 
 TIMEOUT_MS: Final = 60_000  # unless the hook has its own

@@ -11,9 +11,9 @@ from pathlib import Path
 
 from cloudless.agent.snapshots import freezer
 from cloudless.agent.snapshots.progress import Progress
-from cloudless.core.volume_tasks import VolumeTask
+from cloudless.core.storage.volume_tasks import VolumeTask
 from cloudless.errors import FailedPrecondition
-from cloudless.s3_endpoint import S3Location
+from cloudless.s3.endpoint import S3Location
 
 
 async def run_worker(

@@ -22,9 +22,9 @@ from cloudless.agent.snapshots.progress import Progress
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.api.v1 import volume_task_pb2 as pb
 from cloudless.api.v1.convert import to_proto
-from cloudless.core.volume_tasks import VolumeTask, VolumeTaskState, VolumeTaskStatus
+from cloudless.core.storage.volume_tasks import VolumeTask, VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import CloudlessError, FailedPrecondition
-from cloudless.s3_endpoint import S3Location
+from cloudless.s3.endpoint import S3Location
 
 log = structlog.get_logger(__name__)
 

@@ -27,7 +27,7 @@ from cloudless.agent.snapshots.prune import prune
 from cloudless.agent.snapshots.repository import Objects, Reference, Repository
 from cloudless.agent.snapshots.restore import restore
 from cloudless.errors import CloudlessError, PermissionDenied, Unavailable
-from cloudless.s3_endpoint import S3Directory, S3Location
+from cloudless.s3.endpoint import S3Directory, S3Location
 
 T = TypeVar("T")
 

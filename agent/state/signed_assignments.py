@@ -18,7 +18,7 @@ from cloudless.agent.state.config_maps import with_contents
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1.convert import from_proto
 from cloudless.core.model import AssignedVolume, Assignment
-from cloudless.core.volume_tasks import VolumeTask
+from cloudless.core.storage.volume_tasks import VolumeTask
 from cloudless.errors import Corrupt, Unauthenticated
 from cloudless.identity.signing import ASSIGNMENT_LEASE, Signature, Verifier
 from cloudless.identity.spiffe import COORDINATOR, SpiffeId

@@ -15,10 +15,10 @@ from typing import Any, BinaryIO, Final
 
 from cloudless.agent.logs.files import read_base, rotated
 from cloudless.agent.runtime.step_variables import FILES, OUTPUT
-from cloudless.core import step_jobs
-from cloudless.core.workflow import json_values
 from cloudless.errors import InvalidArgument
 from cloudless.observe.redaction import REDACTED
+from cloudless.workflow import step_jobs
+from cloudless.workflow.engine.values import json_values
 
 FILES_MAX: Final = 1000
 FILES_BYTES_MAX: Final = 64 * 2**30  # together; a sparse file can be far larger than the disk

@@ -20,13 +20,13 @@ from cloudless.agent.steps import outputs, uploads
 from cloudless.api.v1 import step_job_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import to_proto
-from cloudless.core import step_jobs
-from cloudless.core.bucket_access import REGION, STEP_KEY_PREFIX
 from cloudless.core.model import Assignment, ReplicaPhase, ReplicaStatus
 from cloudless.core.spec import StepAttempt
+from cloudless.core.storage.bucket_access import REGION, STEP_KEY_PREFIX
 from cloudless.errors import CloudlessError, DeadlineExceeded, InvalidArgument, NotFound
 from cloudless.observe import redaction
-from cloudless.s3_endpoint import S3Location
+from cloudless.s3.endpoint import S3Location
+from cloudless.workflow import step_jobs
 
 log = structlog.get_logger(__name__)
 T = TypeVar("T")

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from cloudless.agent.steps.outputs import output_files
 from cloudless.errors import CloudlessError, Unavailable, from_code
-from cloudless.s3_endpoint import PART_BYTES, S3Directory, S3Location
+from cloudless.s3.endpoint import PART_BYTES, S3Directory, S3Location
 
 
 async def upload(location: S3Location, *, objects: Mapping[str, bytes], directory: Path | None = None) -> None:

@@ -14,7 +14,7 @@ import grpc.aio
 from google.protobuf import descriptor_pool
 from google.protobuf.message_factory import GetMessageClass
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.errors import CloudlessError, DeadlineExceeded, Unauthenticated, Unavailable
 from cloudless.identity.channel import (
     REQUEST_AGE_METADATA,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 
-from cloudless.core.chunk_placement import Holder
+from cloudless.core.storage.chunk_placement import Holder
 
 
 class Coordinators(Protocol):

@@ -31,8 +31,8 @@ from cloudless.agent.storage.listeners import BRIDGE, CHUNKS, HTTPS, LOOPBACK, P
 from cloudless.agent.storage.orders import Orders, Setup
 from cloudless.config import AgentConfig
 from cloudless.core.model import Feature
-from cloudless.core.quantity import format_bytes
-from cloudless.core.storage_node import HOLDER_FEATURE, STORAGE_FEATURE
+from cloudless.core.storage.storage_node import HOLDER_FEATURE, STORAGE_FEATURE
+from cloudless.core.syntax.quantity import format_bytes
 from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.identity.credentials import Credentials
 

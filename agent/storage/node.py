@@ -31,9 +31,9 @@ from cloudless.agent.storage.s3.gateway import S3Gateway
 from cloudless.agent.storage.session import StorageSession
 from cloudless.agent.storage.tls_listener import TlsListener
 from cloudless.agent.storage.view import MapView
+from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import storage_pb2 as pb
-from cloudless.clock import SystemClock
-from cloudless.core.host_names import parse_address
+from cloudless.core.syntax.host_names import parse_address
 from cloudless.identity import tls
 from cloudless.identity.credentials import Credentials
 

@@ -14,8 +14,8 @@ from prometheus_client import Gauge
 from cloudless.agent.storage.chunks.tasks import cancel_all
 from cloudless.agent.storage.coordinators import Connection, CoordinatorClient
 from cloudless.agent.storage.view import MapView
+from cloudless.aio.clock import Clock
 from cloudless.api.v1 import storage_pb2 as pb
-from cloudless.clock import Clock
 from cloudless.errors import CloudlessError, Unavailable
 from cloudless.identity.channel import write_to
 from cloudless.identity.credentials import Credentials

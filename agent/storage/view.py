@@ -9,7 +9,7 @@ from typing import Final
 
 from cloudless.api.v1 import storage_pb2 as pb
 from cloudless.api.v1.convert import from_proto
-from cloudless.core.chunk_placement import Holder
+from cloudless.core.storage.chunk_placement import Holder
 from cloudless.errors import Unavailable
 
 _TICKET_TIMEOUT_S: Final = 30.0

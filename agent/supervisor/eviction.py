@@ -17,7 +17,7 @@ from cloudless.agent.logs.files import rotated
 from cloudless.agent.paths import nearest_existing
 from cloudless.agent.runtime_api import ContainerStats
 from cloudless.agent.state.status import ReportBook
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.config import PressureConfig
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.spec import Container, WorkloadType, all_containers, running_containers

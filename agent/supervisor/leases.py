@@ -19,7 +19,7 @@ from prometheus_client import Gauge
 from cloudless.agent.core import leases as rules
 from cloudless.agent.core.leases import Lease, TimePoint
 from cloudless.agent.state.signed_assignments import Granted
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.core.model import Assignment
 
 log = structlog.get_logger(__name__)

@@ -14,8 +14,8 @@ from typing import Final
 import structlog
 
 from cloudless.agent.runtime.parent_cgroup import ParentCgroup
-from cloudless.core.quantity import format_bytes
 from cloudless.core.spec import ResourceAmounts
+from cloudless.core.syntax.quantity import format_bytes
 
 log = structlog.get_logger(__name__)
 

@@ -19,7 +19,7 @@ from cloudless.core.model import Assignment
 from cloudless.core.replacing import replace
 from cloudless.core.spec import all_containers
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound
-from cloudless.file_errors import explained
+from cloudless.host.file_errors import explained
 from cloudless.observe import tracing
 
 log = structlog.get_logger(__name__)

@@ -32,7 +32,7 @@ from cloudless.agent.supervisor.probes import Prober
 from cloudless.agent.supervisor.resync import Looking
 from cloudless.agent.supervisor.tracing import Causes
 from cloudless.agent.supervisor.volumes import VolumeDisk, Volumes
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.spec import WorkloadSpec, all_containers
 

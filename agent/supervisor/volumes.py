@@ -16,7 +16,7 @@ from cloudless.agent.core import model as m
 from cloudless.agent.core import volumes as rules
 from cloudless.agent.core.volumes import Action, StoredVolume
 from cloudless.core.model import AssignedVolume, Assignment, VolumeObservation
-from cloudless.core.volume_tasks import VolumeTask
+from cloudless.core.storage.volume_tasks import VolumeTask
 from cloudless.errors import FailedPrecondition
 
 log = structlog.get_logger(__name__)

@@ -19,10 +19,10 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Final
 
-from cloudless import linux
 from cloudless.archive.digests import content_digests, upload_digest
 from cloudless.archive.tarstream import END, Entry, Kind, header, padding, parts
 from cloudless.archive.unpacking import Owners, Unpacker
+from cloudless.host import linux
 from cloudless.identity.files import write_private
 
 _LEDGER: Final = "copied.json"

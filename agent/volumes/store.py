@@ -33,12 +33,12 @@ from typing import Final
 
 import structlog
 
-from cloudless import linux
 from cloudless.agent.core.volumes import VOLUME_MISSING, VOLUME_RESTORING, VOLUME_UNAVAILABLE, StoredVolume
 from cloudless.agent.volumes import filesystems, loop
 from cloudless.core.model import AssignedVolume
-from cloudless.core.quantity import format_bytes
+from cloudless.core.syntax.quantity import format_bytes
 from cloudless.errors import FailedPrecondition
+from cloudless.host import linux
 from cloudless.identity.files import make_private_directory, sync_directory, write_private
 
 log = structlog.get_logger(__name__)

@@ -11,7 +11,8 @@ from typing import Any, Final
 
 from cloudless.builtin_worker.exchange import JSON, Answer, Outside, headers_of
 from cloudless.builtin_worker.task import Failed, Task
-from cloudless.core.workflow import inference, json_values
+from cloudless.workflow.engine import inference
+from cloudless.workflow.engine.values import json_values
 
 RESPONSE_BYTES_MAX: Final = 2**20
 _DETAIL_CHARS_MAX: Final = 300

@@ -7,9 +7,9 @@ from typing import Any, Final
 
 from cloudless.builtin_worker.exchange import JSON, Answer, Outside, headers_of, parse_url
 from cloudless.builtin_worker.task import Failed, Task
-from cloudless.core.workflow import json_values
-from cloudless.core.workflow.limits import VALUE_BYTES_MAX
 from cloudless.errors import InvalidArgument
+from cloudless.workflow.engine.limits import VALUE_BYTES_MAX
+from cloudless.workflow.engine.values import json_values
 
 _SHOWN_CHARS_MAX: Final = 1000  # of the body of a refusal, in the history
 

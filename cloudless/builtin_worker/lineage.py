@@ -10,7 +10,7 @@ from typing import Any, Final
 from cloudless import __version__
 from cloudless.builtin_worker.exchange import JSON, Outside, headers_of
 from cloudless.builtin_worker.task import Task
-from cloudless.core.workflow import json_values
+from cloudless.workflow.engine.values import json_values
 
 PRODUCER: Final = f"https://cloudless.dev/workflows/{__version__}"
 _SPEC: Final = "https://openlineage.io/spec"

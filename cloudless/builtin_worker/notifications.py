@@ -17,8 +17,8 @@ from typing import Any, Final
 
 from cloudless.builtin_worker.exchange import JSON, Outside, cause_of, headers_of
 from cloudless.builtin_worker.task import INVALID_REQUEST, Failed, Task
-from cloudless.core.workflow import json_values
-from cloudless.core.workflow.inference import as_text
+from cloudless.workflow.engine.inference import as_text
+from cloudless.workflow.engine.values import json_values
 
 RECIPIENTS_MAX: Final = 100
 _SMTP_TIMEOUT_S: Final = 30.0

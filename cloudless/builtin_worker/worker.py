@@ -14,9 +14,9 @@ from cloudless.builtin_worker import ai_step, http_step, lineage, notifications
 from cloudless.builtin_worker.coordinator import Coordinator
 from cloudless.builtin_worker.exchange import Outside
 from cloudless.builtin_worker.task import Failed, Task
-from cloudless.core.workflow import json_values
-from cloudless.core.workflow.limits import MESSAGE_CHARS_MAX
 from cloudless.errors import CloudlessError, InvalidArgument, Unauthenticated
+from cloudless.workflow.engine.limits import MESSAGE_CHARS_MAX
+from cloudless.workflow.engine.values import json_values
 
 log = logging.getLogger(__name__)
 

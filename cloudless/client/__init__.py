@@ -17,18 +17,18 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from cloudless.client._async_client import AsyncClient, AsyncResources
-    from cloudless.client._async_stream import AsyncStream
     from cloudless.client._authoring.builder import StepBuilder, WorkflowBuilder
     from cloudless.client._authoring.expression import Expression
     from cloudless.client._authoring.results import WorkflowTestResult
     from cloudless.client._authoring.tests import WorkflowTest
+    from cloudless.client._calls.async_stream import AsyncStream
+    from cloudless.client._calls.stream import Stream
     from cloudless.client._client import Client, Resources
-    from cloudless.client._fake_tasks import FakeTasks, TaskOutcome
-    from cloudless.client._handlers import BusinessError, Task, TaskError
     from cloudless.client._results import Applied, Change, ExecResult
     from cloudless.client._run_records import HumanTask, StepError, WorkflowRun, WorkflowRunRecord, WorkflowRunStep
-    from cloudless.client._stream import Stream
-    from cloudless.client._worker import AsyncWorker, Worker
+    from cloudless.client._workers.fake_tasks import FakeTasks, TaskOutcome
+    from cloudless.client._workers.handlers import BusinessError, Task, TaskError
+    from cloudless.client._workers.worker import AsyncWorker, Worker
 
 __all__ = [
     "Applied",
@@ -61,18 +61,18 @@ __all__ = [
 
 _MODULES = {
     "_async_client": ("AsyncClient", "AsyncResources"),
-    "_async_stream": ("AsyncStream",),
+    "_calls.async_stream": ("AsyncStream",),
     "_authoring.builder": ("StepBuilder", "WorkflowBuilder"),
     "_authoring.expression": ("Expression",),
     "_authoring.results": ("WorkflowTestResult",),
     "_authoring.tests": ("WorkflowTest",),
     "_client": ("Client", "Resources"),
     "_results": ("Applied", "Change", "ExecResult"),
-    "_stream": ("Stream",),
-    "_fake_tasks": ("FakeTasks", "TaskOutcome"),
-    "_handlers": ("BusinessError", "Task", "TaskError"),
+    "_calls.stream": ("Stream",),
+    "_workers.fake_tasks": ("FakeTasks", "TaskOutcome"),
+    "_workers.handlers": ("BusinessError", "Task", "TaskError"),
     "_run_records": ("HumanTask", "StepError", "WorkflowRun", "WorkflowRunRecord", "WorkflowRunStep"),
-    "_worker": ("AsyncWorker", "Worker"),
+    "_workers.worker": ("AsyncWorker", "Worker"),
 }
 
 if not TYPE_CHECKING:  # a type checker would accept any name

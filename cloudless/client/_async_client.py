@@ -8,12 +8,13 @@ from typing import Generic, Literal, Self, TypeVar
 
 from google.protobuf.message import Message
 
-from cloudless.client import _events, _replicas, _rpcs, _secrets, _workloads, _writes
+from cloudless.client import _events, _replicas, _secrets, _workloads, _writes
 from cloudless.client._async_run_client import AsyncRuns, AsyncTasks
-from cloudless.client._async_stream import AsyncStream, run
-from cloudless.client._async_transport import AsyncTransport
+from cloudless.client._calls import rpcs as _rpcs
+from cloudless.client._calls.async_stream import AsyncStream, run
+from cloudless.client._calls.async_transport import AsyncTransport
+from cloudless.client._calls.connection import TIMEOUT_S, Connection
 from cloudless.client._collection import REPLICA, Collection, kind_of
-from cloudless.client._connection import TIMEOUT_S, Connection
 from cloudless.client._results import Applied, Change, ExecResult
 from cloudless.contexts import Context
 from cloudless.core.model import Event, Node, Replica, Workload

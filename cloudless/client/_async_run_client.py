@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from typing import Any, Literal
 
 from cloudless.client import _runs
-from cloudless.client._async_stream import AsyncStream, run
-from cloudless.client._async_transport import AsyncTransport
+from cloudless.client._calls.async_stream import AsyncStream, run
+from cloudless.client._calls.async_transport import AsyncTransport
 from cloudless.client._run_records import HumanTask, WorkflowRun, WorkflowRunRecord
 
 

@@ -8,13 +8,14 @@ from typing import Generic, Literal, Self, TypeVar
 
 from google.protobuf.message import Message
 
-from cloudless.client import _events, _replicas, _rpcs, _secrets, _workloads, _writes
+from cloudless.client import _events, _replicas, _secrets, _workloads, _writes
+from cloudless.client._calls import rpcs as _rpcs
+from cloudless.client._calls.connection import TIMEOUT_S, Connection
+from cloudless.client._calls.stream import Stream, run
+from cloudless.client._calls.transport import Transport
 from cloudless.client._collection import REPLICA, Collection, kind_of
-from cloudless.client._connection import TIMEOUT_S, Connection
 from cloudless.client._results import Applied, Change, ExecResult
 from cloudless.client._run_client import Runs, Tasks
-from cloudless.client._stream import Stream, run
-from cloudless.client._transport import Transport
 from cloudless.contexts import Context
 from cloudless.core.model import Event, Node, Replica, Workload
 from cloudless.core.secret import Secret

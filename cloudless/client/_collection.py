@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
 from cloudless.api.v1.convert import from_proto
+from cloudless.client._calls.resuming import list_options
+from cloudless.client._calls.rpcs import Rpc, call, rpcs
+from cloudless.client._calls.steps import Emit, Feed, Steps, all_pages, time_limit
 from cloudless.client._results import Change
-from cloudless.client._resuming import list_options
-from cloudless.client._rpcs import Rpc, call, rpcs
-from cloudless.client._steps import Emit, Feed, Steps, all_pages, time_limit
 from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.resources import KINDS, NODE, WORKLOAD, Kind
 

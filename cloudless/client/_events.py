@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2
 from cloudless.api.v1.convert import from_proto
-from cloudless.client._rpcs import call
-from cloudless.client._steps import Emit, Feed, Steps, time_limit
+from cloudless.client._calls.rpcs import call
+from cloudless.client._calls.steps import Emit, Feed, Steps, time_limit
 from cloudless.core.model import Event
 from cloudless.errors import Compacted, InvalidArgument
 

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from typing import Final
 
 from cloudless.api.v1 import control_pb2
+from cloudless.client._calls.resuming import RECONNECT_ATTEMPTS_MAX, log_may_return, reconnect_delay_ms
+from cloudless.client._calls.steps import Emit, Open, Receive, Sleep, Steps, milliseconds
 from cloudless.client._results import ExecResult
-from cloudless.client._resuming import RECONNECT_ATTEMPTS_MAX, log_may_return, reconnect_delay_ms
-from cloudless.client._steps import Emit, Open, Receive, Sleep, Steps, milliseconds
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, ResourceExhausted
 
 OUTPUT_BYTES_MAX: Final = 64 * 2**20  # of one `exec`, which keeps it in memory

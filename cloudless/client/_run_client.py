@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from typing import Any, Literal
 
 from cloudless.client import _runs
+from cloudless.client._calls.stream import Stream, run
+from cloudless.client._calls.transport import Transport
 from cloudless.client._run_records import HumanTask, WorkflowRun, WorkflowRunRecord
-from cloudless.client._stream import Stream, run
-from cloudless.client._transport import Transport
 
 
 class Runs:

@@ -6,12 +6,12 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from cloudless.api.v1 import run_pb2, step_job_pb2, task_pb2
-from cloudless.client._resuming import PAGE_SIZE, Pages
-from cloudless.client._rpcs import call
+from cloudless.client._calls.resuming import PAGE_SIZE, Pages
+from cloudless.client._calls.rpcs import call
+from cloudless.client._calls.steps import Call, Emit, Feed, Open, Receive, Steps, all_pages, time_limit
 from cloudless.client._run_records import FINISHED, HumanTask, WorkflowRun, WorkflowRunRecord, decode
-from cloudless.client._steps import Call, Emit, Feed, Open, Receive, Steps, all_pages, time_limit
-from cloudless.core.workflow import json_values
 from cloudless.errors import DeadlineExceeded, FailedPrecondition, InvalidArgument, Unavailable
+from cloudless.workflow.engine.values import json_values
 
 _SERVICE: Final = "WorkflowRun"
 

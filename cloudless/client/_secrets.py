@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from cloudless.client import _writes
+from cloudless.client._calls.rpcs import call
+from cloudless.client._calls.steps import Steps, milliseconds
 from cloudless.client._collection import Collection
-from cloudless.client._rpcs import call
-from cloudless.client._steps import Steps, milliseconds
 from cloudless.core.secret import OPAQUE, Secret
 from cloudless.core.spec import Metadata
 from cloudless.errors import InvalidArgument

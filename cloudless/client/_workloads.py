@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from cloudless.client import _workload_status as status
+from cloudless.client._calls.rpcs import call
+from cloudless.client._calls.steps import Feed, Steps, time_limit
 from cloudless.client._collection import REPLICA, Collection
-from cloudless.client._rpcs import call
-from cloudless.client._steps import Feed, Steps, time_limit
 from cloudless.core.model import Replica, Workload
 from cloudless.errors import DeadlineExceeded, InvalidArgument, NotFound
 

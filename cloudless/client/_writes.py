@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
 from cloudless import errors
 from cloudless.api.v1 import convert
+from cloudless.client._calls.rpcs import call, rpcs
+from cloudless.client._calls.steps import Call, Steps
 from cloudless.client._collection import Collection
 from cloudless.client._manifests import check_schemas, workload_batches
 from cloudless.client._results import Applied
-from cloudless.client._rpcs import call, rpcs
-from cloudless.client._steps import Call, Steps
 from cloudless.errors import InvalidArgument
 from cloudless.request_size import check_request_size
 from cloudless.resources import NAMESPACE, NODE, WORKLOAD

@@ -4,7 +4,7 @@ Flags, environment variables and the example files under `config/` derive from t
 is flag, environment, file, default. `listen.api` is `--listen-api`, `CLOUDLESS_LISTEN_API` and, in the YAML file,
 `listen: {api: ...}`. Fields that end in `_ms` take durations (`24h`, `1m30s`), `_bytes` sizes (`64Mi`) and `_millis`
 CPUs (`1500m`); the setting's name omits that suffix. Lists are comma-separated. Relative paths are resolved against the
-working directory. `load` validates every value (`cloudless.kinds`).
+working directory. `load` validates every value (`cloudless.config.kinds`).
 
 `coordinator`, `agent` and `observe` hold the settings; `fields`, `values`, `files` and `loading` implement them.
 

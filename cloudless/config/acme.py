@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from pathlib import Path
 
-from cloudless import kinds
+from cloudless.config import kinds
 from cloudless.config.fields import setting
 
 

@@ -7,9 +7,9 @@ import typing
 from pathlib import Path
 from typing import Any
 
-from cloudless import kinds
-from cloudless.core import quantity
-from cloudless.kinds import Kind
+from cloudless.config import kinds
+from cloudless.config.kinds import Kind
+from cloudless.core.syntax import quantity
 
 # The ending of a field's name says how its values are read and written.
 QUANTITIES = {

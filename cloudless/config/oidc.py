@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
-from cloudless import kinds
+from cloudless.config import kinds
 from cloudless.config.fields import setting
-from cloudless.core.labels import is_dns_label
+from cloudless.core.syntax.labels import is_dns_label
 
 _ROLES: Final = ("tasks", "viewer", "operator", "admin")
 _URL_LENGTH_MAX: Final = 2048

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 
-from cloudless import kinds
+from cloudless.config import kinds
 from cloudless.config.fields import setting
 
 _HOUR_MS = 3_600_000

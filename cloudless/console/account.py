@@ -8,8 +8,9 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from cloudless import __version__, work_pool
-from cloudless.client._rpcs import rpcs
+from cloudless import __version__
+from cloudless.aio import work_pool
+from cloudless.client._calls.rpcs import rpcs
 from cloudless.console.api_table import api_table
 from cloudless.console.exchange import Exchange, answer
 from cloudless.console.host import Api

@@ -12,8 +12,8 @@ from typing import Any, Final
 from aiohttp import web
 from yarl import URL
 
-from cloudless import work_pool
-from cloudless.client._rpcs import rpcs
+from cloudless.aio import work_pool
+from cloudless.client._calls.rpcs import rpcs
 from cloudless.console.account import admit
 from cloudless.console.api_table import api_table
 from cloudless.console.exchange import LARGE_BYTES, Exchange, answer, check_length, read_body

@@ -11,9 +11,9 @@ from aiohttp import web
 
 from cloudless.console.account import ask
 from cloudless.console.exchange import Exchange, Form, answer, read_form
-from cloudless.core.validation import validate_name
+from cloudless.core.rules.validation import validate_name
 from cloudless.errors import InvalidArgument
-from cloudless.join_line import line_for
+from cloudless.identity.join_line import line_for
 from cloudless.transcoding.messages import to_json
 
 

@@ -12,9 +12,9 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from cloudless.client._async_transport import AsyncTransport, OpenStream
-from cloudless.client._rpcs import rpcs
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
+from cloudless.client._calls.async_transport import AsyncTransport, OpenStream
+from cloudless.client._calls.rpcs import rpcs
 from cloudless.console import sessions
 from cloudless.console.host import Api
 from cloudless.console.server import Console

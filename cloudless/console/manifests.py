@@ -14,17 +14,17 @@ from typing import Any, Final
 
 from aiohttp import web
 
-from cloudless import work_pool
+from cloudless.aio import work_pool
 from cloudless.api.v1 import control_pb2, convert
+from cloudless.client._calls.steps import Call
 from cloudless.client._manifests import check_schemas
-from cloudless.client._steps import Call
 from cloudless.client._writes import write_calls
 from cloudless.compose_settings import ComposeSettings
 from cloudless.console.account import admit, ask
 from cloudless.console.api_calls import json_of
 from cloudless.console.exchange import Exchange, Form, answer, read_form
 from cloudless.console.host import Api
-from cloudless.core.labels import COMPOSE_PROJECT, COMPOSE_UNNAMED
+from cloudless.core.syntax.labels import COMPOSE_PROJECT, COMPOSE_UNNAMED
 from cloudless.deployed import compose_projects, compose_updates, kubernetes_kinds
 from cloudless.deployed.compose_routes import former_routes
 from cloudless.errors import CloudlessError, NotFound, PermissionDenied, Unauthenticated, from_code

@@ -16,11 +16,11 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from yarl import URL
 
-from cloudless import s3_xml
 from cloudless.console.account import ask
 from cloudless.console.exchange import Exchange
-from cloudless.core.bucket_access import GATEWAY_LABEL, REGION
+from cloudless.core.storage.bucket_access import GATEWAY_LABEL, REGION
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound, PermissionDenied, Unavailable
+from cloudless.s3 import xml_documents as s3_xml
 
 KEY_NAME: Final = "console"
 _TIMEOUT: Final = aiohttp.ClientTimeout(sock_connect=5, sock_read=120)

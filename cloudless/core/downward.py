@@ -6,10 +6,10 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from cloudless.core.labels import is_label_key
-from cloudless.core.quantity import QuantityError, parse_bytes, parse_cpu
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import FieldReference, ResourceAmounts, ResourceFieldReference, WorkloadSpec, all_containers
+from cloudless.core.syntax.labels import is_label_key
+from cloudless.core.syntax.quantity import QuantityError, parse_bytes, parse_cpu
 from cloudless.core.violations import Violation
 
 FIELDS: Final = (

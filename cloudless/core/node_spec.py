@@ -6,10 +6,10 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from cloudless.core.labels import is_label_key, is_label_value
 from cloudless.core.model import Taint
+from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
+from cloudless.core.syntax.labels import is_label_key, is_label_value
 from cloudless.core.violations import Violation
 
 

@@ -3,7 +3,7 @@
 The classes mirror `proto/cloudless/api/v1/spec.proto` field for field, and `cloudless.api.v1.convert` maps them by
 name. Integers are in canonical units: milli-CPUs, bytes, bits per second, milliseconds. A manifest writes them as
 quantities, under the key given by the `quantity` metadata. Zero, an empty string and None mean "unset" until
-`cloudless.core.defaults` fills them in.
+`cloudless.core.rules.defaults` fills them in.
 """
 
 from __future__ import annotations

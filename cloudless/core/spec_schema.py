@@ -6,8 +6,8 @@ from typing import Final
 
 from cloudless.core import spec as s
 from cloudless.core.references import environment_secrets
+from cloudless.core.rules.volume import mount_path_problem, volume_mount_problem
 from cloudless.core.since import schema_used
-from cloudless.core.volume_rules import mount_path_problem, volume_mount_problem
 
 SPEC_SCHEMA: Final = 17  # the newest that this software understands
 

@@ -3,12 +3,13 @@ manifest after an upgrade changes nothing."""
 
 from __future__ import annotations
 
-from cloudless.core import defaults, image_volumes, kubernetes_upgrade
-from cloudless.core.compose_upgrade import as_first_translated
-from cloudless.core.config_digest import KUBERNETES_KIND
-from cloudless.core.labels import COMPOSE_SERVICE
 from cloudless.core.replacing import replace
+from cloudless.core.rules import defaults
 from cloudless.core.spec import Metadata, WorkloadSpec
+from cloudless.core.syntax.labels import COMPOSE_SERVICE
+from cloudless.core.translated import image_volumes, kubernetes_upgrade
+from cloudless.core.translated.compose_upgrade import as_first_translated
+from cloudless.core.translated.config_digest import KUBERNETES_KIND
 
 
 def kept(

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from cloudless.core.labels import COMPOSE_DIRECTORY, COMPOSE_PROJECT, COMPOSE_SERVICE, COMPOSE_UNNAMED
+from cloudless.core.syntax.labels import COMPOSE_DIRECTORY, COMPOSE_PROJECT, COMPOSE_SERVICE, COMPOSE_UNNAMED
 from cloudless.deployed import Deployed
 from cloudless.errors import Conflict
 
@@ -120,8 +120,8 @@ class _Owners:
         """The first release labelled no Services, and no workloads of a project without `name:`. A volume that a node
         reported after the restore of a backup has lost its labels."""
         from cloudless.api.v1.convert import from_proto
-        from cloudless.core.compose_upgrade import is_first_translation
         from cloudless.core.spec import WorkloadSpec
+        from cloudless.core.translated.compose_upgrade import is_first_translation
 
         if mine.kind.name == "Volume":
             return not there.updated_at_ms

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from cloudless.core.labels import COMPOSE_PROJECT, COMPOSE_SERVICE
+from cloudless.core.syntax.labels import COMPOSE_PROJECT, COMPOSE_SERVICE
 from cloudless.deployed import Deployed
 from cloudless.errors import FailedPrecondition
 

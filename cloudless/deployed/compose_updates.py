@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from cloudless.core.labels import BIND_DIRECTORY, BIND_FILE, COMPOSE_SERVICE, COMPOSE_UPLOAD
+from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE, COMPOSE_SERVICE, COMPOSE_UPLOAD
 from cloudless.deployed import Deployed
 from cloudless.errors import Conflict
 
@@ -67,7 +67,8 @@ def _check_binds(mine: Manifest, stored: WorkloadSpec, consequence: str) -> None
 
 
 def _note_upgrade(deployed: Deployed, mine: Manifest, stored: WorkloadSpec) -> None:
-    from cloudless.core import compose_upgrade, defaults
+    from cloudless.core.rules import defaults
+    from cloudless.core.translated import compose_upgrade
 
     if not compose_upgrade.is_first_translation(stored) or compose_upgrade.is_first_translation(mine.spec):
         return

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from cloudless.core.config_digest import KUBERNETES_KIND
+from cloudless.core.translated.config_digest import KUBERNETES_KIND
 from cloudless.deployed import Deployed
 from cloudless.errors import Conflict
 
@@ -39,8 +39,9 @@ def check_kinds(deployed: Deployed, workloads: Sequence[Manifest], *, consequenc
 
 def _stays_as_released(mine: Manifest, there: Any) -> bool:
     from cloudless.api.v1.convert import from_proto
-    from cloudless.core import defaults, kubernetes_upgrade
+    from cloudless.core.rules import defaults
     from cloudless.core.spec import Metadata, WorkloadSpec
+    from cloudless.core.translated import kubernetes_upgrade
 
     stored, metadata = from_proto(there.spec, WorkloadSpec), from_proto(there.metadata, Metadata)
     filled = defaults.spec_of(mine.spec)

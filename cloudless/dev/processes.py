@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from cloudless import linux
+from cloudless.host import linux
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,9 +22,9 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from cloudless.clock import Clock
-from cloudless.core.authority import STABLE, Authority, AuthorityRoot
-from cloudless.core.host_names import parse_address
+from cloudless.aio.clock import Clock
+from cloudless.core.access.authority import STABLE, Authority, AuthorityRoot
+from cloudless.core.syntax.host_names import parse_address
 from cloudless.errors import AlreadyExists, Corrupt, FailedPrecondition, InvalidArgument, NotFound
 from cloudless.identity import ca_files
 from cloudless.identity import csr as requests

@@ -17,7 +17,7 @@ from typing import Final
 
 from cryptography import x509
 
-from cloudless.core.authority import Authority, AuthorityRoot
+from cloudless.core.access.authority import Authority, AuthorityRoot
 from cloudless.errors import Corrupt, FailedPrecondition
 from cloudless.identity.certificates import load_certificate, sha256_of
 from cloudless.identity.files import sync_directory, write_private

@@ -9,7 +9,7 @@ from contextlib import suppress
 import structlog
 from prometheus_client import Gauge
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.errors import CloudlessError
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.csr import make_csr

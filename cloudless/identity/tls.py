@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Final
 
-from cloudless import linux
+from cloudless.host import linux
 from cloudless.identity.credentials import Credentials
 
 # A client that asks for this server name (SNI) also gets the roots, to compare them with a hash that it knows.

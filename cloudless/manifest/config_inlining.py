@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from cloudless.core.config_digest import CONFIG_DIGEST
 from cloudless.core.replacing import replace
 from cloudless.core.spec import ConfigVolume, Container, EnvVar, Substitution, Volume, WorkloadSpec
+from cloudless.core.translated.config_digest import CONFIG_DIGEST
 from cloudless.errors import InvalidArgument
 from cloudless.manifest.loader import EXPANDED_BYTES_MAX
 from cloudless.resources.configmap.manifest import ConfigMapManifest

@@ -14,8 +14,9 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
-from cloudless.core import defaults, quantity
+from cloudless.core.rules import defaults
 from cloudless.core.spec import WorkloadSpec
+from cloudless.core.syntax import quantity
 from cloudless.manifest import schema
 from cloudless.manifest.loader import Mapping as MappingNode
 from cloudless.manifest.loader import Node, Scalar

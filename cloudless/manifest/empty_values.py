@@ -10,8 +10,9 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from cloudless.core import defaults, quantity
+from cloudless.core.rules import defaults
 from cloudless.core.spec import NO_RETRIES, WorkloadSpec, WorkloadType
+from cloudless.core.syntax import quantity
 from cloudless.manifest.decode import Attributes, Decoder, EmptyValue
 from cloudless.manifest.problem import Problem
 from cloudless.resources.document import Document
@@ -21,7 +22,8 @@ def _each(outcome: str, names: str) -> dict[str, str]:
     return dict.fromkeys(names.split(), outcome)
 
 
-# What happens when the field is left out, and so also when it is empty. `core.defaults` is asked directly instead.
+# What happens when the field is left out, and so also when it is empty. `core.rules.defaults` is asked directly
+# instead.
 REPLACED: Final[Mapping[str, str]] = {
     "Metadata.namespace": "the default namespace applies, if the kind needs one",
     # Workloads
@@ -162,7 +164,7 @@ def _outcome(empty: EmptyValue, spec: Any, filled: dict[Attributes, WorkloadSpec
 
 
 def _default(spec: Any, attributes: Attributes, filled: dict[Attributes, WorkloadSpec]) -> Any:
-    """What `core.defaults` gives a field of a workload, or of a step's job. `filled` keeps the specs."""
+    """What `core.rules.defaults` gives a field of a workload, or of a step's job. `filled` keeps the specs."""
     for depth in range(len(attributes)):
         if isinstance(workload := _at(spec, above := attributes[:depth]), WorkloadSpec):
             if above not in filled:

@@ -9,11 +9,12 @@ from typing import Any, Final
 
 import yaml
 
-from cloudless.core import defaults, quantity
 from cloudless.core.node_spec import NodeSpec
 from cloudless.core.policy import PolicySpec
+from cloudless.core.rules import defaults
 from cloudless.core.service import ServiceSpec
 from cloudless.core.spec import Metadata, WorkloadSpec
+from cloudless.core.syntax import quantity
 from cloudless.manifest import schema
 from cloudless.manifest.loader import plain_kind
 from cloudless.manifest.schema import Field

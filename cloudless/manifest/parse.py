@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Final
 
-from cloudless.core import defaults, validation
+from cloudless.core.rules import defaults, validation
 from cloudless.core.spec import WorkloadSpec
 from cloudless.manifest import empty_values, schema
 from cloudless.manifest.compose_files import is_compose, load_compose

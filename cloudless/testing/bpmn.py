@@ -9,8 +9,8 @@ from itertools import pairwise
 from typing import Any, Final
 from xml.sax.saxutils import escape, quoteattr
 
-from cloudless.core.workflow.graph import Definition
 from cloudless.resources.workflow.bpmn.process import compile_process
+from cloudless.workflow.engine.graph import Definition
 
 PROCESS: Final = "main"
 

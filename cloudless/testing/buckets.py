@@ -11,7 +11,7 @@ from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.storage.buckets import keys
 from cloudless.coordinator.storage.buckets.grants import GATEWAY_LABEL
 from cloudless.coordinator.storage.buckets.state import PutBucket, data_key_name
-from cloudless.core.master_key import SealedKey
+from cloudless.core.access.master_key import SealedKey
 from cloudless.core.model import Node, Role, RoleBinding, User
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata

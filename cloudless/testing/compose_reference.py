@@ -10,8 +10,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from cloudless.core.labels import COMPOSE_SERVICE
 from cloudless.core.spec import Container, Volume, VolumeMount, WorkloadSpec
+from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.manifest import Parsed
 
 PROGRAM: Final = Path(__file__).resolve().parents[2] / "build/compose/docker-compose"

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
 
-from cloudless.core.bucket_access import GATEWAY_LABEL
+from cloudless.core.storage.bucket_access import GATEWAY_LABEL
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_web_image
 from cloudless.errors import FailedPrecondition

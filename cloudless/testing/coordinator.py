@@ -26,9 +26,9 @@ import grpc.aio
 
 from cloudless import config as settings
 from cloudless import contexts
+from cloudless.aio.clock import Clock, SystemClock
 from cloudless.api.v1 import auth_pb2, auth_pb2_grpc, control_pb2, control_pb2_grpc, types_pb2
 from cloudless.api.v1.convert import fill
-from cloudless.clock import Clock, SystemClock
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.assembly import Coordinator
 from cloudless.coordinator.core.state import State

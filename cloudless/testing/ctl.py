@@ -18,7 +18,7 @@ from unittest import mock
 
 from structlog.testing import capture_logs
 
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.contexts import Context, Contexts
 from cloudless.ctl.app import COMPLETION_VARIABLE, App
 from cloudless.ctl.main import run

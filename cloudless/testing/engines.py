@@ -21,7 +21,7 @@ from typing import Any, cast
 
 from structlog.testing import capture_logs
 
-from cloudless.clock import Clock, SystemClock
+from cloudless.aio.clock import Clock, SystemClock
 from cloudless.config import EtcdConfig, StoreConfig
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.engine import single

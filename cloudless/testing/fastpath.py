@@ -13,8 +13,8 @@ from aioquic.quic.crypto import CryptoContext
 from aioquic.quic.packet import QuicProtocolVersion
 
 from cloudless.agent.overlay import fastpath, quic
+from cloudless.aio.datagrams import UdpSocket
 from cloudless.core.overlay.embedded import Embedding
-from cloudless.datagrams import UdpSocket
 
 IPV6: Final = Embedding("test")
 OFFLOAD_BYTES: Final = 10  # struct virtio_net_hdr

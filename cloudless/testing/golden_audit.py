@@ -6,7 +6,7 @@ from cloudless.coordinator.access.core.audit import CheckpointAudit, RecordAudit
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.fsm import log_entry
-from cloudless.core.audit import AuditCheckpoint, AuditRecord
+from cloudless.core.access.audit import AuditCheckpoint, AuditRecord
 from cloudless.core.model import Role, RoleBinding, User
 
 _START_MS = 1_700_000_000_000

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from cloudless.coordinator.core import authority as a
 from cloudless.coordinator.core import commands as c
-from cloudless.core.authority import AuthorityRoot
+from cloudless.core.access.authority import AuthorityRoot
 from cloudless.core.model import JoinToken, Role, RoleBinding, User
 
 _LATER_MS = 4_000_000_000_000

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from cloudless.coordinator.access.secrets.state import PutSecret
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.network.certificates.state import PutHostCertificate, ServeChallenges
-from cloudless.core.certificate import NAMESPACE, AcmeBackoff, AcmeOrder, HostCertificate, StoredCertificate
+from cloudless.core.access.certificate import NAMESPACE, AcmeBackoff, AcmeOrder, HostCertificate, StoredCertificate
 from cloudless.core.replacing import replace
 from cloudless.core.secret import SealedData, Secret
 from cloudless.core.spec import Metadata

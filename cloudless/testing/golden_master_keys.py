@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from cloudless.coordinator.access.secrets import master_keys as m
 from cloudless.coordinator.access.secrets.state import PutSecret
 from cloudless.coordinator.core import commands as c
-from cloudless.core.master_key import CoordinatorReport, ExternalKey
+from cloudless.core.access.master_key import CoordinatorReport, ExternalKey
 from cloudless.testing.golden_secrets import sealed, secret
 
 

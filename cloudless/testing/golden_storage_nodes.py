@@ -8,7 +8,7 @@ from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.storage.holders.state import MarkStorageNode, RemoveStorageNode, ReportStorageNode
 from cloudless.core.model import JoinToken
 from cloudless.core.quick import replace
-from cloudless.core.storage_node import StorageNode
+from cloudless.core.storage.storage_node import StorageNode
 
 
 def commands() -> Iterator[tuple[str, c.Command]]:

@@ -18,7 +18,7 @@ from cloudless.core.model import (
     VolumeObservation,
     VolumePresence,
 )
-from cloudless.core.volume_tasks import FEATURE, VolumeTaskState, VolumeTaskStatus
+from cloudless.core.storage.volume_tasks import FEATURE, VolumeTaskState, VolumeTaskStatus
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.resources.volume.policy import FailoverPolicy, SnapshotPolicy, VolumeSource
 from cloudless.resources.volume.transfer import TransferKind, TransferPhase

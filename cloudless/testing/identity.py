@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from cloudless.clock import Clock, SystemClock
+from cloudless.aio.clock import Clock, SystemClock
 from cloudless.identity.ca import CertificateAuthority
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.csr import make_csr

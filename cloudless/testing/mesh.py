@@ -15,8 +15,8 @@ from cloudless.agent.overlay.fastpath import FastPath
 from cloudless.agent.overlay.mesh import Mesh
 from cloudless.agent.overlay.nat_discovery import Outside
 from cloudless.agent.overlay.relaying import NodeRelay
+from cloudless.aio.datagrams import UdpSocket
 from cloudless.core.overlay.routing import Peer
-from cloudless.datagrams import UdpSocket
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.csr import read_certificate
 from cloudless.testing.fastpath import IPV6, OFFLOAD_BYTES, device_pair, packets_at

@@ -20,7 +20,7 @@ from cloudless.coordinator.storage.objects.service import Caller, ObjectStore
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import JoinToken
-from cloudless.core.storage_node import StorageNode
+from cloudless.core.storage.storage_node import StorageNode
 from cloudless.resources.bucket.model import BucketSpec
 from cloudless.resources.bucket.usage import BucketUsage
 from cloudless.testing import buckets, simloop

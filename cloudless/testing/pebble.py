@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.identity.ca import CertificateAuthority
 from cloudless.identity.keys import key_pem, new_private_key
 from cloudless.testing.addresses import free_port

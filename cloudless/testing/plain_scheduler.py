@@ -23,7 +23,6 @@ from cloudless.coordinator.workloads.core.scheduler.preferences import node_pref
 from cloudless.coordinator.workloads.core.scheduler.relations import label_sets, required_about_others, selects
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
 from cloudless.coordinator.workloads.core.scheduler.volumes import volume_needs
-from cloudless.core.label_matching import replica_labels
 from cloudless.core.model import (
     CandidateScore,
     FilterRejection,
@@ -33,6 +32,7 @@ from cloudless.core.model import (
     WorkloadRecord,
 )
 from cloudless.core.spec import AntiAffinity, ResourceAmounts, TaintEffect
+from cloudless.core.syntax.label_matching import replica_labels
 
 Failing = tuple[tuple[str, str], ...]  # (filter, reason), in the filters' order
 

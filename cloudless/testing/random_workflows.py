@@ -11,10 +11,10 @@ from typing import Any, Final
 
 from cloudless.core.quick import replace
 from cloudless.core.spec import Container, Metadata, WorkloadSpec
-from cloudless.core.workflow.graph import Definition
-from cloudless.core.workflow.json_values import encode
 from cloudless.resources.workflow import model as m
 from cloudless.resources.workflow.compiler import compile_workflow
+from cloudless.workflow.engine.graph import Definition
+from cloudless.workflow.engine.values.json_values import encode
 
 TASK_TYPES: Final = ("t0", "t1")
 MESSAGES: Final = ("m0", "m1")

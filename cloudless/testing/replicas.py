@@ -9,7 +9,7 @@ from pathlib import Path
 
 from cloudless.agent.runtime.containerd import ContainerdRuntime
 from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.testing.fixtures.containerd import AgentPlace
 
 _WAIT_S = 60

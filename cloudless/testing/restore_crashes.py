@@ -15,7 +15,8 @@ import shutil
 import sys
 from pathlib import Path
 
-from cloudless import backup, recovery
+from cloudless.backups import file_format as backup
+from cloudless.backups import recovery
 from cloudless.config import CoordinatorConfig, IdentityConfig
 from cloudless.coordinator.backup import quorum_recovery, restore
 from cloudless.coordinator.fsm import snapshot as states

@@ -13,7 +13,7 @@ import random
 import sys
 from pathlib import Path
 
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.config import LogConfig, StoreConfig
 from cloudless.coordinator.core.commands import PutUser
 from cloudless.coordinator.core.state import State

@@ -23,8 +23,8 @@ from cloudless.coordinator import assembly  # noqa: F401 - imports every subclas
 from cloudless.coordinator.fsm import log_entry, snapshot
 from cloudless.coordinator.fsm.registry import COMMANDS, TABLES
 from cloudless.core.since import Since, member_schema, type_parts
-from cloudless.core.workflow.graph import Stored
 from cloudless.resources.workflow.model import WorkflowSpec
+from cloudless.workflow.engine.graph import Stored
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

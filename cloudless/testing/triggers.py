@@ -24,13 +24,13 @@ from cloudless.coordinator.workflows.triggers import loop
 from cloudless.coordinator.workflows.triggers.messages import Message
 from cloudless.coordinator.workflows.triggers.records import Receipt
 from cloudless.core.spec import Metadata
-from cloudless.core.workflow import events, graph
-from cloudless.core.workflow.graph import Definition
-from cloudless.core.workflow.json_values import encode
-from cloudless.core.workflow.run import Failure, Run
 from cloudless.testing import simloop
 from cloudless.testing.fakes.disk import SimDisk
 from cloudless.testing.workflows import NAMESPACE
+from cloudless.workflow.engine import events, graph
+from cloudless.workflow.engine.graph import Definition
+from cloudless.workflow.engine.run import Failure, Run
+from cloudless.workflow.engine.values.json_values import encode
 
 
 class Triggered:

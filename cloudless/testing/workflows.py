@@ -22,12 +22,12 @@ from cloudless.coordinator.workflows.runs.admission import Tally
 from cloudless.coordinator.workflows.runs.commands import APPLIED, ChangeRuns
 from cloudless.coordinator.workflows.runs.decoding import RunCache
 from cloudless.coordinator.workflows.runs.transaction import Batch, Transaction
-from cloudless.core.workflow import events, graph, json_values
-from cloudless.core.workflow.draft import Advanced
-from cloudless.core.workflow.graph import Definition, Edge, Executor, Graph, Kind, Language, Node, Value, Work
-from cloudless.core.workflow.history import HistoryRecord, Type
-from cloudless.core.workflow.json_values import encode
-from cloudless.core.workflow.run import (
+from cloudless.testing.checkers.run_invariants import validate
+from cloudless.workflow.engine import events, graph
+from cloudless.workflow.engine.draft import Advanced
+from cloudless.workflow.engine.graph import Definition, Edge, Executor, Graph, Kind, Language, Node, Value, Work
+from cloudless.workflow.engine.history import HistoryRecord, Type
+from cloudless.workflow.engine.run import (
     Failure,
     Phase,
     PublishMessage,
@@ -39,7 +39,8 @@ from cloudless.core.workflow.run import (
     task_input,
     visible_variables,
 )
-from cloudless.testing.checkers.run_invariants import validate
+from cloudless.workflow.engine.values import json_values
+from cloudless.workflow.engine.values.json_values import encode
 
 T = TypeVar("T")
 

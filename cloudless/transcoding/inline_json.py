@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 
-from cloudless.core import bounded_json
+from cloudless.core.syntax import bounded_json
 from cloudless.errors import InvalidArgument
 
 _SUFFIX: Final = "_json"

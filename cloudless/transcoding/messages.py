@@ -20,7 +20,7 @@ from google.protobuf import json_format
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
-from cloudless.core import bounded_json
+from cloudless.core.syntax import bounded_json
 from cloudless.errors import InvalidArgument
 from cloudless.transcoding import inline_json
 

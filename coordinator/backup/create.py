@@ -1,4 +1,5 @@
-"""Creates a backup of the running fabric: state, on-disk tables and identity, in the `cloudless.backup` format.
+"""Creates a backup of the running fabric: state, on-disk tables and identity, in the `cloudless.backups.file_format`
+format.
 
 The coordinator keeps serving: the state is immutable, and is encoded, hashed and chunked in threads. The tables are
 copied to a temporary file at the state's entry, and streamed from there. While a coordinator catches up after a restart
@@ -19,9 +20,10 @@ import structlog
 from opentelemetry import trace
 from prometheus_client import Counter, Gauge, Histogram
 
-from cloudless import __version__, backup
-from cloudless.backup import BackupInfo
-from cloudless.clock import Clock
+from cloudless import __version__
+from cloudless.aio.clock import Clock
+from cloudless.backups import file_format as backup
+from cloudless.backups.file_format import BackupInfo
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import snapshot as states
@@ -39,7 +41,7 @@ ReadIdentity = Callable[[], Mapping[str, bytes]]
 """Reads the identity's files (ca/root.pem, tokens.key, ...) by path below the data folder. Blocks."""
 
 log = structlog.get_logger(__name__)
-tracer = trace.get_tracer("cloudless.backup")
+tracer = trace.get_tracer("cloudless.backups.file_format")
 
 
 @dataclass(frozen=True, slots=True)

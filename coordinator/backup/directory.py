@@ -18,11 +18,12 @@ from typing import Final
 
 from cryptography import x509
 
-from cloudless import backup, disk_room
-from cloudless.backup import BackupWriter
+from cloudless.backups import file_format as backup
+from cloudless.backups.file_format import BackupWriter
 from cloudless.coordinator.backup.create import Contents
 from cloudless.coordinator.wal.files import OsFilesystem
 from cloudless.errors import Corrupt, DiskFull
+from cloudless.host import disk_room
 
 RESTORED_FILE: Final = "restored-at"  # in the data directory; its modification time is that of the restore
 _TIME: Final = "%Y%m%dT%H%M%SZ"

@@ -1,7 +1,7 @@
 """Restores a backup into an empty data directory, as a new cluster with one member.
 
-`cloudlessctl cluster restore` verifies the backup and puts it in the directory (`cloudless.backup.place`), where the
-coordinator's first start finds it. The files appear in this order:
+`cloudlessctl cluster restore` verifies the backup and puts it in the directory (`cloudless.backups.file_format.place`),
+where the coordinator's first start finds it. The files appear in this order:
 
     DATA_DIR/
       restore.backup       the request
@@ -33,8 +33,8 @@ from typing import Final
 
 import structlog
 
-from cloudless import backup
-from cloudless.backup import FORCE_FILE, LOCK_FILE, REQUEST_FILE, STATE, TABLES, BackupInfo
+from cloudless.backups import file_format as backup
+from cloudless.backups.file_format import FORCE_FILE, LOCK_FILE, REQUEST_FILE, STATE, TABLES, BackupInfo
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.backup import quorum_recovery
 from cloudless.coordinator.backup.directory import RESTORED_FILE

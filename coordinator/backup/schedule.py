@@ -15,7 +15,7 @@ from typing import Final
 import structlog
 from prometheus_client import Counter, Gauge
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.backup import coverage, purge, upload
 from cloudless.coordinator.backup.create import Contents, ReadIdentity, read_contents

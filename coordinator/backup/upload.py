@@ -17,13 +17,13 @@ from typing import Final
 import structlog
 from prometheus_client import Counter
 
-from cloudless import remote_backup
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
+from cloudless.backups import remote as remote_backup
 from cloudless.config import BackupConfig
 from cloudless.coordinator.backup.directory import BackupFolder
 from cloudless.errors import CloudlessError, InvalidArgument
 from cloudless.observe.counters import from_zero
-from cloudless.s3_endpoint import S3Directory
+from cloudless.s3.endpoint import S3Directory
 
 UPLOADS: Final = from_zero(
     Counter("cloudless_backup_uploads_total", "Attempts to upload a scheduled backup, by result.", ["result"]),

@@ -13,7 +13,7 @@ from typing import Final
 import structlog
 from prometheus_client import Gauge
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.errors import CloudlessError
 from cloudless.identity.ca import CertificateAuthority
 from cloudless.identity.enrollment import fetch_chain

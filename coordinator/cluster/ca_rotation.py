@@ -15,8 +15,8 @@ from typing import Final
 import structlog
 
 from cloudless import admin_context, contexts
+from cloudless.aio.clock import Clock
 from cloudless.api.v1 import member_pb2
-from cloudless.clock import Clock
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.cluster import join
 from cloudless.coordinator.cluster.addresses import Directory
@@ -24,7 +24,7 @@ from cloudless.coordinator.cluster.member_certificates import CertificateRecorde
 from cloudless.coordinator.core.authority import AcknowledgeAuthority, authority_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store
-from cloudless.core.authority import PREPARING, STABLE, Authority, AuthorityRoot
+from cloudless.core.access.authority import PREPARING, STABLE, Authority, AuthorityRoot
 from cloudless.errors import CloudlessError, Unavailable
 from cloudless.identity import ca_files
 from cloudless.identity.ca import CertificateAuthority

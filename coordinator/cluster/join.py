@@ -30,9 +30,9 @@ import grpc.aio
 import structlog
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
+from cloudless.aio.clock import Clock
 from cloudless.api.v1 import control_pb2, member_pb2, member_pb2_grpc
 from cloudless.build import version
-from cloudless.clock import Clock
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition, InvalidArgument, NotFound, Unavailable

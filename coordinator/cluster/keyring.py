@@ -18,7 +18,7 @@ from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.cluster import key_sources
 from cloudless.coordinator.cluster.key_sources import RootKey
 from cloudless.coordinator.core.state import State
-from cloudless.core.master_key import ExternalKey, MasterKeys, external_key_of
+from cloudless.core.access.master_key import ExternalKey, MasterKeys, external_key_of
 from cloudless.errors import FailedPrecondition, Unavailable
 
 AVAILABLE: Final = Gauge(

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.cluster import clone_detection, join
 from cloudless.coordinator.cluster.addresses import Directory

@@ -13,8 +13,8 @@ from typing import Final
 import structlog
 from prometheus_client import Gauge
 
+from cloudless.aio.clock import Clock
 from cloudless.build import version
-from cloudless.clock import Clock
 from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.core.commands import AnnounceCoordinator
 from cloudless.coordinator.core.state import State

@@ -14,7 +14,7 @@ from typing import Final
 import structlog
 from prometheus_client import Counter
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.coordinator.core.commands import RecordEvent
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store

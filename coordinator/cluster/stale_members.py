@@ -14,7 +14,7 @@ from typing import Final
 
 import structlog
 
-from cloudless.backup import FORCE_FILE
+from cloudless.backups.file_format import FORCE_FILE
 from cloudless.coordinator.core.state import State
 from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.identity.csr import read_certificate

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from typing import Final
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.cluster.join import AUTHORITY
 from cloudless.identity.ca import CertificateAuthority

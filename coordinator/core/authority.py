@@ -9,7 +9,7 @@ from typing import Final
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key, Table
-from cloudless.core.authority import FEATURE, PREPARING, STABLE, Authority, AuthorityRoot
+from cloudless.core.access.authority import FEATURE, PREPARING, STABLE, Authority, AuthorityRoot
 from cloudless.core.model import Node, NodeState
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata

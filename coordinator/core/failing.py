@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from typing import Final
 
 from cloudless.coordinator.core.state import State
-from cloudless.core import image_volumes
 from cloudless.core.model import NodeState, Replica, ReplicaPhase
+from cloudless.core.translated import image_volumes
 
 CRASH_LOOP: Final = "CrashLoopBackOff"
 _ON_A_NODE: Final = (ReplicaPhase.PREPARING, ReplicaPhase.STARTING, ReplicaPhase.RUNNING, ReplicaPhase.READY)

@@ -19,7 +19,7 @@ from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.records.port_sharing import may_share
 from cloudless.coordinator.workloads.core.records.priority import PREEMPTED
 from cloudless.coordinator.workloads.core.records.runs import is_result
-from cloudless.core.audit import AuditCheckpoint
+from cloudless.core.access.audit import AuditCheckpoint
 from cloudless.core.model import (
     Coordinator,
     Event,

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Protocol, runtime_checkable
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.config import StoreConfig
 from cloudless.coordinator.tables.tables import Tables
 from cloudless.coordinator.wal.files import Filesystem

@@ -16,6 +16,7 @@ from typing import Any, Final
 
 import structlog
 
+from cloudless.aio.waiting import outcome
 from cloudless.coordinator.engine.interface import (
     Committed,
     EngineParts,
@@ -36,7 +37,6 @@ from cloudless.coordinator.etcd.snapshots import store_snapshot
 from cloudless.coordinator.etcd.table_parts import TableParts
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
 from cloudless.errors import CloudlessError, Compacted, Internal, InvalidArgument, PermissionDenied
-from cloudless.waiting import outcome
 
 log = structlog.get_logger(__name__)
 

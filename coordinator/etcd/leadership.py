@@ -16,12 +16,12 @@ from typing import Final
 
 import structlog
 
+from cloudless.aio.waiting import outcome
 from cloudless.coordinator.engine.single import LEADER_CHANGES, TERM
 from cloudless.coordinator.etcd.client import EtcdClient, get, if_created_at, put
 from cloudless.coordinator.etcd.layout import Keys
 from cloudless.coordinator.etcd.log_throttle import Seldom
 from cloudless.errors import CloudlessError, Unavailable
-from cloudless.waiting import outcome
 
 log = structlog.get_logger(__name__)
 

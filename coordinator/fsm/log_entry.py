@@ -11,7 +11,7 @@ from cloudless.coordinator.access.core import audit
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.fsm.registry import COMMANDS, schema_of
-from cloudless.core.audit import AuditRecord
+from cloudless.core.access.audit import AuditRecord
 from cloudless.core.quick import quick_frozen, replace
 
 if TYPE_CHECKING:

@@ -23,7 +23,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import chunks
 from cloudless.coordinator.fsm.registry import TABLES
 from cloudless.coordinator.fsm.snapshot_builder import StateBuilder
-from cloudless.core.audit import AuditCheckpoint
+from cloudless.core.access.audit import AuditCheckpoint
 from cloudless.core.model import Coordinator, Event, JoinToken, Node, Replica, User, WorkloadRecord
 from cloudless.core.quick import quick_frozen, replace
 from cloudless.core.since import LAST_BY_FUNCTION, newest_declared, schema_used

@@ -9,7 +9,7 @@ from typing import Final
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.certificates.serving import status_of
-from cloudless.core.certificate import EXPIRED, FAILED, PENDING, READY, HostCertificate
+from cloudless.core.access.certificate import EXPIRED, FAILED, PENDING, READY, HostCertificate
 
 _HOST: Final = ("namespace", "ingress", "host", "issuer")
 GAUGES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {

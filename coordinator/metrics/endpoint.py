@@ -5,7 +5,7 @@ from __future__ import annotations
 import ssl
 from collections.abc import Callable
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.interceptors.authentication import Authentication

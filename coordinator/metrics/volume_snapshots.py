@@ -9,8 +9,8 @@ from typing import Final
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.snapshots import latest_snapshot, own_snapshots
-from cloudless.core import cron
 from cloudless.core.spec import Schedule
+from cloudless.core.syntax import cron
 from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.volume.transfer import TransferKind, TransferPhase
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, SnapshotTrigger, VolumeSnapshot

@@ -19,9 +19,9 @@ from typing import Final, Self
 import structlog
 from prometheus_client import Counter, Gauge
 
+from cloudless.aio.datagrams import UdpSocket
 from cloudless.core.model import Node
 from cloudless.core.overlay.relay import RELAYED, Relay
-from cloudless.datagrams import UdpSocket
 from cloudless.identity import proof
 
 log = structlog.get_logger(__name__)

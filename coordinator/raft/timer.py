@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 
 
 class Timer:

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.access.audit.checkpoints import Checkpoints
 from cloudless.coordinator.access.audit.recorder import Recorder
@@ -22,7 +22,7 @@ from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.rpc.call import Call, current
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.store.store import Store
-from cloudless.core.validation import Violation
+from cloudless.core.rules.validation import Violation
 from cloudless.errors import InvalidArgument, from_code
 from cloudless.identity.ca import CertificateAuthority
 from cloudless.identity.tokens import TokenSigner

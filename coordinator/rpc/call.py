@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from cloudless import work_pool
+from cloudless.aio import work_pool
 from cloudless.coordinator.access.core import rbac
 from cloudless.core.model import Role, RoleBinding
 from cloudless.errors import Internal

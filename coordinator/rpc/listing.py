@@ -15,9 +15,9 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.call import Call
 from cloudless.coordinator.rpc.collection import Collection, Key
-from cloudless.core import selectors
 from cloudless.core.model import Role
-from cloudless.core.selectors import Selector
+from cloudless.core.syntax import selectors
+from cloudless.core.syntax.selectors import Selector
 from cloudless.errors import InvalidArgument, NotFound
 
 T = TypeVar("T")

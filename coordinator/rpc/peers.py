@@ -14,8 +14,8 @@ import grpc
 import grpc.aio
 import structlog
 
+from cloudless.aio.clock import Clock
 from cloudless.api.v1 import control_pb2, control_pb2_grpc, member_pb2, member_pb2_grpc
-from cloudless.clock import Clock
 from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.rpc.call import current_or_none
 from cloudless.coordinator.sessions.peer_sessions import RelayStream

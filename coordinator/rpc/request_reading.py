@@ -7,11 +7,11 @@ from typing import Any, Final, TypeVar
 
 from google.protobuf.message import Message
 
-from cloudless import work_pool
+from cloudless.aio import work_pool
 from cloudless.api.v1.convert import from_proto
 from cloudless.coordinator.rpc.backend import refuse_violations
 from cloudless.coordinator.rpc.call import current
-from cloudless.core import defaults
+from cloudless.core.rules import defaults
 from cloudless.core.spec import Metadata
 from cloudless.core.violations import Violation
 from cloudless.errors import ResourceExhausted

@@ -1,7 +1,7 @@
 """Validates administrative requests, and reports all violations at once with the request's field names.
 
-Workloads are validated by `cloudless.core.validation`. Apply functions check again whatever the state's invariants
-depend on.
+Workloads are validated by `cloudless.core.rules.validation`. Apply functions check again whatever the state's
+invariants depend on.
 """
 
 from __future__ import annotations
@@ -12,10 +12,10 @@ from typing import Final
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.core.commands import UpdateNode
 from cloudless.coordinator.fsm.apply.tokens import USES_MAX
-from cloudless.core.labels import is_dns_label, is_label_value
 from cloudless.core.model import JoinToken, User
 from cloudless.core.node_spec import taint_violations
-from cloudless.core.validation import Violation, validate_labels, validate_name
+from cloudless.core.rules.validation import Violation, validate_labels, validate_name
+from cloudless.core.syntax.labels import is_dns_label, is_label_value
 from cloudless.identity.spiffe import COORDINATOR, is_name
 
 TTL_MS_MIN: Final = 1_000

@@ -14,14 +14,14 @@ from typing import Final
 
 from prometheus_client import Counter
 
+from cloudless.aio.clock import Clock
 from cloudless.api.v1 import session_pb2
 from cloudless.api.v1.convert import fill
-from cloudless.clock import Clock
 from cloudless.coordinator.sessions.assignment_encoder import AssignmentEncoder
 from cloudless.coordinator.sessions.config_map_transfer import ConfigMapTransfer
 from cloudless.core.leases import lease_ms, renewal_ms
 from cloudless.core.model import AssignedVolume, Assignment
-from cloudless.core.volume_tasks import VolumeTask
+from cloudless.core.storage.volume_tasks import VolumeTask
 from cloudless.identity.signing import ASSIGNMENT_LEASE, Signer
 
 _PHASE_MIN: Final = 0.75  # of the interval of renewals

@@ -18,10 +18,10 @@ from typing import Protocol
 import structlog
 from prometheus_client import Counter, Gauge
 
+from cloudless.aio.streams import MessageStream
+from cloudless.aio.waiting import first_done
 from cloudless.api.v1 import member_pb2, session_pb2
 from cloudless.errors import CloudlessError, FailedPrecondition, PermissionDenied, ResourceExhausted, Unavailable
-from cloudless.streams import MessageStream
-from cloudless.waiting import first_done
 
 log = structlog.get_logger(__name__)
 

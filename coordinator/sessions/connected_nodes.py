@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.coordinator.sessions.failure_detector import HERE
 from cloudless.coordinator.sessions.peer_sessions import Observations, Sighting
 from cloudless.coordinator.sessions.session import AgentSession

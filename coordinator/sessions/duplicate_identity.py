@@ -12,7 +12,7 @@ from typing import Any, Final, Protocol
 import structlog
 from prometheus_client import Counter
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.config import SessionConfig
 from cloudless.coordinator.core.commands import RecordEvent
 from cloudless.coordinator.core.health.duplicate_identity import Answer, Claim, ask, came_first, lives, spoke_at_ms

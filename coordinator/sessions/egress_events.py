@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from cloudless.aio.clock import Clock
 from cloudless.api.v1.session_pb2 import EgressDenial
-from cloudless.clock import Clock
 from cloudless.coordinator.core.commands import RecordEvent
 from cloudless.coordinator.core.state import State
 from cloudless.core.model import Severity

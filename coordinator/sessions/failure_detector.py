@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 import structlog
 from prometheus_client import Counter
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.config import SessionConfig
 from cloudless.coordinator.core.commands import ReportNode
 from cloudless.coordinator.core.health.accrual_detector import Arrivals, Backlog, Weather, stretch_patience_ms

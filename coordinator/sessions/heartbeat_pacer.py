@@ -10,7 +10,7 @@ from typing import Final
 import structlog
 from prometheus_client import Gauge
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.config import SessionConfig
 from cloudless.coordinator.core.health.heartbeat_interval import HALVINGS_MAX, Cause, Load, fabric_interval
 from cloudless.core.model import Node, NodeState

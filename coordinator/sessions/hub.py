@@ -16,8 +16,8 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequen
 import structlog
 from prometheus_client import Counter, Gauge
 
+from cloudless.aio.clock import Clock
 from cloudless.api.v1 import member_pb2, session_pb2
-from cloudless.clock import Clock
 from cloudless.config import NetworkConfig, SessionConfig
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.sessions.channels import (

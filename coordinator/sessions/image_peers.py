@@ -18,8 +18,8 @@ from typing import Final, Protocol
 import structlog
 from prometheus_client import Counter
 
+from cloudless.aio.clock import Clock
 from cloudless.api.v1 import session_pb2
-from cloudless.clock import Clock
 from cloudless.coordinator.core.commands import RecordEvent
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.core import image_access

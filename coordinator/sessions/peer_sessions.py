@@ -23,11 +23,11 @@ from typing import Final, Protocol
 import structlog
 from prometheus_client import Counter, Gauge
 
+from cloudless.aio.clock import Clock
+from cloudless.aio.streams import MessageStream
 from cloudless.api.v1 import member_pb2, types_pb2
-from cloudless.clock import Clock
 from cloudless.core.model import NodeUsage
 from cloudless.errors import CloudlessError
-from cloudless.streams import MessageStream
 
 log = structlog.get_logger(__name__)
 

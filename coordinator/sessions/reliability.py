@@ -12,7 +12,7 @@ from collections import deque
 import structlog
 from prometheus_client import Histogram
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.coordinator.core.commands import ReportNode
 from cloudless.coordinator.core.health import records
 from cloudless.coordinator.core.outcome import Change

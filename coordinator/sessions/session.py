@@ -16,9 +16,10 @@ from typing import Any
 import structlog
 from prometheus_client import Counter
 
+from cloudless.aio.clock import Clock
+from cloudless.aio.streams import MessageStream
 from cloudless.api.v1 import session_pb2, types_pb2
 from cloudless.api.v1.convert import fill, from_proto
-from cloudless.clock import Clock
 from cloudless.config import SessionConfig
 from cloudless.coordinator.core.authority import authority_of
 from cloudless.coordinator.core.health.heartbeat_interval import node_interval_ms
@@ -39,10 +40,9 @@ from cloudless.coordinator.volumes.core.inventory import assigned_volumes
 from cloudless.coordinator.volumes.core.tasks import assigned_tasks
 from cloudless.coordinator.workloads.core.assignments import assignments_for
 from cloudless.core.model import AssignedVolume, Assignment, Node, NodeUsage
-from cloudless.core.volume_tasks import VolumeTask
+from cloudless.core.storage.volume_tasks import VolumeTask
 from cloudless.errors import CloudlessError, InvalidArgument, PermissionDenied, ResourceExhausted, Unavailable
 from cloudless.identity.signing import Signer
-from cloudless.streams import MessageStream
 
 log = structlog.get_logger(__name__)
 

@@ -15,9 +15,9 @@ from typing import Any, Protocol
 import structlog
 from prometheus_client import Counter
 
+from cloudless.aio.clock import Clock
 from cloudless.api.v1 import service_pb2, session_pb2, types_pb2
 from cloudless.api.v1.convert import from_proto
-from cloudless.clock import Clock
 from cloudless.coordinator.access.core.policy.signing import refusals
 from cloudless.coordinator.core.commands import RecordEvent, ReportedReplica, ReportNode, ReportReplicas, ReportVolumes
 from cloudless.coordinator.core.health.liveness import news

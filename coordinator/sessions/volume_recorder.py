@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Final
 
+from cloudless.aio.clock import Clock
 from cloudless.api.v1 import session_pb2
 from cloudless.api.v1.convert import from_proto
-from cloudless.clock import Clock
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import ReportVolumes
 from cloudless.coordinator.core.state import State

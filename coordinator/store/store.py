@@ -29,7 +29,7 @@ import structlog
 from opentelemetry import trace
 from prometheus_client import Gauge
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.config import StoreConfig
 from cloudless.coordinator.core.commands import NoOp
 from cloudless.coordinator.core.dedup_horizon import Reached

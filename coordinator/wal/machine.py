@@ -15,7 +15,7 @@ from cloudless.coordinator.core.disk_table import DiskTable
 from cloudless.coordinator.core.outcome import ApplyResult, Change
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine, registry, snapshot
-from cloudless.core.audit import AuditRecord
+from cloudless.core.access.audit import AuditRecord
 from cloudless.core.model import Event
 
 S = TypeVar("S")

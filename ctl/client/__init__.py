@@ -3,7 +3,7 @@
 May import: `terminal`.
 """
 
-from cloudless.deferred_imports import deferred
+from cloudless.host.deferred_imports import deferred
 
 # Most commands use only the blocking API of gRPC, and its asyncio API takes a tenth of their time to import.
 with deferred("asyncio", "grpc.aio"):

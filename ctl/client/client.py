@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from cloudless.client._retries import deadline as deadline
-from cloudless.client._transport import Transport
+from cloudless.client._calls.retries import deadline as deadline
+from cloudless.client._calls.transport import Transport
 from cloudless.ctl.terminal import signals
 from cloudless.errors import CloudlessError
 

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from cloudless import kinds
 from cloudless.api.v1 import control_pb2
+from cloudless.config import kinds
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import positive_duration_ms, usage
 from cloudless.ctl.cli import options

@@ -12,7 +12,7 @@ import typer
 from cloudless.api.v1 import control_pb2
 from cloudless.client._manifests import workload_batches
 from cloudless.compose_settings import ComposeSettings
-from cloudless.core.labels import COMPOSE_SERVICE
+from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage

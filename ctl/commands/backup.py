@@ -7,9 +7,9 @@ from typing import Annotated, Any
 
 import typer
 
-from cloudless import backup as file
-from cloudless import recovery
 from cloudless.api.v1 import control_pb2
+from cloudless.backups import file_format as file
+from cloudless.backups import recovery
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command

@@ -11,7 +11,7 @@ from typing import Annotated, Any, Literal
 
 import typer
 
-from cloudless import kinds
+from cloudless.config import kinds
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
@@ -101,7 +101,7 @@ def set_namespace(app: App, *, name: Annotated[str, typer.Argument(metavar="NAME
     \b
     cloudlessctl config set-namespace shop
     """
-    from cloudless.core.validation import validate_name
+    from cloudless.core.rules.validation import validate_name
 
     for violation in validate_name(name, "namespace"):
         raise InvalidArgument(violation.message, remedy=violation.remedy)

@@ -93,7 +93,8 @@ def _versions(app: App, resource: Resource, document: Document) -> tuple[dict[st
 def _workload(document: Manifest, stored: Any | None) -> Manifest:
     """The workload with its defaults. A stored workload keeps the defaults that it was created with."""
     from cloudless.api.v1.convert import from_proto
-    from cloudless.core import defaults, stored_defaults
+    from cloudless.core import stored_defaults
+    from cloudless.core.rules import defaults
     from cloudless.core.spec import Metadata, WorkloadSpec
 
     metadata, spec = defaults.apply(document.metadata, document.spec)

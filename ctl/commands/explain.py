@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from cloudless.core import defaults, quantity
+from cloudless.core.rules import defaults
 from cloudless.core.spec import (
     AntiAffinity,
     Container,
@@ -22,6 +22,7 @@ from cloudless.core.spec import (
     SpreadConstraint,
     Toleration,
 )
+from cloudless.core.syntax import quantity
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli.tree import command

@@ -8,8 +8,8 @@ from typing import Annotated
 
 import typer
 
-from cloudless import backup as file
-from cloudless.core.quantity import format_bytes
+from cloudless.backups import file_format as file
+from cloudless.core.syntax.quantity import format_bytes
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
@@ -54,8 +54,8 @@ def fetch_backup(
     cloudlessctl cluster fetch-backup s3://backups/home --endpoint https://s3.example --credentials-file s3.env
     cloudlessctl cluster fetch-backup s3://backups last.backup --endpoint https://s3.example --credentials-file s3.env
     """
-    from cloudless import remote_backup
-    from cloudless.s3_endpoint import S3Directory
+    from cloudless.backups import remote as remote_backup
+    from cloudless.s3.endpoint import S3Directory
 
     formats.check_data(format)
     bucket, _, prefix = source.removeprefix("s3://").partition("/")

@@ -195,7 +195,7 @@ def lister(what: str) -> Command:
 
 def _check_query(resource: Resource, query: Query) -> None:
     if query.selector:
-        from cloudless.core import selectors
+        from cloudless.core.syntax import selectors
 
         selectors.parse(query.selector)
         if not resource.has_labels:

@@ -16,7 +16,7 @@ from cloudless.ctl.commands.token import Labels, Region, Zone, make
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.terminal import terminal
-from cloudless.join_line import line_for
+from cloudless.identity.join_line import line_for
 
 _BORDER_MODULES: Final = 2  # the standard asks for 4; readers manage with less, and terminals are small
 
@@ -53,7 +53,7 @@ def join(
     """
     if format not in ("table", "json", "yaml"):
         raise usage(f"-o: unknown format {format!r}", "use table, json or yaml")
-    from cloudless.core.validation import validate_name
+    from cloudless.core.rules.validation import validate_name
 
     for violation in validate_name(node, "node") if node else ():
         raise usage(violation.message, violation.remedy)

@@ -58,10 +58,10 @@ def run(
         return
 
     from cloudless.api.v1 import run_pb2
-    from cloudless.core.workflow import json_values
     from cloudless.ctl.output import formats
     from cloudless.ctl.resources.run import calls, values
     from cloudless.ctl.resources.run import wait as waiting
+    from cloudless.workflow.engine.values import json_values
 
     formats.check(format)
     timeout_ms = run_options.timeout_ms(timeout, wait=wait)

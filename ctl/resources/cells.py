@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from cloudless.core import quantity
+from cloudless.core.syntax import quantity
 
 
 def labels(pairs: Any) -> str:

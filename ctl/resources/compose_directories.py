@@ -67,7 +67,7 @@ def _project_files(environment: Mapping[str, str], home: Path) -> list[Path]:
     main, dotenv = _first(home, DEFAULT_NAMES), _start(home / ".env")
     variables = dict(environment) if main else {}
     if b"COMPOSE_FILE" in dotenv:
-        from cloudless.manifest.foreign.compose_dotenv import DotenvError, parse_dotenv
+        from cloudless.manifest.foreign.compose.files.dotenv import DotenvError, parse_dotenv
 
         with suppress(DotenvError):  # the parser reports it
             variables = {name: value for name, (value, _) in parse_dotenv(dotenv, environment.get).items()} | variables

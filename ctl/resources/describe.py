@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from cloudless.core import quantity
+from cloudless.core.syntax import quantity
 from cloudless.ctl.output import table
 from cloudless.ctl.resources.cells import rough_bytes, rough_cpu
 

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
-from cloudless import interrupts
+from cloudless.aio import interrupts
 
 GRACE_S: Final = 1.5
 # `timeout` sends its signal twice, to the program and to its group, and so do others: that is one.

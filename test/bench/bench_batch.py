@@ -34,7 +34,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.workloads.core.scheduler.table import Usages, table_of
 from cloudless.core.replacing import replace
-from cloudless.core.validation import REPLICAS_MAX
+from cloudless.core.rules.validation import REPLICAS_MAX
 
 OUT = Path(__file__).parents[2] / "build" / "bench" / "batch.json"
 NODES = 5_000

@@ -28,8 +28,8 @@ from typing import Any
 import grpc
 
 from cloudless import contexts
+from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import control_pb2
-from cloudless.clock import SystemClock
 from cloudless.coordinator.etcd.api import rpc_pb2, rpc_pb2_grpc
 from cloudless.ctl.client.client import Client
 from cloudless.dev.fabric import LocalFabric

@@ -43,12 +43,12 @@ import structlog
 import uvloop
 
 from cloudless import contexts
+from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import control_pb2
-from cloudless.clock import SystemClock
 from cloudless.coordinator.core.commands import PutWorkload
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
-from cloudless.core import defaults
+from cloudless.core.rules import defaults
 from cloudless.core.spec import Container, Metadata, WorkloadSpec
 from cloudless.dev.bench import bind, cpu_s, start_coordinator
 from cloudless.dev.fabric import LocalFabric

@@ -23,8 +23,8 @@ import structlog
 
 from cloudless.agent.overlay import fastpath
 from cloudless.agent.overlay.mesh import Mesh
+from cloudless.aio.datagrams import UdpSocket
 from cloudless.core.overlay.routing import Peer
-from cloudless.datagrams import UdpSocket
 from cloudless.dev.bench import Report, cpu_s, sample
 from cloudless.identity.csr import read_certificate
 from cloudless.testing.fastpath import device_pair

@@ -31,7 +31,7 @@ sys.path.insert(0, str(Path(__file__).parent))
 
 from bench_scheduler import TYPICAL, fabric, record_of
 
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.config import SchedulerConfig
 from cloudless.coordinator.controllers.workloads import workload_loop
 from cloudless.coordinator.core.commands import PutWorkload, ScaleWorkload
@@ -40,9 +40,9 @@ from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal import gc_tuning
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.coordinator.workloads.core.scheduler.table import Usages
-from cloudless.core import defaults
 from cloudless.core.model import NodeUsage
 from cloudless.core.replacing import replace
+from cloudless.core.rules import defaults
 
 OUT = Path(__file__).parents[2] / "build" / "bench" / "placement.json"
 RUNS = 200

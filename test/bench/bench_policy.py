@@ -9,7 +9,6 @@ from __future__ import annotations
 import time
 
 from cloudless.coordinator.access.core.policy.evaluation import PolicySet
-from cloudless.core import defaults
 from cloudless.core.policy import (
     CapabilityCondition,
     HostNamespaceCondition,
@@ -29,6 +28,7 @@ from cloudless.core.policy import (
     VolumeCondition,
 )
 from cloudless.core.replacing import replace
+from cloudless.core.rules import defaults
 from cloudless.core.spec import (
     Capabilities,
     Container,

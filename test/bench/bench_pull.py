@@ -15,7 +15,7 @@ from pathlib import Path
 import structlog
 
 from cloudless.agent.runtime.containerd import ContainerdRuntime
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.config import RegistriesConfig
 from cloudless.dev import containerd
 from cloudless.dev.bench import Report, sample

@@ -20,7 +20,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.identity.ca import CertificateAuthority
 from cloudless.testing.fixtures.etcd import free_ports, running_etcd
 from cloudless.testing.load.etcd import etcd_commits, etcd_leader

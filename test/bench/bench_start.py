@@ -17,7 +17,7 @@ import structlog
 
 from cloudless.agent.runtime.containerd import ContainerdRuntime
 from cloudless.agent.runtime_api import Sandbox
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container, ResourceAmounts, Resources, WorkloadSpec
 from cloudless.dev import containerd
 from cloudless.dev.bench import Report, sample

@@ -22,7 +22,7 @@ from pathlib import Path
 import structlog
 import uvloop
 
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.config import StoreConfig
 from cloudless.coordinator.core.commands import PutUser
 from cloudless.coordinator.core.state import State

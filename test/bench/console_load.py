@@ -27,7 +27,6 @@ from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.coordinator.workloads.core.records.resources import fragment_of
 from cloudless.coordinator.workloads.core.replica_deletion import deletion_plan
-from cloudless.core import defaults
 from cloudless.core.model import (
     CandidateScore,
     ContainerStatus,
@@ -38,6 +37,7 @@ from cloudless.core.model import (
     ReplicaStatus,
     ScoreTerm,
 )
+from cloudless.core.rules import defaults
 from cloudless.testing.coordinator import TRUST_DOMAIN, running_coordinator
 from cloudless.testing.fakes.fabric_model import START_MS, service
 

@@ -133,8 +133,8 @@ async def node(name: str, folder: Path, mtu: int, *, fast: bool) -> None:
     """`folder/mesh.json` has the address, subnet and port of each node; credentials are in `folder/NAME`."""
     from cloudless.agent.overlay.device import Tun
     from cloudless.agent.overlay.mesh import BATCH, FastPath, Mesh
+    from cloudless.aio.datagrams import UdpSocket
     from cloudless.core.overlay.routing import Peer
-    from cloudless.datagrams import UdpSocket
     from cloudless.identity import credentials
     from cloudless.identity.csr import read_certificate
 

@@ -20,7 +20,7 @@ from typing import Any
 import structlog
 import uvloop
 
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.config import StoreConfig
 from cloudless.coordinator.raft.engine import RaftOptions, open_raft
 from cloudless.coordinator.raft.network.transport import TlsTransport

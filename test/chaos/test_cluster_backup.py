@@ -16,9 +16,9 @@ from pathlib import Path
 
 import pytest
 
-from cloudless import backup
 from cloudless.api.v1 import control_pb2
-from cloudless.backup import BackupInfo
+from cloudless.backups import file_format as backup
+from cloudless.backups.file_format import BackupInfo
 from cloudless.coordinator.backup.restore import REVISION_GAP
 from cloudless.coordinator.fsm import snapshot as states
 from cloudless.coordinator.wal.inspect import Inspector

@@ -8,7 +8,7 @@ import dataclasses
 import os
 
 from cloudless.agent.runtime.containerd import ContainerdRuntime
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container
 from cloudless.dev import containerd
 from cloudless.testing import runtime_provider as programs

@@ -3,7 +3,7 @@
 import asyncio
 
 from cloudless.agent.runtime_api import ExecRequest
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container
 from cloudless.errors import InvalidArgument
 from cloudless.testing import runtime_provider as programs

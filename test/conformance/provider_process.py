@@ -9,7 +9,7 @@ from pathlib import Path
 from cloudless.agent.runtime.process import findings
 from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container
 from cloudless.testing import runtime_provider as programs
 

@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
-from cloudless.core.workflow.graph import Language
 from cloudless.testing.expressions import DATA, FEEL, evaluated, generate
 from cloudless.testing.missing import missing
+from cloudless.workflow.engine.graph import Language
 
 ROOT = Path(__file__).parents[2]
 COUNT = 1500

@@ -11,7 +11,7 @@ import pytest
 
 from cloudless import contexts
 from cloudless.client import Client
-from cloudless.core.bucket_access import GATEWAY_LABEL
+from cloudless.core.storage.bucket_access import GATEWAY_LABEL
 from cloudless.dev.fabric import AgentPlan
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.layered_image import Member, directory, symlink, write_image

@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import astuple, replace
 
-from cloudless.core.audit import CHECKPOINT_CONTEXT, AuditCheckpoint, AuditRecord, chain_hash
+from cloudless.core.access.audit import CHECKPOINT_CONTEXT, AuditCheckpoint, AuditRecord, chain_hash
 from cloudless.ctl.commands.audit import export_file
 from cloudless.ctl.commands.audit.verification import verify
 from cloudless.errors import InvalidArgument

@@ -9,13 +9,13 @@ import re
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from cloudless.core.workflow import graph
-from cloudless.core.workflow.run import Status
 from cloudless.errors import CloudlessError
 from cloudless.manifest import Source, parse
 from cloudless.resources.workflow.compiler import compile_workflow
 from cloudless.testing import bpmn
 from cloudless.testing.workflows import Runs
+from cloudless.workflow.engine import graph
+from cloudless.workflow.engine.run import Status
 
 SETTINGS = settings(max_examples=300, deadline=None, suppress_health_check=list(HealthCheck))
 TAGS = """task userTask receiveTask sendTask scriptTask businessRuleTask callActivity subProcess startEvent endEvent

@@ -8,12 +8,13 @@ from typing import Any
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from cloudless.core.expressions.cel.functions import ARITIES
-from cloudless.core.expressions.context import ExpressionError
-from cloudless.core.expressions.feel.functions import NAMES
-from cloudless.core.workflow import json_values, schemas, timers
-from cloudless.core.workflow.graph import Language, Timer
 from cloudless.testing.expressions import CEL, FEEL, evaluated, generate
+from cloudless.workflow.engine import timers
+from cloudless.workflow.engine.graph import Language, Timer
+from cloudless.workflow.engine.values import json_values, schemas
+from cloudless.workflow.expressions.cel.functions import ARITIES
+from cloudless.workflow.expressions.context import ExpressionError
+from cloudless.workflow.expressions.feel.functions import NAMES
 
 SETTINGS = settings(max_examples=150, deadline=None, suppress_health_check=list(HealthCheck))
 EDITS = st.lists(

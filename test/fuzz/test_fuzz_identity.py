@@ -11,7 +11,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from cloudless import contexts
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.core.model import JoinToken
 from cloudless.errors import CloudlessError
 from cloudless.identity import credentials, spiffe

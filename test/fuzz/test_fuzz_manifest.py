@@ -9,7 +9,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from cloudless.api.v1 import convert, spec_pb2
-from cloudless.core import defaults, validation
+from cloudless.core.rules import defaults, validation
 from cloudless.manifest import Source, parse
 from cloudless.manifest.encode import manifest, to_yaml
 from cloudless.testing.strategies import workloads

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from cloudless.agent.owner import terms_file
 from cloudless.config import OwnerConfig, OwnerTermsConfig, leaves
-from cloudless.core import hours
+from cloudless.core.syntax import hours
 from cloudless.errors import InvalidArgument
 
 pytestmark = pytest.mark.timeout(60)

@@ -12,8 +12,8 @@ from cloudless.coordinator.access.core.policy import cel
 from cloudless.coordinator.access.core.policy.evaluation import PolicySet
 from cloudless.coordinator.access.core.policy.rules import policy_violations
 from cloudless.coordinator.access.core.policy.view import view_of
-from cloudless.core import defaults
 from cloudless.core.policy import Policy, PolicySpec
+from cloudless.core.rules import defaults
 from cloudless.core.spec import Container, EnvVar, Metadata, WorkloadSpec
 from cloudless.manifest import Source, parse
 from cloudless.testing.strategies import instances, workloads

@@ -12,8 +12,8 @@ from cloudless.agent.images.peers import Neighbours
 from cloudless.agent.images.progress import Progress
 from cloudless.agent.images.selection import candidates
 from cloudless.api.v1 import session_pb2 as pb
-from cloudless.core import registry_credentials as credentials
-from cloudless.core.image_rules import is_image_reference
+from cloudless.core.rules.image import is_image_reference
+from cloudless.core.syntax import registry_credentials as credentials
 from cloudless.errors import FailedPrecondition, InvalidArgument, Unavailable
 from cloudless.testing import simloop
 

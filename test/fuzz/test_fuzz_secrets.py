@@ -9,10 +9,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cloudless.coordinator.access.secrets.encryption import Envelope
-from cloudless.core import registry_credentials as registries
+from cloudless.core.rules.secret import validate_secret
 from cloudless.core.secret import REGISTRY, SealedData, Secret, SecretRecord
-from cloudless.core.secret_rules import validate_secret
 from cloudless.core.spec import Metadata
+from cloudless.core.syntax import registry_credentials as registries
 from cloudless.errors import Corrupt
 from cloudless.manifest import Source, parse
 

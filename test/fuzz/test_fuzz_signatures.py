@@ -18,7 +18,7 @@ from cloudless.agent.images.simplesigning import (
     parse_payload,
     why_not,
 )
-from cloudless.core.signatures import BadKey, public_key
+from cloudless.core.access.signatures import BadKey, public_key
 from cloudless.testing.signing import ImageSigner, payload
 
 FUZZ = settings(max_examples=150, deadline=None, suppress_health_check=[HealthCheck.too_slow])

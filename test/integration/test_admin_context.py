@@ -9,8 +9,8 @@ from asyncio.subprocess import PIPE
 from pathlib import Path
 
 from cloudless import admin_context, contexts
+from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
-from cloudless.clock import SystemClock
 from cloudless.coordinator.cluster import join
 from cloudless.core.model import Role
 from cloudless.testing.addresses import free_port

@@ -16,7 +16,7 @@ from cloudless.agent.identity import enrollment
 from cloudless.agent.identity.renewal import Reentry
 from cloudless.agent.main import Agent
 from cloudless.agent.session.transport import Connection
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.config import AgentConfig, MetricsConfig, RuntimeConfig
 from cloudless.core.model import NodeState
 from cloudless.errors import FailedPrecondition, PermissionDenied, Unauthenticated, Unavailable

@@ -4,9 +4,9 @@ import asyncio
 
 from cloudless.api.v1 import types_pb2
 from cloudless.coordinator.core.commands import PutWorkload, RemoveNode
-from cloudless.core import defaults
 from cloudless.core.model import NodeState
 from cloudless.core.policy import Admission, Policy
+from cloudless.core.rules import defaults
 from cloudless.core.spec import Container, Disruption, Metadata, WorkloadSpec
 from cloudless.testing.coordinator import running_coordinator
 from cloudless.testing.load.agents import LoadAgent

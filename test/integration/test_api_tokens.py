@@ -12,8 +12,8 @@ from typing import Any
 import grpc
 import pytest
 
+from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import auth_pb2, auth_pb2_grpc, control_pb2, control_pb2_grpc
-from cloudless.clock import SystemClock
 from cloudless.coordinator.rpc import probation
 from cloudless.coordinator.rpc.interceptors import failure_limit
 from cloudless.core.model import Role

@@ -14,14 +14,14 @@ from typing import Any
 
 import pytest
 
+from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import audit_pb2, audit_pb2_grpc, control_pb2, control_pb2_grpc, secret_pb2, secret_pb2_grpc
-from cloudless.clock import SystemClock
 from cloudless.coordinator import assembly
 from cloudless.coordinator.access.audit import aggregation, recorder
 from cloudless.coordinator.access.core.audit import RecordAudit
 from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.coordinator.wal.machine import FabricMachine
-from cloudless.core.audit import AuditRecord
+from cloudless.core.access.audit import AuditRecord
 from cloudless.core.model import Role
 from cloudless.core.secret import OPAQUE
 from cloudless.errors import CloudlessError, DiskFull

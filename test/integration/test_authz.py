@@ -14,6 +14,7 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection_pb2
 from prometheus_client import REGISTRY
 
+from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import (
     control_pb2,
     control_pb2_grpc,
@@ -22,7 +23,6 @@ from cloudless.api.v1 import (
     session_pb2,
     session_pb2_grpc,
 )
-from cloudless.clock import SystemClock
 from cloudless.coordinator.rpc.call import ANONYMOUS
 from cloudless.coordinator.rpc.interceptors import authorization
 from cloudless.coordinator.rpc.registry import METHODS, OPEN_METHODS

@@ -5,8 +5,8 @@ from __future__ import annotations
 import io
 from pathlib import Path
 
-from cloudless import backup
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
+from cloudless.backups import file_format as backup
 from cloudless.testing.coordinator import running_coordinator
 
 

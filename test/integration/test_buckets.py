@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.core.bucket_access import GATEWAY_LABEL
+from cloudless.core.storage.bucket_access import GATEWAY_LABEL
 from cloudless.dev.fabric import AgentPlan
 from cloudless.dev.image import BUSYBOX, build_image
 from cloudless.testing.ctl import items

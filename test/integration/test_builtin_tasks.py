@@ -24,14 +24,14 @@ from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.workflows.builtin import controller, tasks
 from cloudless.coordinator.workflows.core.records import LiveRun
 from cloudless.core.model import DeviceInfo, Feature, NodeState, RuntimeInfo
+from cloudless.core.rules.validation import validate_spec
 from cloudless.core.spec import ResourceAmounts
-from cloudless.core.validation import validate_spec
-from cloudless.core.workflow import builtin
 from cloudless.errors import CloudlessError
 from cloudless.identity.credentials import Credentials
 from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator
 from cloudless.testing.web_server import Reply, WebServer, web_server
 from cloudless.testing.workflow_api import workflow_api
+from cloudless.workflow.engine import builtin
 
 MOCK_STEP = {"name": "ask", "ai": {"provider": "mock", "prompt": "hello"}}
 WORKER = ("default", builtin.NAME)

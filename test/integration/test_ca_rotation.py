@@ -10,9 +10,9 @@ from contextlib import contextmanager
 import pytest
 
 from cloudless import contexts
+from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import control_pb2
-from cloudless.client._transport import Transport
-from cloudless.clock import SystemClock
+from cloudless.client._calls.transport import Transport
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.identity import credentials as stored
 from cloudless.testing.fabric import running_fabric

@@ -11,11 +11,12 @@ from typing import Any
 import grpc
 import pytest
 
-from cloudless import backup, contexts
+from cloudless import contexts
+from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import authority_pb2 as pb
 from cloudless.api.v1 import authority_pb2_grpc, control_pb2, control_pb2_grpc
-from cloudless.client._async_transport import AsyncTransport, OpenStream
-from cloudless.clock import SystemClock
+from cloudless.backups import file_format as backup
+from cloudless.client._calls.async_transport import AsyncTransport, OpenStream
 from cloudless.coordinator.backup.create import Backups
 from cloudless.coordinator.cluster import ca_rotation
 from cloudless.coordinator.cluster.join import read_identity

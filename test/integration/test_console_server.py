@@ -9,8 +9,9 @@ import threading
 import aiohttp
 import pytest
 
-from cloudless import contexts, work_pool
-from cloudless.clock import SystemClock
+from cloudless import contexts
+from cloudless.aio import work_pool
+from cloudless.aio.clock import SystemClock
 from cloudless.console import local, manifests, streams
 from cloudless.core.model import Role
 from cloudless.identity.tls import MutualTls

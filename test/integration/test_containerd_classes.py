@@ -16,7 +16,7 @@ import pytest
 
 from cloudless.agent.runtime.containerd import ContainerdRuntime
 from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container, SecurityContext, WorkloadSpec
 from cloudless.errors import CloudlessError
 from cloudless.testing.fabric import require_containerd

@@ -13,7 +13,7 @@ import pytest_asyncio
 
 from cloudless.agent.runtime.containerd import ContainerdRuntime
 from cloudless.agent.runtime_api import ContainerState, Sandbox
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.dev.image import build_image, build_web_image
 from cloudless.errors import Corrupt, FailedPrecondition, InvalidArgument

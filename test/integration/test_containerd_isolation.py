@@ -13,8 +13,8 @@ import pytest_asyncio
 from cloudless.agent.copier import Plan
 from cloudless.agent.runtime.containerd import ContainerdRuntime
 from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
+from cloudless.aio.clock import SystemClock
 from cloudless.archive.tarstream import END, Entry, Kind, header, padding
-from cloudless.clock import SystemClock
 from cloudless.core.spec import (
     Capabilities,
     Container,

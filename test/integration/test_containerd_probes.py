@@ -12,7 +12,7 @@ import pytest_asyncio
 from cloudless.agent.runtime.containerd import ContainerdRuntime
 from cloudless.agent.runtime_api import ExecRequest, Sandbox
 from cloudless.agent.supervisor.probes import NetworkProber
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.core.model import Assignment
 from cloudless.core.spec import Container, ExecProbe, Probe, WorkloadSpec
 from cloudless.errors import FailedPrecondition, Internal

@@ -19,7 +19,7 @@ from cloudless.agent.runtime.containerd.api import leases_pb2, snapshots_pb2
 from cloudless.agent.runtime.containerd.execs import ContainerdExec
 from cloudless.agent.runtime.containerd.tasks import Tasks
 from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container, ContainerPort, EnvVar, Protocol, SecurityContext, WorkloadSpec
 from cloudless.dev import mounts
 from cloudless.errors import DeadlineExceeded, FailedPrecondition, NotFound, Unavailable

@@ -15,7 +15,7 @@ from cloudless.agent.runtime.containerd import ContainerdRuntime
 from cloudless.agent.runtime.containerd.oci import classes
 from cloudless.agent.runtime.containerd.volumes.storage import Storage
 from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import (
     ConfigVolume,
     Container,

@@ -33,7 +33,7 @@ class Clock:
     """Real but for an offset, so that certificates and TLS agree and tokens can be made to expire."""
 
     def __init__(self) -> None:
-        from cloudless.clock import SystemClock
+        from cloudless.aio.clock import SystemClock
 
         self._real = SystemClock()
         self.offset_ms = 0

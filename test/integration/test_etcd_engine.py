@@ -10,7 +10,7 @@ import subprocess
 import pytest
 from prometheus_client import REGISTRY
 
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.config import EtcdConfig, StoreConfig
 from cloudless.coordinator.core.commands import PutUser
 from cloudless.coordinator.etcd.client import EtcdClient

@@ -8,7 +8,7 @@ import itertools
 
 import pytest
 
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.config import EtcdConfig, StoreConfig
 from cloudless.coordinator.core.commands import PutUser
 from cloudless.coordinator.etcd import compaction

@@ -7,7 +7,7 @@ import shutil
 
 import pytest
 
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.config import EtcdConfig, StoreConfig
 from cloudless.coordinator.etcd.consistency_check import REVISION_GAP, Fabric
 from cloudless.coordinator.etcd.engine import open_etcd

@@ -7,7 +7,7 @@ import grpc
 import grpc.aio
 import pytest
 
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.config import EtcdConfig, StoreConfig
 from cloudless.coordinator.core.commands import PutUser
 from cloudless.coordinator.etcd.api import rpc_pb2_grpc

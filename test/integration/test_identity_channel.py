@@ -13,7 +13,7 @@ import grpc.aio
 import pytest
 from google.protobuf.empty_pb2 import Empty
 
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.errors import NotFound, PermissionDenied, Unauthenticated, Unavailable
 from cloudless.identity import channel as module
 from cloudless.identity.channel import (

@@ -8,8 +8,8 @@ import grpc
 import grpc.aio
 import pytest
 
+from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
-from cloudless.clock import SystemClock
 from cloudless.core.model import JoinToken
 from cloudless.errors import InvalidArgument, TokenRefused, Unauthenticated, Unavailable
 from cloudless.identity import channel

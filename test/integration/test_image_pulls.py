@@ -10,7 +10,7 @@ import pytest_asyncio
 from cloudless.agent.images import registry as client
 from cloudless.agent.runtime.containerd import ContainerdRuntime
 from cloudless.agent.runtime_api import ContainerState, Sandbox
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.config import RegistriesConfig
 from cloudless.core.model import SignatureDemand
 from cloudless.core.spec import Container, ImagePullPolicy, WorkloadSpec

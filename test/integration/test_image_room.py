@@ -10,7 +10,7 @@ import pytest
 import pytest_asyncio
 
 from cloudless.agent.runtime.containerd import ContainerdRuntime, client
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.config import RegistriesConfig
 from cloudless.errors import CloudlessError
 from cloudless.testing.fabric import require_containerd

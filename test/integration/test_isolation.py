@@ -21,7 +21,7 @@ import pytest
 from cloudless.agent.runtime.containerd import ContainerdRuntime, host
 from cloudless.agent.runtime.containerd.volumes import storage
 from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import (
     Container,
     EnvVar,

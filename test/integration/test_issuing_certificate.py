@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.coordinator.cluster import ca_renewal
 from cloudless.identity import renewal
 from cloudless.identity.ca import ISSUING_TTL_MS, CertificateAuthority

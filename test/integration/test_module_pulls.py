@@ -13,7 +13,7 @@ from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.router import RouterRuntime
 from cloudless.agent.runtime.wasm.runtime import WasmRuntime
 from cloudless.agent.runtime_api import ContainerState, Sandbox
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.config import RegistriesConfig
 from cloudless.core.model import SignatureDemand
 from cloudless.core.spec import Container, ImagePullPolicy, WorkloadSpec

@@ -13,7 +13,7 @@ from cloudless.agent.runtime.containerd.volumes.storage import why_no_limits
 from cloudless.agent.runtime.process.state import ReplicaFolder
 from cloudless.agent.runtime.wasm.modules import MAGIC, Modules
 from cloudless.agent.runtime_api import Sandbox
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.coordinator.wal.files import OsFilesystem
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.record import LogEntry

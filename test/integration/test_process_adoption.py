@@ -17,7 +17,7 @@ from cloudless.agent import purge
 from cloudless.agent.runtime.process import records, state
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
 from cloudless.agent.runtime_api import ContainerState, Sandbox
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.config import AgentConfig, RuntimeConfig
 from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.errors import Unavailable
@@ -30,7 +30,7 @@ import asyncio, structlog, sys
 from pathlib import Path
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container, WorkloadSpec
 
 structlog.configure(logger_factory=structlog.PrintLoggerFactory(sys.stderr))
@@ -272,7 +272,7 @@ import asyncio, json, os, structlog, sys, tempfile, pathlib, concurrent.futures.
 import cloudless.agent.runtime.process.runtime as module
 from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
 from cloudless.agent.device import System
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container, WorkloadSpec
 
 structlog.configure(logger_factory=structlog.PrintLoggerFactory(sys.stderr))

@@ -13,7 +13,7 @@ import pytest_asyncio
 from cloudless.agent.runtime.process import records, state
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
 from cloudless.agent.runtime_api import ContainerState, Sandbox
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.errors import Unavailable
 

@@ -15,7 +15,7 @@ from cloudless.agent.runtime.process import exec as process_exec
 from cloudless.agent.runtime.process import processes, records, state
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
 from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container, ResourceAmounts, Resources, WorkloadSpec
 
 MIB = 2**20

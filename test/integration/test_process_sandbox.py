@@ -16,7 +16,7 @@ from cloudless.agent.runtime.process import findings, state
 from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
 from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import (
     Capabilities,
     Container,

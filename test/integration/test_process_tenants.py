@@ -11,7 +11,7 @@ from cloudless.agent.runtime import ids
 from cloudless.agent.runtime.process import confine, landlock, records, state, users
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
 from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container, SecurityContext, WorkloadSpec
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="users of their own need root")

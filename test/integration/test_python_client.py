@@ -20,7 +20,10 @@ import pytest
 
 from cloudless import contexts
 from cloudless.api.v1 import auth_pb2, control_pb2, secret_pb2, types_pb2
-from cloudless.client import AsyncClient, AsyncStream, Client, _resuming, _retries, _routing
+from cloudless.client import AsyncClient, AsyncStream, Client
+from cloudless.client._calls import resuming as _resuming
+from cloudless.client._calls import retries as _retries
+from cloudless.client._calls import routing as _routing
 from cloudless.core.model import Workload
 from cloudless.core.spec import Container, Metadata, WorkloadSpec
 from cloudless.dev.fabric import AgentPlan, LocalFabric

@@ -11,15 +11,15 @@ import psutil
 import pytest
 import uvloop
 
-from cloudless import linux
+from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import raft_pb2 as pb
-from cloudless.clock import SystemClock
 from cloudless.coordinator.raft.core.messages import SnapshotChunk, TimeoutNow
 from cloudless.coordinator.raft.link import Forward
 from cloudless.coordinator.raft.network import wire
 from cloudless.coordinator.raft.network.frames import FrameConnection
 from cloudless.coordinator.raft.network.transport import TlsTransport, TransportTiming
 from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.host import linux
 from cloudless.identity.channel import ServerCertificate
 from cloudless.identity.spiffe import COORDINATOR, NODE, USER, server_name
 from cloudless.identity.tls import MutualTls

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
+from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import control_pb2, control_pb2_grpc
-from cloudless.clock import SystemClock
 from cloudless.coordinator.core import state
 from cloudless.coordinator.fsm import snapshot_builder
 from cloudless.testing.coordinator import RunningCoordinator, eventually, failure_of, running_coordinator

@@ -23,7 +23,7 @@ from cloudless.agent.runtime.containerd import ContainerdRuntime
 from cloudless.agent.state.journal import Journal
 from cloudless.agent.supervisor.probes import NetworkProber, Prober
 from cloudless.agent.supervisor.supervisor import Supervisor
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.core.model import Assignment, ReplicaPhase, ReplicaStatus
 from cloudless.core.spec import (
     Backoff,

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from cloudless import backup
 from cloudless.api.v1 import control_pb2, control_pb2_grpc, problem_pb2, problem_pb2_grpc
+from cloudless.backups import file_format as backup
 from cloudless.coordinator import assembly
 from cloudless.coordinator.fsm.snapshot import state_hash
 from cloudless.core.model import Role

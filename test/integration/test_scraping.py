@@ -5,7 +5,7 @@ import ssl
 
 import pytest
 
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.coordinator import bootstrap
 from cloudless.core.model import Role
 from cloudless.identity.spiffe import server_name

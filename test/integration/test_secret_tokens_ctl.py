@@ -14,9 +14,9 @@ import grpc
 import jwt
 
 from cloudless import contexts
+from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import secret_pb2 as pb
 from cloudless.api.v1.secret_pb2_grpc import SecretServiceStub
-from cloudless.clock import SystemClock
 from cloudless.identity.channel import CONSISTENCY_METADATA, REQUEST_ID_METADATA, error_from_rpc
 from cloudless.testing.coordinator import failure_of, running_coordinator, running_coordinators
 from cloudless.testing.ctl import in_thread

@@ -12,11 +12,11 @@ import grpc
 import pytest
 from structlog.testing import capture_logs
 
+from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import control_pb2, control_pb2_grpc, member_pb2, member_pb2_grpc, session_pb2, session_pb2_grpc
 from cloudless.api.v1.convert import to_proto
 from cloudless.api.v1.types_pb2 import DeviceInfo as DeviceMessage
 from cloudless.api.v1.types_pb2 import NodeUsage
-from cloudless.clock import SystemClock
 from cloudless.core.model import DeviceInfo, NodeState, RuntimeInfo
 from cloudless.core.spec import ResourceAmounts
 from cloudless.ctl.client.client import Client

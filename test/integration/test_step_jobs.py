@@ -11,7 +11,7 @@ import wasmtime
 from cloudless import contexts
 from cloudless.api.v1 import step_job_pb2
 from cloudless.client import Client
-from cloudless.core.bucket_access import GATEWAY_LABEL
+from cloudless.core.storage.bucket_access import GATEWAY_LABEL
 from cloudless.dev.fabric import AgentPlan
 from cloudless.dev.image import build_image
 from cloudless.errors import CloudlessError

@@ -14,7 +14,7 @@ from cloudless.agent.runtime.process.runtime import ProcessRuntime
 from cloudless.agent.runtime.router import RouterRuntime
 from cloudless.agent.runtime.wasm.runtime import WasmRuntime
 from cloudless.agent.runtime_api import ContainerState, ExecRequest, Sandbox
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container, EnvVar, ResourceAmounts, Resources, SecurityContext, WorkloadSpec
 from cloudless.errors import FailedPrecondition, InvalidArgument
 

@@ -17,9 +17,9 @@ from cloudless.coordinator.workflows.api.telemetry import Telemetry
 from cloudless.coordinator.workflows.runs import engine as engines
 from cloudless.coordinator.workflows.runs import tables
 from cloudless.core.model import Role, RoleBinding
-from cloudless.core.workflow import limits, masking
 from cloudless.testing.coordinator import eventually, running_coordinator
 from cloudless.testing.workflow_api import manifest, workflow_api
+from cloudless.workflow.engine import limits, masking
 
 CHAIN = """
     steps:

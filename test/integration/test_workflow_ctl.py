@@ -18,7 +18,6 @@ import pytest
 from cloudless import contexts
 from cloudless.api.v1 import run_pb2
 from cloudless.client import AsyncClient, AsyncWorker, BusinessError, Task, TaskError
-from cloudless.core.workflow.graph import Graph
 from cloudless.ctl import main
 from cloudless.ctl.app import COMPLETION_VARIABLE, App
 from cloudless.ctl.cli import options
@@ -29,6 +28,7 @@ from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator, running_coordinators
 from cloudless.testing.ctl import Outcome, in_thread
 from cloudless.testing.workflows import dag, task
+from cloudless.workflow.engine.graph import Graph
 
 HEAD = "apiVersion: cloudless.dev/v1\nkind: Workflow\nmetadata: {name: w}\nspec:\n"
 ORDER = """

@@ -13,7 +13,8 @@ from cloudless.api.v1 import by_field, convert, log_pb2, service_pb2, session_pb
 from cloudless.coordinator.core import commands, outcome
 from cloudless.coordinator.fsm import log_entry, snapshot
 from cloudless.coordinator.fsm.registry import COMMANDS, TABLES
-from cloudless.core import audit, model, service, spec
+from cloudless.core import model, service, spec
+from cloudless.core.access import audit
 from cloudless.findings import Finding
 from cloudless.testing.missing import missing
 from cloudless.testing.strategies import instances

@@ -7,7 +7,7 @@ import json
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from cloudless.core import defaults, validation
+from cloudless.core.rules import defaults, validation
 from cloudless.core.spec import Metadata, WorkloadSpec
 from cloudless.manifest import Source, parse
 from cloudless.manifest.encode import manifest, to_yaml

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from cloudless.agent.core import owner, pressure
 from cloudless.agent.core.pressure import RELEASE_MS, SETTLE_MS, Limits, Reading, State
-from cloudless.core import hours
+from cloudless.core.syntax import hours
 
 MIB = 2**20
 LIMITS = Limits(memory_bytes=100 * MIB)

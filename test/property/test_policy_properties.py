@@ -10,7 +10,6 @@ from hypothesis import strategies as st
 from cloudless.coordinator.access.core.policy import cel
 from cloudless.coordinator.access.core.policy.evaluation import PolicySet
 from cloudless.coordinator.access.core.policy.patterns import Patterns
-from cloudless.core import defaults
 from cloudless.core.policy import (
     CapabilityCondition,
     HostNamespaceCondition,
@@ -29,6 +28,7 @@ from cloudless.core.policy import (
     SourceCondition,
     VolumeCondition,
 )
+from cloudless.core.rules import defaults
 from cloudless.core.spec import Metadata
 from cloudless.testing.strategies import workloads
 

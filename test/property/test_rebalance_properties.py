@@ -11,7 +11,6 @@ from cloudless.coordinator.workloads.core.reconcile.rebalance import LOOK_EVERY_
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.scheduler import Weights
 from cloudless.coordinator.workloads.core.scheduler.rebalance import MARGIN, better_place
-from cloudless.core.annotation_rules import REBALANCE
 from cloudless.core.model import (
     DeviceClass,
     NodeReliability,
@@ -21,6 +20,7 @@ from cloudless.core.model import (
     ReplicaPhase,
     ReplicaStatus,
 )
+from cloudless.core.rules.annotation import REBALANCE
 from cloudless.core.spec import AntiAffinity, Metadata, Placement, SpreadConstraint
 from cloudless.testing.fakes.fabric_model import MIB, NAMESPACE, START_MS, Fabric, device, service
 

@@ -15,8 +15,8 @@ from cloudless.coordinator.workloads.core.reconcile.rebalance import STAYS_MS
 from cloudless.coordinator.workloads.core.reconcile.rollout import step_of, stepwise, weighed
 from cloudless.coordinator.workloads.core.reconcile.targets import bounds
 from cloudless.coordinator.workloads.core.records import rollouts
-from cloudless.core.annotation_rules import REBALANCE
 from cloudless.core.model import DeviceClass, NodeState, OwnerTerms, ReplicaPhase, RolloutAction, RolloutPhase
+from cloudless.core.rules.annotation import REBALANCE
 from cloudless.core.spec import (
     MANUAL,
     Canary,

@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.workloads.core.records.runs import is_unfinished
-from cloudless.core import cron
 from cloudless.core.model import NodeState, ReplicaPhase, RunPhase
 from cloudless.core.spec import ConcurrencyPolicy, Disruption, MissedRuns, ReconnectRule, Schedule
+from cloudless.core.syntax import cron
 from cloudless.testing.fakes.fabric_model import NAMESPACE, device
 from cloudless.testing.fakes.job_fabric import JobFabric, job
 

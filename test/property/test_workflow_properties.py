@@ -5,15 +5,15 @@ from contextlib import suppress
 
 import pytest
 
-from cloudless.core.workflow import events
-from cloudless.core.workflow import run as runs
-from cloudless.core.workflow.run import Failure, Role, Status
 from cloudless.errors import CloudlessError
 from cloudless.testing import bpmn
 from cloudless.testing.checkers.run_history import check_history
 from cloudless.testing.random_workflows import BUSINESS_ERROR, TECHNICAL_ERROR, compiled, random_spec
 from cloudless.testing.soak import repetitions
 from cloudless.testing.workflows import Runs
+from cloudless.workflow.engine import events
+from cloudless.workflow.engine import run as runs
+from cloudless.workflow.engine.run import Failure, Role, Status
 
 
 def any_event(rng, run):
@@ -58,7 +58,7 @@ def test_random_events_break_no_rule_and_no_run_gets_stuck(first, monkeypatch):
     for seed in range(first, repetitions(1000), 4):
         rng, world = random.Random(seed), Runs(settles=False)
         # With short turns, events arrive while a run is paused between any two stages.
-        monkeypatch.setattr("cloudless.core.workflow.limits.COST_PER_ADVANCE", rng.choice((1, 30, 20_000)))
+        monkeypatch.setattr("cloudless.workflow.engine.limits.COST_PER_ADVANCE", rng.choice((1, 30, 20_000)))
         world.publish("child", compiled(random_spec(rng, steps_max=3)))
         if first:
             world.publish("main", compiled(random_spec(rng, callees=["child"])))

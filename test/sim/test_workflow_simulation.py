@@ -6,14 +6,14 @@ import pytest
 
 from cloudless.coordinator.workflows.runs import committer, scheduler
 from cloudless.coordinator.workflows.runs.starts import StartRequest
-from cloudless.core.workflow import events, limits
-from cloudless.core.workflow.variables import timestamp
 from cloudless.errors import InvalidArgument
 from cloudless.resources.workflow import model as m
 from cloudless.testing.sim_workflow.fabric import NAMESPACE
 from cloudless.testing.sim_workflow.mutants import MUTANTS, hunt
 from cloudless.testing.sim_workflow.profile import Profile
 from cloudless.testing.sim_workflow.scenario import run_seed
+from cloudless.workflow.engine import events, limits
+from cloudless.workflow.engine.variables import timestamp
 
 CALM = Profile(faults=(), stalls=0.0, short_turns=True)
 

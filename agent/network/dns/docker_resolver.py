@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.network import namespaces, nft
-from cloudless.core.host_name_rules import DOCKER_RESOLVER
+from cloudless.core.rules.host_name import DOCKER_RESOLVER
 
 _TABLE: Final = "ip cloudless_resolver"
 

@@ -22,8 +22,8 @@ from cloudless.agent.runtime.containerd.pipes import FifoReader, FifoWriter
 from cloudless.agent.runtime.containerd.secret_env import Process, keep_in_memory
 from cloudless.agent.runtime.containerd.tasks import PROCESS_TYPE, start_failure
 from cloudless.agent.runtime_api import ExecRequest
+from cloudless.aio.waiting import outcome
 from cloudless.errors import CloudlessError, FailedPrecondition, Internal, NotFound, Unavailable
-from cloudless.waiting import outcome
 
 _RECONNECT_S = 0.5
 _ABANDON_S = 2.0

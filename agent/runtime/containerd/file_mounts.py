@@ -13,8 +13,8 @@ from cloudless.agent.runtime.containerd.volumes.storage import Storage
 from cloudless.agent.runtime.containerd.volumes.volume_files import Files, Parts
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.downward import ReplicaFacts
-from cloudless.core.file_rules import is_file_volume, path_parts
 from cloudless.core.references import secret_sources
+from cloudless.core.rules.file import is_file_volume, path_parts
 from cloudless.core.spec import Container, Volume, VolumeMount
 from cloudless.errors import FailedPrecondition
 

@@ -17,11 +17,11 @@ from cloudless.agent.runtime.containerd.oci import apparmor, cgroups, classes, i
 from cloudless.agent.runtime.containerd.oci.spec import APP_ARMOR_PROFILE, CONTROLLERS, Host
 from cloudless.agent.runtime.containerd.volumes import storage
 from cloudless.agent.volumes import filesystems
-from cloudless.core import volume_tasks
 from cloudless.core.model import Feature
-from cloudless.core.security_rules import USER_NAMESPACES_FEATURE, is_profile_name
-from cloudless.core.workflow import builtin
+from cloudless.core.rules.security import USER_NAMESPACES_FEATURE, is_profile_name
+from cloudless.core.storage import volume_tasks
 from cloudless.errors import FailedPrecondition
+from cloudless.workflow.engine import builtin
 
 # what our policy module makes of a container's process; MCS categories are added for each replica
 SELINUX_LABEL = "system_u:system_r:cloudless_container_t:s0"

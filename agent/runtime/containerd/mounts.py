@@ -20,11 +20,11 @@ from cloudless.agent.runtime.containerd.volumes.sub_paths import SubPaths
 from cloudless.agent.runtime.containerd.volumes.volume_files import Parts
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.agent.volumes import fs_group
-from cloudless.core import step_jobs
 from cloudless.core.downward import ReplicaFacts
-from cloudless.core.file_rules import is_file_volume, path_parts
+from cloudless.core.rules.file import is_file_volume, path_parts
 from cloudless.core.spec import Container, EphemeralVolume, all_containers
 from cloudless.errors import FailedPrecondition
+from cloudless.workflow import step_jobs
 
 log = structlog.get_logger(__name__)
 

@@ -17,7 +17,6 @@ from typing import Final
 
 import structlog
 
-from cloudless import linux
 from cloudless.agent.core.volumes import VOLUME_MISSING, VOLUME_UNAVAILABLE
 from cloudless.agent.runtime.containerd.api import snapshots_pb2
 from cloudless.agent.runtime.containerd.client import Client
@@ -30,6 +29,7 @@ from cloudless.agent.volumes import copy_from, filesystems, fs_group
 from cloudless.agent.volumes.store import NEW_ROOT_MODE, VolumeStore
 from cloudless.core.spec import Container, Volume, all_containers
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound
+from cloudless.host import linux
 
 log = structlog.get_logger(__name__)
 

@@ -30,7 +30,7 @@ from cloudless.agent.runtime.host_access import HostAccess
 from cloudless.agent.runtime.parent_cgroup import ParentCgroup
 from cloudless.agent.runtime.service_accounts import CONTAINER_PATH, ServiceAccounts
 from cloudless.agent.runtime_api import Sandbox
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.config import RuntimeConfig
 from cloudless.core.downward import NodeFacts, ReplicaFacts
 from cloudless.core.spec import Container

@@ -22,7 +22,7 @@ from cloudless.agent.runtime.containerd.sandbox.sandbox_names import hostname
 from cloudless.agent.runtime.containerd.tasks import Plan
 from cloudless.agent.runtime.containerd.volumes.image_volumes import Seed
 from cloudless.agent.runtime_api import Sandbox
-from cloudless.core import security_rules
+from cloudless.core.rules import security as security_rules
 from cloudless.core.spec import Container, SecurityContext, WorkloadSpec
 from cloudless.errors import FailedPrecondition
 

@@ -71,12 +71,11 @@ from cloudless.agent.runtime_api import (
     StepDirectory,
 )
 from cloudless.agent.volumes.store import VolumeStore
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.config import RegistriesConfig, RuntimeConfig
 from cloudless.core.downward import NodeFacts
 from cloudless.core.model import Feature, RuntimeInfo
 from cloudless.core.spec import Container, all_containers
-from cloudless.core.workflow import builtin
 from cloudless.errors import (
     CloudlessError,
     FailedPrecondition,
@@ -84,6 +83,7 @@ from cloudless.errors import (
     Unavailable,
 )
 from cloudless.observe import tracing
+from cloudless.workflow.engine import builtin
 
 log = structlog.get_logger(__name__)
 tracer = trace.get_tracer("cloudless.agent.runtime")

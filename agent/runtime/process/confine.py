@@ -21,8 +21,8 @@ from cloudless.agent.runtime.process.processes import tasks_of_user
 from cloudless.agent.runtime.process.state import ReplicaFolder
 from cloudless.agent.runtime.process.users import SHARED
 from cloudless.agent.runtime_api import Sandbox
-from cloudless.core import security_rules
 from cloudless.core.model import Feature
+from cloudless.core.rules import security as security_rules
 from cloudless.core.spec import Container, SecurityContext
 from cloudless.errors import FailedPrecondition, InvalidArgument
 

@@ -19,12 +19,12 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import BinaryIO
 
-from cloudless import linux
 from cloudless.agent.runtime.process import landlock, records
 from cloudless.agent.runtime.process.failures import refused
 from cloudless.agent.runtime.process.users import SHARED
 from cloudless.agent.runtime_api import ExecRequest
 from cloudless.errors import InvalidArgument
+from cloudless.host import linux
 
 LAUNCHER = Path(__file__).with_name("launch.py")
 _CHUNK = 64 * 1024

@@ -71,7 +71,7 @@ def _subreaper() -> tuple[int, str]:
 
 
 def _pidfd() -> tuple[int, str]:
-    return _result(_libc().syscall(_PIDFD_OPEN, os.getpid(), 0))  # not os.pidfd_open: see cloudless.linux
+    return _result(_libc().syscall(_PIDFD_OPEN, os.getpid(), 0))  # not os.pidfd_open: see cloudless.host.linux
 
 
 def _proot() -> tuple[int, str]:

@@ -9,8 +9,8 @@ import asyncio
 import os
 from dataclasses import dataclass
 
-from cloudless import linux
 from cloudless.agent.runtime.process.records import start_time
+from cloudless.host import linux
 
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")

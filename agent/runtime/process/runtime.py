@@ -41,7 +41,7 @@ from cloudless.agent.runtime_api import (
     SandboxView,
     StepDirectory,
 )
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.core.downward import NodeFacts
 from cloudless.core.model import Feature, RuntimeInfo
 from cloudless.core.spec import Container, EnvVar

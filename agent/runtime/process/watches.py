@@ -14,7 +14,7 @@ from cloudless.agent.runtime.process import processes, records, state
 from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.process.events import EventHub
 from cloudless.agent.runtime_api import RuntimeEvent
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.errors import Unavailable
 
 log = structlog.get_logger(__name__)

@@ -30,14 +30,14 @@ from cloudless.agent.runtime.wasm.image_store import Shelf
 from cloudless.agent.runtime.wasm.modules import HOST, Module, Modules
 from cloudless.agent.runtime.wasm.pull import ModulePuller
 from cloudless.agent.runtime_api import ContainerView, ExecRequest, Image, Sandbox, StepDirectory
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.config import RegistriesConfig
+from cloudless.core.access.signatures import SIGNATURE_MISSING
 from cloudless.core.downward import NodeFacts
 from cloudless.core.model import Feature, RuntimeInfo, SignatureDemand
 from cloudless.core.replacing import replace
-from cloudless.core.signatures import SIGNATURE_MISSING
+from cloudless.core.rules.volume import mount_target
 from cloudless.core.spec import Container
-from cloudless.core.volume_rules import mount_target
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
 # What the host itself takes, beside the module's memory: the interpreter, the engine, the compiled code.

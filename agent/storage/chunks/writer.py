@@ -17,7 +17,7 @@ from cloudless.agent.storage.chunks.reader import ChunkReader
 from cloudless.agent.storage.chunks.tasks import cancel_all, compute
 from cloudless.agent.storage.interfaces import Holders, StorageView
 from cloudless.api.v1.object_pb2 import Blob, Extent
-from cloudless.core.chunk_placement import ranked, wanted_copies, write_quorum
+from cloudless.core.storage.chunk_placement import ranked, wanted_copies, write_quorum
 from cloudless.errors import CloudlessError, DiskFull, Unavailable
 
 T = TypeVar("T")

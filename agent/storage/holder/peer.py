@@ -10,8 +10,8 @@ from typing import Final, NamedTuple
 
 from cloudless.agent.storage.holder import protocol
 from cloudless.agent.storage.holder.chunk_file import CHUNK_BYTES_MAX
+from cloudless.aio.waiting import outcome
 from cloudless.errors import Unavailable
-from cloudless.waiting import outcome
 
 CONNECTIONS_MAX: Final = 32
 CONNECT_TIMEOUT_S: Final = 15.0

@@ -11,7 +11,7 @@ from prometheus_client import Counter
 from cloudless.agent.storage.interfaces import ChunkStore, Coordinators, StorageView
 from cloudless.agent.storage.repair.batches import verify
 from cloudless.api.v1 import repair_pb2 as pb
-from cloudless.core.chunk_digest import COMPARED_MAX, DIGESTS_MAX, NAME_BYTES, PREFIXES, digest, prefix_range
+from cloudless.core.storage.chunk_digest import COMPARED_MAX, DIGESTS_MAX, NAME_BYTES, PREFIXES, digest, prefix_range
 
 FILES = Counter(
     "cloudless_storage_compared_files_total",

@@ -12,7 +12,7 @@ from prometheus_client import Counter
 from cloudless.agent.storage.interfaces import ChunkStore, Coordinators, StorageView, Terms
 from cloudless.agent.storage.repair.pacing import Pacer
 from cloudless.api.v1 import repair_pb2 as pb
-from cloudless.core.chunk_digest import PREFIXES
+from cloudless.core.storage.chunk_digest import PREFIXES
 from cloudless.errors import Corrupt, DiskFull, NotFound
 
 SCRUBBED = Counter("cloudless_storage_scrubbed_bytes_total", "Bytes that this holder's scrubs have verified.")

@@ -8,8 +8,8 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Final
 from xml.etree.ElementTree import Element
 
-from cloudless import s3_xml
 from cloudless.agent.storage.s3.errors import S3Error, not_implemented
+from cloudless.s3 import xml_documents as s3_xml
 
 DECLARATION: Final = b'<?xml version="1.0" encoding="UTF-8"?>\n'
 BYTES_MAX: Final = 4 << 20  # 10,000 parts with SHA-512 checksums need 2.3 MiB

@@ -11,7 +11,7 @@ from typing import Any, Final, TypeVar
 import yaml
 
 from cloudless.client._authoring.expression import Expression, cel_of
-from cloudless.core import quantity
+from cloudless.core.syntax import quantity
 from cloudless.errors import InvalidArgument
 from cloudless.manifest import Source, parse
 from cloudless.yamlfile.loader import plain_kind

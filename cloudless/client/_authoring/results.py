@@ -11,7 +11,7 @@ from typing import Any, Final
 import msgspec
 
 from cloudless.client._authoring.scenario import Expected
-from cloudless.core.workflow import json_values
+from cloudless.workflow.engine.values import json_values
 
 _MISSING: Final = object()
 _SHOWN_CHARS_MAX: Final = 200

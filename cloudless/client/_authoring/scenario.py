@@ -9,10 +9,11 @@ from typing import Any, Final, Literal
 import msgspec
 from msgspec import UNSET
 
-from cloudless.core.expressions.context import ExpressionError
-from cloudless.core.workflow import evaluation, json_values, mock_ai, timers
-from cloudless.core.workflow.graph import Timer
 from cloudless.errors import InvalidArgument
+from cloudless.workflow.engine import evaluation, mock_ai, timers
+from cloudless.workflow.engine.graph import Timer
+from cloudless.workflow.engine.values import json_values
+from cloudless.workflow.expressions.context import ExpressionError
 from cloudless.yamlfile import loader
 
 _PATH_STEP: Final = re.compile(r"\.([^.\[]+)|\[([0-9]+)\]")

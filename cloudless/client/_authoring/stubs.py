@@ -8,12 +8,13 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from cloudless.client._authoring.scenario import Answer, Scenario
-from cloudless.client._handlers import BusinessError, TaskError
-from cloudless.core.expressions.context import ExpressionError
-from cloudless.core.workflow import evaluation, events, inference, json_values, timers
-from cloudless.core.workflow.graph import Executor, Node
-from cloudless.core.workflow.run import Failure, Token
+from cloudless.client._workers.handlers import BusinessError, TaskError
 from cloudless.errors import InvalidArgument
+from cloudless.workflow.engine import evaluation, events, inference, timers
+from cloudless.workflow.engine.graph import Executor, Node
+from cloudless.workflow.engine.run import Failure, Token
+from cloudless.workflow.engine.values import json_values
+from cloudless.workflow.expressions.context import ExpressionError
 
 ACTOR: Final = "user/test"
 

@@ -13,13 +13,13 @@ from cloudless.client._authoring.results import WorkflowTestResult
 from cloudless.client._authoring.scenario import Scenario, scenario_of
 from cloudless.client._authoring.stubs import Stubs
 from cloudless.client._authoring.trial import Trial, step_ids
-from cloudless.core import defaults
-from cloudless.core.workflow import json_values
-from cloudless.core.workflow.graph import Executor, Graph, Language
+from cloudless.core.rules import defaults
 from cloudless.errors import InvalidArgument
 from cloudless.manifest import Source, parse
 from cloudless.resources.workflow.compiler import compile_workflow
 from cloudless.resources.workflow.manifest import WorkflowManifest
+from cloudless.workflow.engine.graph import Executor, Graph, Language
+from cloudless.workflow.engine.values import json_values
 
 
 class WorkflowTest:

@@ -13,12 +13,14 @@ from typing import Any, Final
 from cloudless.client._authoring.results import WorkflowTestResult
 from cloudless.client._authoring.scenario import Scenario
 from cloudless.client._authoring.stubs import ACTOR, Stubs
-from cloudless.core import cron
-from cloudless.core.workflow import calls, events, json_values, timers
-from cloudless.core.workflow.advance import advance
-from cloudless.core.workflow.graph import Executor, Graph, Timer
-from cloudless.core.workflow.history import HistoryRecord, Type
-from cloudless.core.workflow.run import (
+from cloudless.core.syntax import cron
+from cloudless.errors import CloudlessError, InvalidArgument
+from cloudless.resources.workflow.bpmn.names import workflow_name
+from cloudless.workflow.engine import calls, events, timers
+from cloudless.workflow.engine.advance import advance
+from cloudless.workflow.engine.graph import Executor, Graph, Timer
+from cloudless.workflow.engine.history import HistoryRecord, Type
+from cloudless.workflow.engine.run import (
     CancelChild,
     Effect,
     Failure,
@@ -34,8 +36,7 @@ from cloudless.core.workflow.run import (
     task_input,
     visible_variables,
 )
-from cloudless.errors import CloudlessError, InvalidArgument
-from cloudless.resources.workflow.bpmn.names import workflow_name
+from cloudless.workflow.engine.values import json_values
 
 EVENTS_MAX: Final = 50_000
 _MAIN: Final = 1

@@ -19,8 +19,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
 from cloudless.manifest.foreign import compose, kubernetes
-from cloudless.manifest.foreign.compose_loading import load_project
-from cloudless.manifest.foreign.compose_origins import located, scope_of
+from cloudless.manifest.foreign.compose.files.loading import load_project
+from cloudless.manifest.foreign.compose.origins import located, scope_of
 from cloudless.manifest.foreign.kubernetes_values import items_below
 from cloudless.manifest.foreign.origins import PlacedMapping, in_source_terms
 from cloudless.manifest.foreign.reading import ExpansionExceeded, Translation, word

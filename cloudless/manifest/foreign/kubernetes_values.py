@@ -9,9 +9,9 @@ from collections.abc import Mapping
 from fractions import Fraction
 from typing import Final
 
-from cloudless.core import quantity
-from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label, is_dns_name
 from cloudless.core.spec import LabelRequirement, LabelSelector
+from cloudless.core.syntax import quantity
+from cloudless.core.syntax.labels import NAME_LENGTH_MAX, is_dns_label, is_dns_name
 from cloudless.manifest.decode import describe
 from cloudless.manifest.foreign.reading import Reader, Writer
 from cloudless.manifest.loader import Mapping as MappingNode

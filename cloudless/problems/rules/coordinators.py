@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from cloudless import disk_room
+from cloudless.host import disk_room
 from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.wording import span
 

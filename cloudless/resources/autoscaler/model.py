@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from typing import Final
 
 from cloudless.core.fields import quantity
-from cloudless.core.quantity import QuantityError, format_bytes, format_cpu, parse_bytes, parse_cpu
 from cloudless.core.quick import quick_frozen
+from cloudless.core.rules.validation import REPLICAS_MAX, validate_metadata, validate_name
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import REPLICAS_MAX, validate_metadata, validate_name
+from cloudless.core.syntax.quantity import QuantityError, format_bytes, format_cpu, parse_bytes, parse_cpu
 from cloudless.core.violations import Violation, bounded
 
 UNKNOWN: Final = -1

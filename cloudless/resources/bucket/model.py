@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.core.bucket_access import is_internal as is_internal
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
+from cloudless.core.storage.bucket_access import is_internal as is_internal
 
 REPLICATION_FACTOR: Final = 3
 HOT: Final = "hot"

@@ -6,10 +6,10 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from cloudless.core.bucket_access import validate_bucket_name as validate_bucket_name
 from cloudless.core.replacing import replace
+from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
+from cloudless.core.storage.bucket_access import validate_bucket_name as validate_bucket_name
 from cloudless.core.violations import Violation
 from cloudless.resources.bucket.model import (
     COLD,

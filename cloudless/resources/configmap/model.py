@@ -7,10 +7,10 @@ import dataclasses
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from cloudless.core.file_rules import is_key
 from cloudless.core.quick import quick_frozen
+from cloudless.core.rules.file import is_key
+from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
 from cloudless.core.violations import Violation
 
 DATA_BYTES_MAX: Final = 2**20  # as in Kubernetes

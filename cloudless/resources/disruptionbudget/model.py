@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from typing import Final
 
 from cloudless.core.fields import quantity
-from cloudless.core.label_matching import validate_selector
 from cloudless.core.quick import quick_frozen
+from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import LabelSelector, Metadata
-from cloudless.core.validation import validate_metadata
+from cloudless.core.syntax.label_matching import validate_selector
 from cloudless.core.violations import Violation
 
 _AMOUNT: Final = re.compile(r"[0-9]{1,6}|(100|[0-9]{1,2})%")

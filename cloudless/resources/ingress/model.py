@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Mapping
 from typing import Final
 
-from cloudless.core.certificate import CertificateStatus
+from cloudless.core.access.certificate import CertificateStatus
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata

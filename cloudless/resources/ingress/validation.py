@@ -6,10 +6,10 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from cloudless.core.host_names import parse_network
-from cloudless.core.labels import is_dns_label
+from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
+from cloudless.core.syntax.host_names import parse_network
+from cloudless.core.syntax.labels import is_dns_label
 from cloudless.core.violations import Violation
 from cloudless.resources.ingress import model
 from cloudless.resources.ingress.hosts import hosts_of, is_private, tls_of

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from cloudless.core.label_matching import selects
 from cloudless.core.service import CatalogueReplica
 from cloudless.core.spec import Protocol
+from cloudless.core.syntax.label_matching import selects
 from cloudless.errors import PermissionDenied
 from cloudless.resources.networkpolicy.model import (
     NAMESPACE_LABEL,

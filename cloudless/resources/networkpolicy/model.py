@@ -6,12 +6,12 @@ from collections.abc import Iterator
 from typing import Final
 
 from cloudless.core.fields import quantity
-from cloudless.core.host_names import parse_network
-from cloudless.core.label_matching import validate_selector
-from cloudless.core.labels import is_dns_label
 from cloudless.core.quick import quick_frozen
+from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import LabelSelector, Metadata, Protocol
-from cloudless.core.validation import validate_metadata
+from cloudless.core.syntax.host_names import parse_network
+from cloudless.core.syntax.label_matching import validate_selector
+from cloudless.core.syntax.labels import is_dns_label
 from cloudless.core.violations import Violation, bounded
 
 FEATURE: Final = "containerd.network-policy"  # of a node that enforces policies

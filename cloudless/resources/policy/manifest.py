@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from cloudless.core.policy import PolicySpec
-from cloudless.core.policy_rules import validate_policy
+from cloudless.core.rules.policy import validate_policy
 from cloudless.core.violations import Violation
 from cloudless.resources import registered
 from cloudless.resources.document import Document

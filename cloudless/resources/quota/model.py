@@ -9,10 +9,11 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from cloudless.core import fields, quantity
+from cloudless.core import fields
 from cloudless.core.quick import quick_frozen
+from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
+from cloudless.core.syntax import quantity
 from cloudless.core.violations import Violation
 from cloudless.resources import KINDS
 

@@ -12,8 +12,8 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final, Self
 
+from cloudless.core.rules.secret import EXPIRY_MS_MAX, audience_violations, validate_secret
 from cloudless.core.secret import OPAQUE
-from cloudless.core.secret_rules import EXPIRY_MS_MAX, audience_violations, validate_secret
 from cloudless.resources import registered
 from cloudless.resources.document import Document, Reader
 from cloudless.yamlfile.loader import Mapping as MappingNode

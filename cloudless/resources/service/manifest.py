@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Self
 
-from cloudless.core import service_rules
+from cloudless.core.rules import service as service_rules
 from cloudless.core.service import ServiceSpec
 from cloudless.core.violations import Violation
 from cloudless.resources import registered

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 from cloudless.core.model import Role
 from cloudless.core.quick import quick_frozen
+from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
 from cloudless.core.violations import Violation
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from cloudless.core.storage.volume_tasks import SnapshotHook
 from cloudless.core.violations import Violation
-from cloudless.core.volume_tasks import SnapshotHook
 from cloudless.resources import registered
 from cloudless.resources.document import Document
 from cloudless.resources.volume.model import VolumeSpec, validate_volume

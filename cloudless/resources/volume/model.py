@@ -8,10 +8,10 @@ from typing import Annotated, Final
 
 from cloudless.core.fields import quantity
 from cloudless.core.quick import quick_frozen
+from cloudless.core.rules.stateful import volume_size_violations
+from cloudless.core.rules.validation import validate_metadata, validate_name
 from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
-from cloudless.core.stateful_rules import volume_size_violations
-from cloudless.core.validation import validate_metadata, validate_name
 from cloudless.core.violations import Violation
 from cloudless.resources.volume.policy import FailoverPolicy, SnapshotPolicy, VolumeSource, policy_violations
 from cloudless.resources.volume.transfer import VolumeFill, VolumeTransfer

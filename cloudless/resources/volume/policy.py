@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from typing import Final
 
 from cloudless.core.fields import quantity
-from cloudless.core.labels import is_dns_label, is_dns_name
 from cloudless.core.quick import quick_frozen
+from cloudless.core.storage.volume_tasks import SnapshotHook
+from cloudless.core.syntax.labels import is_dns_label, is_dns_name
 from cloudless.core.violations import Violation
-from cloudless.core.volume_tasks import SnapshotHook
 
 KEEP: Final = 7  # scheduled snapshots, where none is stated
 KEEP_MAX: Final = 200
@@ -87,7 +87,7 @@ def policy_violations(
 
 
 def _schedule(policy: SnapshotPolicy, path: str) -> Iterator[Violation]:
-    from cloudless.core import cron  # slow to load, and most volumes have no schedule
+    from cloudless.core.syntax import cron  # slow to load, and most volumes have no schedule
 
     if not policy.schedule:
         if policy.time_zone or policy.keep or policy.keep_for_ms:

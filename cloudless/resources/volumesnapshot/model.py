@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from enum import StrEnum
 from typing import Annotated
 
-from cloudless.core.labels import is_dns_name
 from cloudless.core.quick import quick_frozen
+from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.since import Since
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
+from cloudless.core.syntax.labels import is_dns_name
 from cloudless.core.violations import Violation
 from cloudless.resources.volume.policy import SnapshotDestination
 from cloudless.resources.volume.transfer import TaskProgress

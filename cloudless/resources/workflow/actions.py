@@ -7,14 +7,15 @@ import re
 from collections.abc import Sequence
 from typing import Any, Final
 
-from cloudless.core.expressions.context import ExpressionError
-from cloudless.core.validation import validate_name
-from cloudless.core.workflow import json_values, limits, templates, timers
-from cloudless.core.workflow.graph import Assignment, Executor, Kind, Language, Publish, Timer, Value, Wait, Work
+from cloudless.core.rules.validation import validate_name
 from cloudless.resources.workflow import builtin_steps
 from cloudless.resources.workflow.checker import Checker
 from cloudless.resources.workflow.job_rules import job_work
 from cloudless.resources.workflow.model import StepInterrupt, WaitStep, WorkflowSpec, WorkflowStep
+from cloudless.workflow.engine import limits, timers
+from cloudless.workflow.engine.graph import Assignment, Executor, Kind, Language, Publish, Timer, Value, Wait, Work
+from cloudless.workflow.engine.values import json_values, templates
+from cloudless.workflow.expressions.context import ExpressionError
 
 _APPROVAL: Final = json_values.encode(
     {

@@ -11,11 +11,8 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from cloudless.core import service
-from cloudless.core.expressions.context import ExpressionError
+from cloudless.core.rules.validation import validate_name
 from cloudless.core.spec import SecretKeyReference
-from cloudless.core.validation import validate_name
-from cloudless.core.workflow import json_values, mock_ai, templates
-from cloudless.core.workflow.graph import Executor, Kind, Node, Retry, Work
 from cloudless.resources.workflow.checker import Checker
 from cloudless.resources.workflow.model import (
     AiStep,
@@ -26,6 +23,10 @@ from cloudless.resources.workflow.model import (
     WorkflowProvider,
     WorkflowSpec,
 )
+from cloudless.workflow.engine import mock_ai
+from cloudless.workflow.engine.graph import Executor, Kind, Node, Retry, Work
+from cloudless.workflow.engine.values import json_values, templates
+from cloudless.workflow.expressions.context import ExpressionError
 
 MOCK: Final = "mock"
 PROVIDERS_MAX: Final = 50

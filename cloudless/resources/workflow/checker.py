@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final
 
-from cloudless.core.expressions.context import ExpressionError, References
 from cloudless.core.violations import Violation, duration
-from cloudless.core.workflow import evaluation, json_values, limits, schemas, templates, timers
-from cloudless.core.workflow.budget import Budget
-from cloudless.core.workflow.graph import Language, Timer, Value
 from cloudless.errors import InvalidArgument
+from cloudless.workflow.engine import evaluation, limits, timers
+from cloudless.workflow.engine.graph import Language, Timer, Value
+from cloudless.workflow.engine.values import json_values, schemas, templates
+from cloudless.workflow.engine.values.budget import Budget
+from cloudless.workflow.expressions.context import ExpressionError, References
 
 DEPTH_MAX: Final = 16  # of nested steps or subprocesses
 GRAPH_BYTES_MAX: Final = 4 * limits.DEFINITION_BYTES_MAX  # a prompt or a message may be copied into many nodes

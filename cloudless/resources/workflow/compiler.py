@@ -8,19 +8,22 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from cloudless.core import defaults, job_rules, quantity
 from cloudless.core import spec as workloads
-from cloudless.core.bucket_access import validate_bucket_name
+from cloudless.core.rules import defaults
+from cloudless.core.rules import job as job_rules
+from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
+from cloudless.core.storage.bucket_access import validate_bucket_name
+from cloudless.core.syntax import quantity
 from cloudless.core.violations import Violation
-from cloudless.core.workflow import limits, schemas
-from cloudless.core.workflow.budget import OverBudget
-from cloudless.core.workflow.graph import ROOT, Definition, Hook, Node, OnError, Schedule, StartEvent, Wait
 from cloudless.resources.workflow import builtin_steps
 from cloudless.resources.workflow.checker import Checker, TooLarge
 from cloudless.resources.workflow.model import WorkflowBpmn, WorkflowOnError, WorkflowSchedule, WorkflowSpec
 from cloudless.resources.workflow.steps import StepCompiler, assignments
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.graph import ROOT, Definition, Hook, Node, OnError, Schedule, StartEvent, Wait
+from cloudless.workflow.engine.values import schemas
+from cloudless.workflow.engine.values.budget import OverBudget
 
 DATASETS_MAX: Final = 1000
 _LIST_MAX: Final = 100  # entries of `startOn` and of `mask`

@@ -8,12 +8,13 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from cloudless.core import step_jobs, validation
 from cloudless.core.fields import KEY
+from cloudless.core.rules import validation
 from cloudless.core.spec import Container, RestartPolicy, Substitution, WorkloadSpec, WorkloadType, containers_by_path
-from cloudless.core.workflow import templates
-from cloudless.core.workflow.graph import Executor, Work
 from cloudless.resources.workflow.checker import Checker
+from cloudless.workflow import step_jobs
+from cloudless.workflow.engine.graph import Executor, Work
+from cloudless.workflow.engine.values import templates
 
 
 class _Interpreter(NamedTuple):

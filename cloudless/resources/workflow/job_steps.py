@@ -7,8 +7,8 @@ from typing import Any
 
 from cloudless.core.quick import replace
 from cloudless.core.spec import Container, WorkloadSpec
-from cloudless.core.workflow import json_values
 from cloudless.resources.workflow.model import WorkflowSpec, WorkflowStep
+from cloudless.workflow.engine.values import json_values
 
 
 def walk(steps: Sequence[WorkflowStep], path: str = "spec", scope: str = "") -> Iterator[tuple[str, str, WorkflowStep]]:

@@ -11,8 +11,12 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from cloudless.core.workflow import limits, templates
-from cloudless.core.workflow.graph import (
+from cloudless.resources.workflow import actions, builtin_steps
+from cloudless.resources.workflow.checker import DEPTH_MAX, GRAPH_BYTES_MAX, Checker, TooLarge
+from cloudless.resources.workflow.model import StepLoop, StepOnLost, StepRetry, WorkflowSpec, WorkflowStep
+from cloudless.resources.workflow.ordering import Ordering, suggestion
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.graph import (
     ANY_CODE,
     ROOT,
     Assignment,
@@ -32,10 +36,7 @@ from cloudless.core.workflow.graph import (
     Trigger,
     Value,
 )
-from cloudless.resources.workflow import actions, builtin_steps
-from cloudless.resources.workflow.checker import DEPTH_MAX, GRAPH_BYTES_MAX, Checker, TooLarge
-from cloudless.resources.workflow.model import StepLoop, StepOnLost, StepRetry, WorkflowSpec, WorkflowStep
-from cloudless.resources.workflow.ordering import Ordering, suggestion
+from cloudless.workflow.engine.values import templates
 
 RETRIES_MAX: Final = 10_000
 

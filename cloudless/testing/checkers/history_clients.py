@@ -17,8 +17,8 @@ from typing import Any, Final, Self
 import grpc
 
 from cloudless import contexts
+from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import control_pb2
-from cloudless.clock import SystemClock
 from cloudless.ctl.client.client import Client
 from cloudless.dev.fabric import LocalFabric
 from cloudless.errors import CloudlessError, from_code

@@ -8,9 +8,9 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from cloudless.core.workflow import timers
-from cloudless.core.workflow.graph import Definition, Executor, Join, Language, Node, Timer
-from cloudless.core.workflow.history import HistoryRecord
+from cloudless.workflow.engine import timers
+from cloudless.workflow.engine.graph import Definition, Executor, Join, Language, Node, Timer
+from cloudless.workflow.engine.history import HistoryRecord
 
 _FAILED: Final = {"failed", "upstreamFailed"}
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import grpc
 
-from cloudless.core import selectors
+from cloudless.core.syntax import selectors
 from cloudless.errors import CloudlessError, InvalidArgument, NotFound
 from cloudless.identity.channel import ERROR_TRAILER, REASON_TRAILER, REMEDY_TRAILER
 

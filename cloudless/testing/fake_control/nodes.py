@@ -11,8 +11,8 @@ from cloudless.coordinator.core.commands import UpdateNode
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm.apply.nodes import update_node
-from cloudless.core import selectors
 from cloudless.core.model import Node, Taint
+from cloudless.core.syntax import selectors
 from cloudless.testing.fake_control.handlers import NOW_MS, Handlers, by_prefix, copy, exact
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from cloudless.api.v1 import control_pb2, convert, types_pb2
-from cloudless.core import defaults, validation
+from cloudless.core.rules import defaults, validation
 from cloudless.core.spec import Metadata, WorkloadSpec
 from cloudless.errors import Conflict, InvalidArgument, NotFound
 from cloudless.testing.fake_control.handlers import NOW_MS, Handlers, copy, visible

@@ -10,9 +10,9 @@ from collections.abc import Callable
 
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.schemas import SCHEMA
-from cloudless.core import defaults
 from cloudless.core.model import JobRun, NodeState, Replica, ReplicaPhase, ReplicaStatus, RunPhase
 from cloudless.core.replacing import replace
+from cloudless.core.rules import defaults
 from cloudless.core.spec import (
     Completion,
     Disruption,

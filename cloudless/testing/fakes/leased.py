@@ -16,8 +16,8 @@ from cloudless.agent.state.journal import Journal
 from cloudless.agent.state.signed_assignments import Grants
 from cloudless.agent.supervisor.leases import Tenure
 from cloudless.agent.supervisor.supervisor import Supervisor
+from cloudless.aio.clock import Clock
 from cloudless.api.v1 import session_pb2 as pb
-from cloudless.clock import Clock
 from cloudless.coordinator.sessions.assignment_signer import Granting
 from cloudless.core.model import AssignedVolume, Assignment
 from cloudless.core.replacing import replace

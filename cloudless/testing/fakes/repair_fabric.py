@@ -35,9 +35,9 @@ from cloudless.coordinator.storage.repair.records import BucketHealth, health_of
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.coordinator.wal.snapshots import Snapshots, StoredSnapshot
-from cloudless.core.chunk_placement import Holder
 from cloudless.core.model import JoinToken
-from cloudless.core.storage_node import StorageNode
+from cloudless.core.storage.chunk_placement import Holder
+from cloudless.core.storage.storage_node import StorageNode
 from cloudless.errors import Unavailable
 from cloudless.resources.bucket.model import BucketSpec, with_defaults
 from cloudless.testing import buckets

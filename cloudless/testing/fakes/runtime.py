@@ -30,7 +30,7 @@ from cloudless.agent.runtime_api import (
     SandboxView,
     StepDirectory,
 )
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.core.model import Feature, PortBinding, RuntimeInfo
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Container, running_containers

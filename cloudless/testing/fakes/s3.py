@@ -11,7 +11,7 @@ from urllib.parse import parse_qs, unquote, urlsplit
 from xml.sax.saxutils import escape
 
 from cloudless.errors import NotFound
-from cloudless.s3_endpoint import S3Location
+from cloudless.s3.endpoint import S3Location
 
 BUCKET, KEY_ID, SECRET_KEY = "backups", "test-key", "test-secret-key"
 _PAGE: Final = 2  # so that every listing has several

@@ -119,7 +119,7 @@ class SimNetwork:
 
 
 class SimStream:
-    """One end of a stream; a `cloudless.streams.MessageStream`."""
+    """One end of a stream; a `cloudless.aio.streams.MessageStream`."""
 
     peer: SimStream
 

@@ -15,7 +15,7 @@ from cloudless.coordinator.volumes.snapshots.transfer_api import TransferVolumeR
 from cloudless.core.model import DeviceInfo, Event, Feature, NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
-from cloudless.core.volume_tasks import FEATURE, VolumeTask, VolumeTaskState, VolumeTaskStatus
+from cloudless.core.storage.volume_tasks import FEATURE, VolumeTask, VolumeTaskState, VolumeTaskStatus
 from cloudless.resources.volume.model import VolumeSpec
 from cloudless.resources.volume.transfer import TransferKind, VolumeTransfer
 from cloudless.resources.volumesnapshot.model import VolumeSnapshot, VolumeSnapshotSpec

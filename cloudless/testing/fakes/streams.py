@@ -1,4 +1,4 @@
-"""In-memory message streams, for tests of code that uses `cloudless.streams`."""
+"""In-memory message streams, for tests of code that uses `cloudless.aio.streams`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _CLOSED = object()
 
 
 class MemoryStream:
-    """One end of a pair; a `cloudless.streams.MessageStream`. Holds at most `capacity` messages per direction: a
+    """One end of a pair; a `cloudless.aio.streams.MessageStream`. Holds at most `capacity` messages per direction: a
     sender then waits, as it would for a transport."""
 
     peer: MemoryStream

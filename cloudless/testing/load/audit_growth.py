@@ -20,7 +20,7 @@ from typing import Any, Final
 from cloudless.coordinator import main as coordinator_main
 from cloudless.coordinator.access.core.audit import RecordAudit
 from cloudless.coordinator.assembly import Coordinator
-from cloudless.core.audit import OK, AuditRecord
+from cloudless.core.access.audit import OK, AuditRecord
 from cloudless.testing.fabric import InProcessCtlFabric
 
 ENTRY_RECORDS: Final = 100

@@ -22,7 +22,7 @@ from cloudless.core.model import Assignment, DeviceClass, DeviceInfo, Feature, N
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Container, ResourceAmounts
 from cloudless.core.spec_schema import SPEC_SCHEMA
-from cloudless.core.volume_tasks import FEATURE as SNAPSHOTS
+from cloudless.core.storage.volume_tasks import FEATURE as SNAPSHOTS
 from cloudless.testing.fakes.runtime import Behaviour, FakeDevice, FakeRuntime
 from cloudless.testing.sim import authority, workloads
 from cloudless.testing.sim.hosts import Host

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from cloudless.coordinator.core.commands import PutWorkload
-from cloudless.core import defaults
 from cloudless.core.model import Replica, ReplicaPhase
+from cloudless.core.rules import defaults
 from cloudless.core.spec import Container, Disruption, Metadata, Placement, SpreadConstraint, WorkloadSpec
 from cloudless.testing.sim.profile import Profile
 from cloudless.testing.sim.scenario import LIMIT_S, listening

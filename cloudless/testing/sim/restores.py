@@ -23,7 +23,7 @@ from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapsho
 from cloudless.core.model import AssignedVolume
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
-from cloudless.core.volume_tasks import VolumeTask
+from cloudless.core.storage.volume_tasks import VolumeTask
 from cloudless.errors import CloudlessError
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volumesnapshot.model import VolumeRepository, VolumeSnapshot, VolumeSnapshotSpec

@@ -11,10 +11,10 @@ from typing import Final
 
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
-from cloudless.core import defaults
 from cloudless.core import spec as s
 from cloudless.core.model import Replica, ReplicaPhase
-from cloudless.core.validation import validate_spec
+from cloudless.core.rules import defaults
+from cloudless.core.rules.validation import validate_spec
 from cloudless.errors import CloudlessError
 from cloudless.testing.sim.clients import REFUSED
 from cloudless.testing.sim.world import World

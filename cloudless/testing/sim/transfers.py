@@ -15,7 +15,7 @@ from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.snapshots.commands import RecordVolumeTask, StartVolumeTransfer
 from cloudless.coordinator.volumes.snapshots.key_holders import pruners
-from cloudless.core.volume_tasks import VolumeTask
+from cloudless.core.storage.volume_tasks import VolumeTask
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volume.transfer import TransferKind, TransferPhase

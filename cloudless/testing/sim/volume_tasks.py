@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from cloudless.agent.supervisor.volumes import Volumes
 from cloudless.coordinator.volumes.snapshots.task_api import report_entry
 from cloudless.core.replacing import replace
-from cloudless.core.volume_tasks import VolumeTask, VolumeTaskState, VolumeTaskStatus
+from cloudless.core.storage.volume_tasks import VolumeTask, VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import CloudlessError, FailedPrecondition
 
 if TYPE_CHECKING:

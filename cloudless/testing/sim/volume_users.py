@@ -16,11 +16,11 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.persistent.state import DeleteVolume, PutVolume
 from cloudless.coordinator.workloads.core.records import rollouts, runs
 from cloudless.coordinator.workloads.core.replica_deletion import deletion_plan
-from cloudless.core import defaults
 from cloudless.core import spec as s
 from cloudless.core.model import ReplicaPhase, RolloutAction, WorkloadRecord
 from cloudless.core.replacing import replace
-from cloudless.core.validation import validate_spec
+from cloudless.core.rules import defaults
+from cloudless.core.rules.validation import validate_spec
 from cloudless.errors import CloudlessError
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeSpec
 from cloudless.testing.sim.clients import REFUSED

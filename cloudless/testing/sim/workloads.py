@@ -17,8 +17,9 @@ from __future__ import annotations
 import random
 from typing import Final
 
-from cloudless.core import defaults
 from cloudless.core.replacing import replace
+from cloudless.core.rules import defaults
+from cloudless.core.rules.validation import validate_spec
 from cloudless.core.spec import (
     MANUAL,
     Affinity,
@@ -50,7 +51,6 @@ from cloudless.core.spec import (
     WorkloadSpec,
     WorkloadType,
 )
-from cloudless.core.validation import validate_spec
 from cloudless.testing.fakes.runtime import Behaviour
 
 NAMESPACE: Final = "default"

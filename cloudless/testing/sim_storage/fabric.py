@@ -9,7 +9,7 @@ from cloudless.api.v1.s3_gateway_pb2 import BucketAccess
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.storage.buckets.grants import GATEWAY_LABEL
 from cloudless.core.model import DeviceInfo, Feature, JoinToken, NodeState
-from cloudless.core.storage_node import HOLDER_FEATURE, STORAGE_FEATURE
+from cloudless.core.storage.storage_node import HOLDER_FEATURE, STORAGE_FEATURE
 from cloudless.resources.bucket.model import COLD, BucketSpec, with_defaults
 from cloudless.testing import buckets
 from cloudless.testing.sim_storage.coordinators import SimCoordinator

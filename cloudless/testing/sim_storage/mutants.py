@@ -57,7 +57,7 @@ _DISCARDED: Final = "has discarded the recorded copy"
 MUTANTS: Final = (
     Mutant(
         "one copy is a quorum",
-        (("core.chunk_placement:write_quorum", "// 2 + 1", "// 2"),),
+        (("core.storage.chunk_placement:write_quorum", "// 2 + 1", "// 2"),),
         _OUTAGES,
         "acknowledged with 1 synced",
     ),

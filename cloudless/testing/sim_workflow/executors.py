@@ -13,12 +13,12 @@ from cloudless.coordinator.workflows.jobs.reports import end_attempt
 from cloudless.coordinator.workflows.runs.index import WORKER
 from cloudless.coordinator.workflows.runs.polling import Leased, Poll
 from cloudless.core.spec import StepAttempt
-from cloudless.core.workflow import events
-from cloudless.core.workflow.graph import Executor
-from cloudless.core.workflow.run import Failure, Status
 from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.testing.random_workflows import BUSINESS_ERROR, TECHNICAL_ERROR
 from cloudless.testing.sim_workflow.fabric import NAMESPACE, Fabric
+from cloudless.workflow.engine import events
+from cloudless.workflow.engine.graph import Executor
+from cloudless.workflow.engine.run import Failure, Status
 
 AttemptId: TypeAlias = tuple[int, int, int]  # run, token, attempt
 

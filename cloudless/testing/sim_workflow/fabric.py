@@ -14,9 +14,6 @@ from cloudless.coordinator.workflows.definitions.state import PutWorkflow
 from cloudless.coordinator.workflows.runs.decoding import graph_of, version_of
 from cloudless.coordinator.workflows.runs.engine import Engine
 from cloudless.core.spec import Metadata
-from cloudless.core.workflow import graph
-from cloudless.core.workflow.graph import Node
-from cloudless.core.workflow.run import Run, Token
 from cloudless.errors import CloudlessError
 from cloudless.resources.workflow.model import WorkflowSpec
 from cloudless.testing.random_workflows import compiled
@@ -24,6 +21,9 @@ from cloudless.testing.sim_storage.world import World
 from cloudless.testing.sim_workflow.coordinators import SimCoordinator
 from cloudless.testing.sim_workflow.ledger import Ledger
 from cloudless.testing.sim_workflow.profile import Profile
+from cloudless.workflow.engine import graph
+from cloudless.workflow.engine.graph import Node
+from cloudless.workflow.engine.run import Run, Token
 
 T = TypeVar("T")
 

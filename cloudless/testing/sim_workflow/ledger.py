@@ -14,8 +14,8 @@ from cloudless.coordinator.workflows.core.records import RUNS, LiveRun, Workflow
 from cloudless.coordinator.workflows.runs import tables
 from cloudless.coordinator.workflows.runs.commands import StoredRun
 from cloudless.coordinator.workflows.runs.decoding import RunCache, graph_of, version_of
-from cloudless.core.workflow.history import HistoryRecord
 from cloudless.testing.checkers.run_invariants import validate
+from cloudless.workflow.engine.history import HistoryRecord
 
 TRUST_DOMAIN: Final = "sim.local"
 _HASH_EVERY: Final = 50  # entries

@@ -54,7 +54,7 @@ def hunt(mutant: Mutant, *, seeds_max: int) -> Outcome:
     return outcome
 
 
-_CORE: Final = "core.workflow."
+_CORE: Final = "workflow.engine."
 _RUN: Final = "coordinator.workflows.runs."
 
 MUTANTS: Final = (

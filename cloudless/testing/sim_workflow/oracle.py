@@ -14,12 +14,12 @@ from cloudless.coordinator.tables.view import View
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.coordinator.workflows.runs import tables
 from cloudless.coordinator.workflows.runs.decoding import graph_of
-from cloudless.core.workflow.history import Type
 from cloudless.testing.checkers.run_history import check_history
 from cloudless.testing.random_workflows import TECHNICAL_ERROR
 from cloudless.testing.sim_workflow.executors import Executors
 from cloudless.testing.sim_workflow.fabric import Fabric
 from cloudless.testing.sim_workflow.users import BRIEF, Users
+from cloudless.workflow.engine.history import Type
 
 LATE_MS: Final = 2000
 

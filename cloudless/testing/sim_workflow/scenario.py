@@ -12,7 +12,6 @@ from unittest import mock
 
 from cloudless.coordinator.workflows.core.records import LiveRun
 from cloudless.core import allowance
-from cloudless.core.workflow import limits
 from cloudless.testing.sim.scenario import listening
 from cloudless.testing.sim_raft.processes import ProcessLoop
 from cloudless.testing.sim_storage import profile as storage
@@ -24,6 +23,7 @@ from cloudless.testing.sim_workflow.fabric import Fabric
 from cloudless.testing.sim_workflow.faults import Faults
 from cloudless.testing.sim_workflow.profile import Profile, draw
 from cloudless.testing.sim_workflow.users import Users
+from cloudless.workflow.engine import limits
 
 _LIMIT_S: Final = 7200.0
 _RECOVERY_S: Final = 15.0  # for an election, and for requests that were under way

@@ -16,14 +16,14 @@ from cloudless.coordinator.workflows.triggers.loop import publish
 from cloudless.coordinator.workflows.triggers.messages import Message
 from cloudless.core.quick import replace
 from cloudless.core.spec import ConcurrencyPolicy
-from cloudless.core.workflow import events
-from cloudless.core.workflow.json_values import encode
-from cloudless.core.workflow.run import Role, Status
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 from cloudless.resources.workflow.model import WorkflowBpmn, WorkflowSchedule, WorkflowSpec, WorkflowStart
 from cloudless.testing import bpmn
 from cloudless.testing.random_workflows import MESSAGES, random_spec
 from cloudless.testing.sim_workflow.fabric import NAMESPACE, Fabric
+from cloudless.workflow.engine import events
+from cloudless.workflow.engine.run import Role, Status
+from cloudless.workflow.engine.values.json_values import encode
 
 BRIEF: Final = "brief"  # the workflow whose runs retention soon deletes, which frees their keys
 START_MESSAGE: Final = "begin"

@@ -10,7 +10,7 @@ from collections import OrderedDict
 from dataclasses import dataclass
 from typing import Final
 
-from cloudless.core.audit import DENIED, AuditRecord
+from cloudless.core.access.audit import DENIED, AuditRecord
 from cloudless.core.quick import replace
 
 SUMMARY: Final = "Summary"  # the action of a record that counts calls of different kinds

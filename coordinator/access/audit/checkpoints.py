@@ -14,7 +14,7 @@ from cloudless.coordinator.access.audit import queries
 from cloudless.coordinator.access.core.audit import CheckpointAudit
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store
-from cloudless.core.audit import CHECKPOINT_CONTEXT, AuditCheckpoint, chain_hash
+from cloudless.core.access.audit import CHECKPOINT_CONTEXT, AuditCheckpoint, chain_hash
 from cloudless.core.quick import replace
 from cloudless.errors import CloudlessError, Conflict, Corrupt
 from cloudless.identity.signing import Signer

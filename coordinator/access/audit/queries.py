@@ -12,7 +12,7 @@ from cloudless.coordinator.core.disk_table import DiskTable, Row
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.tables.view import View
-from cloudless.core.audit import AuditCheckpoint, AuditRecord
+from cloudless.core.access.audit import AuditCheckpoint, AuditRecord
 
 SCAN_MAX: Final = 100_000  # records that one page of a list examines
 _ROWS: Final = 1000

@@ -10,13 +10,13 @@ from typing import Final
 import structlog
 from prometheus_client import Counter
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.coordinator.access.audit.aggregation import Failures, Repeats
 from cloudless.coordinator.access.core.audit import BATCH_MAX, LOG_SCHEMA, RecordAudit
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store
-from cloudless.core.audit import FAILED, AuditRecord
+from cloudless.core.access.audit import FAILED, AuditRecord
 from cloudless.errors import CloudlessError, InvalidArgument
 from cloudless.observe.counters import LoopCounter
 from cloudless.observe.gauges import LoopGauge

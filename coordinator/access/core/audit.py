@@ -9,7 +9,7 @@ from msgspec.structs import astuple
 
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.disk_table import DiskTable, Row
-from cloudless.core.audit import AuditCheckpoint, AuditRecord, chain_hash
+from cloudless.core.access.audit import AuditCheckpoint, AuditRecord, chain_hash
 from cloudless.core.quick import quick_frozen
 
 LOG_SCHEMA: Final = 15

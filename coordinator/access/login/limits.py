@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.errors import PermissionDenied, ResourceExhausted, Unauthenticated
 
 BURST: Final = 100  # calls from one address

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 from urllib.parse import quote_plus
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.config.oidc import OidcConfig, is_protected_url
 from cloudless.errors import FailedPrecondition, InvalidArgument, Unavailable
 

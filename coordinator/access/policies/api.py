@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from google.protobuf.unknown_fields import UnknownFieldSet
 
-from cloudless import work_pool
+from cloudless.aio import work_pool
 from cloudless.api.v1 import policy_pb2, types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.access.core.policy.evaluation import PolicySet
@@ -36,12 +36,13 @@ from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.request_reading import check_parts, read
 from cloudless.coordinator.rpc.services.admission import role_in
-from cloudless.core import defaults, selectors
-from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label
 from cloudless.core.model import Role
 from cloudless.core.policy import Policy, PolicySpec
+from cloudless.core.rules import defaults
+from cloudless.core.rules.validation import validate
 from cloudless.core.spec import Metadata, WorkloadSpec
-from cloudless.core.validation import validate
+from cloudless.core.syntax import selectors
+from cloudless.core.syntax.labels import NAME_LENGTH_MAX, is_dns_label
 from cloudless.core.violations import Violation
 from cloudless.errors import InvalidArgument, NotFound, PermissionDenied
 

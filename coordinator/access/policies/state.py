@@ -11,12 +11,12 @@ from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.preconditions import expect_revision
 from cloudless.coordinator.core.table import Key, Table
 from cloudless.coordinator.core.transition import Transition
-from cloudless.core.labels import is_dns_label
 from cloudless.core.model import Severity
 from cloudless.core.policy import Policy, PolicySpec
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
+from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import InvalidArgument, NotFound, ResourceExhausted
 
 POLICIES_MAX: Final = 5_000  # of the fabric: each write asks them all

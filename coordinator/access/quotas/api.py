@@ -28,8 +28,8 @@ from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.request_reading import read_manifest
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.core.replacing import replace
+from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
 from cloudless.errors import NotFound
 from cloudless.resources.quota.model import RUNS, Quota, QuotaSpec, QuotaStatus, format_amount, validate_quota
 

@@ -31,14 +31,14 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.request_reading import check_parts
-from cloudless.core import selectors
-from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label, is_dns_name
 from cloudless.core.model import Role
 from cloudless.core.replacing import replace
+from cloudless.core.rules.secret import EXPIRY_MS_MAX, audience_violations, validate_secret
+from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.secret import OPAQUE, Secret, SecretRecord, kept_versions
-from cloudless.core.secret_rules import EXPIRY_MS_MAX, audience_violations, validate_secret
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
+from cloudless.core.syntax import selectors
+from cloudless.core.syntax.labels import NAME_LENGTH_MAX, is_dns_label, is_dns_name
 from cloudless.core.violations import Violation
 from cloudless.errors import Conflict, NotFound
 

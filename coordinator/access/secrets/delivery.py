@@ -19,9 +19,9 @@ from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import LOCAL, Audit, Method, Servicer
 from cloudless.coordinator.workloads.core.assignments import may_have_data, may_have_secrets
-from cloudless.core import registry_credentials
 from cloudless.core.references import secret_names
 from cloudless.core.secret import REGISTRY, Secret, SecretRecord
+from cloudless.core.syntax import registry_credentials
 from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
 
 GIVEN = Counter("cloudless_secrets_given_total", "Requests of nodes for secrets of their workloads.", ["result"])

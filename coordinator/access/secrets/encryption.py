@@ -17,7 +17,7 @@ from google.protobuf.message import DecodeError
 
 from cloudless.api.v1 import secret_pb2
 from cloudless.coordinator.cluster.keyring import Keyring
-from cloudless.core.master_key import SealedKey
+from cloudless.core.access.master_key import SealedKey
 from cloudless.core.secret import SealedData, Secret, SecretRecord
 from cloudless.errors import Corrupt
 

@@ -30,7 +30,7 @@ from cloudless.coordinator.rpc.access import CLUSTER_ADMIN
 from cloudless.coordinator.rpc.backend import Backend, write_id
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
-from cloudless.core.master_key import SealedKey
+from cloudless.core.access.master_key import SealedKey
 from cloudless.core.secret import SecretRecord
 from cloudless.errors import CloudlessError, Conflict, DeadlineExceeded, FailedPrecondition, Unavailable
 

@@ -17,7 +17,7 @@ from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.rpc.backend import Backend
-from cloudless.core.master_key import CoordinatorReport, SealedKey
+from cloudless.core.access.master_key import CoordinatorReport, SealedKey
 from cloudless.core.secret import SecretRecord
 from cloudless.errors import CloudlessError
 

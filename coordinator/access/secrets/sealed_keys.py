@@ -9,7 +9,7 @@ from cloudless.coordinator.access.secrets.table import master_key_of, sealed_bef
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.core.transition import Transition
-from cloudless.core.master_key import SealedKey
+from cloudless.core.access.master_key import SealedKey
 from cloudless.core.spec import Metadata
 
 TABLE: Final[Table[SealedKey]] = Table(

@@ -14,12 +14,12 @@ from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
-from cloudless.core.labels import is_dns_label, is_dns_name
 from cloudless.core.model import Severity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.secret import SealedData, Secret, SecretRecord
 from cloudless.core.spec import Metadata
+from cloudless.core.syntax.labels import is_dns_label, is_dns_name
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
 
 SECRETS_MAX: Final = 5_000  # a rotation has the data keys of all in one entry

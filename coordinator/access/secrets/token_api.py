@@ -20,9 +20,9 @@ from cloudless.coordinator.rpc.backend import Backend, derived_id, refuse_violat
 from cloudless.coordinator.rpc.bearer import Verifier
 from cloudless.coordinator.rpc.call import Principal, current, note_for_audit
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
-from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label, is_dns_name
+from cloudless.core.rules.secret import audience_violations
 from cloudless.core.secret import AccessToken, SecretRecord
-from cloudless.core.secret_rules import audience_violations
+from cloudless.core.syntax.labels import NAME_LENGTH_MAX, is_dns_label, is_dns_name
 from cloudless.errors import Conflict, InvalidArgument, NotFound, PermissionDenied
 from cloudless.identity.channel import CONSISTENCY_METADATA, STALE
 

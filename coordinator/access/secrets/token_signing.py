@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 
 import jwt
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.coordinator.rpc.call import Principal, note_for_audit
 from cloudless.core.secret import AccessToken
 from cloudless.errors import Unauthenticated, Unavailable

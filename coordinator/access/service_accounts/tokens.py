@@ -19,10 +19,10 @@ from cloudless.coordinator.rpc.bearer import Verifier
 from cloudless.coordinator.rpc.call import Principal, current, note_for_audit
 from cloudless.coordinator.rpc.method import LOCAL, Method, Servicer
 from cloudless.core.model import Replica, ReplicaPhase, RoleBinding
-from cloudless.core.workflow import builtin
 from cloudless.errors import NotFound, PermissionDenied, Unauthenticated
 from cloudless.identity.spiffe import USER
 from cloudless.resources.serviceaccount.model import ROLES, ServiceAccount
+from cloudless.workflow.engine import builtin
 
 PREFIX: Final = "cls_"
 _OVER: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED, ReplicaPhase.LOST)

@@ -15,9 +15,9 @@ from cloudless.coordinator.core.health import online_hours, reliability
 from cloudless.coordinator.core.health.liveness import LEFT
 from cloudless.coordinator.core.schemas import AUTO_GRACE_SCHEMA, DEVICE_SHARE_SCHEMA, device_of_13
 from cloudless.coordinator.core.state import State
-from cloudless.core.labels import RESTRICTED
 from cloudless.core.model import DeviceInfo, Node, NodeState, ReplicaPhase, ReplicaStatus
 from cloudless.core.replacing import replace
+from cloudless.core.syntax.labels import RESTRICTED
 
 SCHEMA: Final = 3
 REFRESH_MS: Final = 6 * 3_600_000

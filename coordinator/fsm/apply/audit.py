@@ -23,7 +23,7 @@ from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.disk_table import AppendRow, DeleteRange, DeleteRow, PutRow
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
-from cloudless.core.audit import DENIED, OK, REFUSED, AuditCheckpoint, AuditRecord
+from cloudless.core.access.audit import DENIED, OK, REFUSED, AuditCheckpoint, AuditRecord
 from cloudless.core.quick import replace
 from cloudless.errors import Conflict, InvalidArgument, PermissionDenied, TokenRefused, Unauthenticated
 

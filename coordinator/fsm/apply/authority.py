@@ -22,7 +22,7 @@ from cloudless.coordinator.core.authority import (
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
-from cloudless.core.authority import ISSUING, PREPARING, REVERTING, STABLE, Authority
+from cloudless.core.access.authority import ISSUING, PREPARING, REVERTING, STABLE, Authority
 from cloudless.core.replacing import replace
 from cloudless.errors import Conflict, InvalidArgument, ResourceExhausted
 

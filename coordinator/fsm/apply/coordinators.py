@@ -13,9 +13,9 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm.apply.tokens import check_id_unused, usable_token
-from cloudless.core.labels import is_dns_label
 from cloudless.core.model import Coordinator, JoinToken, Severity
 from cloudless.core.replacing import replace
+from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, TokenRefused
 from cloudless.identity.spiffe import COORDINATOR, is_name
 

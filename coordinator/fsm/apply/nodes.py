@@ -18,9 +18,9 @@ from cloudless.coordinator.fsm.apply.volumes import abandon_volumes, check_node_
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.records.priority import CAPACITY_REDUCED
 from cloudless.coordinator.workloads.core.records.runs import is_result
-from cloudless.core.labels import is_dns_label, is_label_key, is_label_value
 from cloudless.core.model import JoinToken, Node, NodeState, Replica, ReplicaPhase, Severity, Taint
 from cloudless.core.replacing import replace
+from cloudless.core.syntax.labels import is_dns_label, is_label_key, is_label_value
 from cloudless.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, TokenRefused
 
 SKEW_MS_MAX: Final = 5_000  # a device's clock that is further off is worth a warning

@@ -28,7 +28,6 @@ from cloudless.coordinator.workloads.core.records.port_sharing import can_share,
 from cloudless.coordinator.workloads.core.records.priority import CAPACITY_REDUCED, PREEMPTED, PRIORITY_GAP
 from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES, is_result
 from cloudless.coordinator.workloads.core.records.start_order import DEPENDENCY
-from cloudless.core.labels import is_dns_label
 from cloudless.core.model import (
     FilterRejection,
     Node,
@@ -43,6 +42,7 @@ from cloudless.core.model import (
 from cloudless.core.policy import Policy
 from cloudless.core.replacing import replace
 from cloudless.core.spec import ResourceAmounts, WorkloadSpec
+from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import NotFound
 
 # Reasons, by filter.

@@ -9,9 +9,9 @@ from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import PutUser, RevokeUser
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.transition import Transition
-from cloudless.core.labels import is_dns_label
 from cloudless.core.model import Severity, User
 from cloudless.core.replacing import replace
+from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 
 

@@ -13,10 +13,10 @@ from cloudless.coordinator.volumes.core import found_copies, table
 from cloudless.coordinator.volumes.core.inventory import free_bytes, holders, holds_data, is_unfilled, volumes_on
 from cloudless.coordinator.volumes.core.reports import is_well_formed, may_record
 from cloudless.coordinator.volumes.core.table import TABLE
-from cloudless.core.labels import is_dns_label, is_dns_name
 from cloudless.core.model import Node, Severity, VolumeObservation, VolumePresence
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
+from cloudless.core.syntax.labels import is_dns_label, is_dns_name
 from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeStatus
 

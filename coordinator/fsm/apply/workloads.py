@@ -24,12 +24,12 @@ from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm.apply.admission import check_admission
 from cloudless.coordinator.workloads.core.generations import announce_rollout, next_generation
 from cloudless.coordinator.workloads.core.records import resources, rollouts, runs
-from cloudless.core import image_volumes
-from cloudless.core.labels import is_dns_label
 from cloudless.core.model import ReplicaPhase, Severity, WorkloadRecord, WorkloadRevision
 from cloudless.core.quick import replace
 from cloudless.core.service import Service
 from cloudless.core.spec import Metadata, WorkloadSpec, WorkloadType, all_containers
+from cloudless.core.syntax.labels import is_dns_label
+from cloudless.core.translated import image_volumes
 from cloudless.errors import Conflict, FailedPrecondition, InvalidArgument, NotFound
 
 REPLICAS_MAX: Final = 10_000

@@ -10,7 +10,7 @@ from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.certificates.state import ServeChallenges, find, stored_secret
 from cloudless.coordinator.store.store import Store
-from cloudless.core.certificate import ACME, EXPIRED, FAILED, PENDING, READY, CertificateStatus, HostCertificate
+from cloudless.core.access.certificate import ACME, EXPIRED, FAILED, PENDING, READY, CertificateStatus, HostCertificate
 from cloudless.errors import Corrupt
 
 log = structlog.get_logger(__name__)

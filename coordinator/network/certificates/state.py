@@ -12,13 +12,13 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.core.transition import Transition
-from cloudless.core.certificate import NAMESPACE, HostCertificate
-from cloudless.core.labels import is_dns_name
+from cloudless.core.access.certificate import NAMESPACE, HostCertificate
 from cloudless.core.model import Severity
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.secret import SecretRecord
 from cloudless.core.spec import Metadata
+from cloudless.core.syntax.labels import is_dns_name
 from cloudless.errors import InvalidArgument
 
 TABLE: Final[Table[HostCertificate]] = Table(

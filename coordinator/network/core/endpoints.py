@@ -14,7 +14,6 @@ from cloudless.coordinator.core.state import State, Touched, WorkloadKey, touche
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.core.topology import value_of
 from cloudless.coordinator.network.core.address_owners import has_address
-from cloudless.core.label_matching import replica_labels
 from cloudless.core.model import NodeState, Replica, ReplicaPhase, WorkloadRecord
 from cloudless.core.ordinals import ORDINAL_LABELS, ordinal_labels, replica_name
 from cloudless.core.replacing import replace
@@ -28,6 +27,7 @@ from cloudless.core.service import (
     is_reachable,
 )
 from cloudless.core.spec import Protocol, WorkloadSpec, running_containers
+from cloudless.core.syntax.label_matching import replica_labels
 
 _Labels: TypeAlias = frozenset[tuple[str, str]]
 _ANY_ORDINAL: Final = (ORDINAL_LABELS[0], "*")  # in the index, stands for the labels that differ by replica

@@ -15,11 +15,11 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.core.address_owners import has_address
 from cloudless.coordinator.network.core.endpoints import labels_of
 from cloudless.coordinator.workloads.core.assignments import same_for_nodes
-from cloudless.core.label_matching import replica_labels, selects
 from cloudless.core.model import Replica
 from cloudless.core.ordinals import ORDINAL_LABELS
 from cloudless.core.service import CatalogueReplica
 from cloudless.core.spec import ContainerPort, LabelSelector, Metadata, WorkloadSpec, running_containers
+from cloudless.core.syntax.label_matching import replica_labels, selects
 from cloudless.resources.networkpolicy.matching import admits_anyone
 from cloudless.resources.networkpolicy.model import FEATURE, NetworkPolicy, NetworkPolicyRule
 

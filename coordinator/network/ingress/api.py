@@ -35,8 +35,8 @@ from cloudless.coordinator.rpc.request_reading import read_manifest
 from cloudless.coordinator.rpc.services.admission import Admissions, role_in
 from cloudless.core.policy import PolicyFinding
 from cloudless.core.replacing import replace
+from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
 from cloudless.errors import NotFound
 from cloudless.resources.ingress.model import Ingress, IngressSpec
 from cloudless.resources.ingress.validation import validate_ingress

@@ -11,8 +11,8 @@ from typing import Final
 
 import structlog
 
+from cloudless.aio.clock import Clock
 from cloudless.api.v1 import ingress_table_pb2 as pb
-from cloudless.clock import Clock
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.outcome import Change

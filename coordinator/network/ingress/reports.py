@@ -7,7 +7,7 @@ from typing import Final
 
 from cloudless.api.v1 import ingress_table_pb2 as pb
 from cloudless.coordinator.network.ingress.state import ReportIngress
-from cloudless.core.host_names import is_host_name, parse_address
+from cloudless.core.syntax.host_names import is_host_name, parse_address
 from cloudless.resources.ingress.model import IngressNodeReport
 
 ADDRESSES_MAX: Final = 8

@@ -15,7 +15,7 @@ from cloudless.coordinator.network.ingress.policies import decide_hosts
 from cloudless.coordinator.network.ingress.state import NODES, IngressNode
 from cloudless.coordinator.network.ingress.users import Users
 from cloudless.coordinator.network.ingress.wanted import is_ingress_node, is_present
-from cloudless.core.certificate import READY, CertificateStatus
+from cloudless.core.access.certificate import READY, CertificateStatus
 from cloudless.core.model import Node
 from cloudless.core.replacing import replace
 from cloudless.core.service import Service, ServiceEndpoint

@@ -15,9 +15,9 @@ from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.network.certificates import serving
 from cloudless.coordinator.network.ingress.policies import may_serve_any_host
 from cloudless.coordinator.network.ingress.users import UNREADABLE, Users
-from cloudless.core.host_names import parse_network
 from cloudless.core.replacing import replace
 from cloudless.core.secret import SecretRecord
+from cloudless.core.syntax.host_names import parse_network
 from cloudless.errors import CloudlessError
 from cloudless.resources.ingress.hosts import tls_of
 from cloudless.resources.ingress.matching import Route, precedence, routes_of

@@ -28,8 +28,8 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.request_reading import read_manifest
+from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
 from cloudless.core.violations import Violation
 from cloudless.errors import NotFound
 from cloudless.resources.networkpolicy.model import NetworkPolicy, NetworkPolicySpec, validate_network_policy

@@ -31,12 +31,12 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.request_reading import read
-from cloudless.core import defaults
-from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label
 from cloudless.core.model import Role
+from cloudless.core.rules import defaults
+from cloudless.core.rules.service import validate_service, with_defaults
 from cloudless.core.service import Service, ServiceSpec
-from cloudless.core.service_rules import validate_service, with_defaults
 from cloudless.core.spec import Metadata
+from cloudless.core.syntax.labels import NAME_LENGTH_MAX, is_dns_label
 from cloudless.core.violations import Violation
 from cloudless.errors import NotFound, PermissionDenied
 

@@ -14,11 +14,11 @@ from cloudless.coordinator.core.table import Key, Table
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.network.core import port_reports
 from cloudless.coordinator.network.services import node_ports
-from cloudless.core.labels import is_dns_label
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.service import Service, ServiceSpec
 from cloudless.core.spec import Metadata
+from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import InvalidArgument, NotFound, ResourceExhausted
 
 SERVICES_MAX: Final = 10_000  # every node knows them all

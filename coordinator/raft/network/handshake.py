@@ -11,8 +11,8 @@ from typing import Any, Final
 
 from google.protobuf.message import DecodeError
 
+from cloudless.aio.clock import Clock
 from cloudless.api.v1 import raft_pb2 as pb
-from cloudless.clock import Clock
 from cloudless.coordinator.raft.network.frames import FrameConnection, FrameError
 from cloudless.errors import FailedPrecondition, InvalidArgument, Unauthenticated
 from cloudless.identity.channel import ServerCertificate

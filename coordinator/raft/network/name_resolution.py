@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 
-from cloudless.waiting import outcome
+from cloudless.aio.waiting import outcome
 
 
 class Lookup:

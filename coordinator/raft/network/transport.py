@@ -24,7 +24,7 @@ from typing import Any, Final
 import structlog
 from prometheus_client import Counter, Gauge
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.coordinator.raft.link import AnyMessage
 from cloudless.coordinator.raft.network import wire
 from cloudless.coordinator.raft.network.frames import FrameConnection, FrameError

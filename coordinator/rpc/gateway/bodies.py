@@ -10,7 +10,7 @@ from aiohttp import HttpVersion11, web
 from aiohttp.http_exceptions import HttpProcessingError
 from google.protobuf.message import Message
 
-from cloudless import work_pool
+from cloudless.aio import work_pool
 from cloudless.coordinator.rpc import request_timeout
 from cloudless.coordinator.rpc.call import ANONYMOUS, current
 from cloudless.coordinator.rpc.gateway.manifests import YAML, fill_manifests

@@ -23,7 +23,7 @@ import structlog
 from aiohttp import web
 from google.protobuf.message import Message
 
-from cloudless import work_pool
+from cloudless.aio import work_pool
 from cloudless.coordinator.core import subsystems
 from cloudless.coordinator.rpc.access import API
 from cloudless.coordinator.rpc.gateway import bodies, inner_calls
@@ -31,7 +31,7 @@ from cloudless.coordinator.rpc.gateway.context import HttpContext
 from cloudless.coordinator.rpc.interceptors.authentication import Authentication
 from cloudless.coordinator.rpc.pipeline import Pipeline
 from cloudless.coordinator.rpc.registry import METHODS
-from cloudless.core import bounded_json
+from cloudless.core.syntax import bounded_json
 from cloudless.errors import CloudlessError, Internal, InvalidArgument, NotFound, Unauthenticated
 from cloudless.identity.bearer import AUTHORIZATION_METADATA
 from cloudless.identity.channel import MAX_MESSAGE_BYTES, REQUEST_ID_METADATA

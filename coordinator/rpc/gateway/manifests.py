@@ -9,8 +9,8 @@ from typing import Any, Final
 from google.protobuf.message import Message
 
 from cloudless.api.v1 import convert
-from cloudless.core import defaults
-from cloudless.core.labels import COMPOSE_SERVICE
+from cloudless.core.rules import defaults
+from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.errors import InvalidArgument
 from cloudless.manifest import Parsed, Source, parse
 from cloudless.manifest.config_inlining import ConfigInliner

@@ -22,7 +22,7 @@ from cloudless.coordinator.rpc.interceptors.failure_limit import TOO_MANY_FAILUR
 from cloudless.coordinator.rpc.method import Audit, Servicer
 from cloudless.coordinator.rpc.pipeline import Proceed
 from cloudless.coordinator.store.store import Store
-from cloudless.core.audit import DENIED, FAILED, OK, REFUSED, STARTED, AuditRecord
+from cloudless.core.access.audit import DENIED, FAILED, OK, REFUSED, STARTED, AuditRecord
 from cloudless.core.quick import replace
 from cloudless.errors import CloudlessError, DeadlineExceeded, Internal, PermissionDenied, Unauthenticated, Unavailable
 from cloudless.identity.csr import read_certificate

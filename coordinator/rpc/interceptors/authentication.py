@@ -9,7 +9,7 @@ from typing import Any
 
 from prometheus_client import Counter
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc import bearer
 from cloudless.coordinator.rpc.call import ANONYMOUS, Call, Principal, Signature

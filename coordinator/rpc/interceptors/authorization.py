@@ -11,7 +11,7 @@ from typing import Any, NoReturn
 import prometheus_client
 import structlog
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.coordinator.access.core import rbac
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.core.state import State

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.coordinator.rpc.call import Call, Signature
 from cloudless.coordinator.rpc.pipeline import Proceed
 from cloudless.coordinator.rpc.sources import source_of

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless import work_pool
+from cloudless.aio import work_pool
 from cloudless.coordinator.access.core.policy.admission import Denied, admitted
 from cloudless.coordinator.access.core.policy.messages import told
 from cloudless.coordinator.access.core.rbac import EVERYWHERE, highest

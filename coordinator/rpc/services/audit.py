@@ -26,7 +26,7 @@ from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.listing import PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
-from cloudless.core.audit import OUTCOMES, AuditRecord
+from cloudless.core.access.audit import OUTCOMES, AuditRecord
 from cloudless.core.model import Role
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, Unavailable
 from cloudless.identity.spiffe import USER

@@ -29,7 +29,7 @@ from cloudless.coordinator.rpc.backend import Backend, required
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import LOCAL, READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.rpc.services.users import ISSUED
-from cloudless.core.authority import PREPARING, REVERTING, STABLE, Authority
+from cloudless.core.access.authority import PREPARING, REVERTING, STABLE, Authority
 from cloudless.errors import Conflict, FailedPrecondition, Unauthenticated, Unavailable
 from cloudless.identity import ca_files
 from cloudless.identity.ca import IssuedCertificate

@@ -14,7 +14,7 @@ from cloudless.coordinator.rpc.access import ANY_USER, API, LOGIN, Rule, Scope, 
 from cloudless.coordinator.rpc.backend import refuse_violations, required
 from cloudless.coordinator.rpc.call import Principal, current
 from cloudless.coordinator.rpc.method import READ, Method, Servicer
-from cloudless.core.validation import validate_name
+from cloudless.core.rules.validation import validate_name
 from cloudless.errors import InvalidArgument
 
 _NAME_LENGTH_MAX: Final = 80

@@ -15,6 +15,7 @@ from typing import Any, Final
 
 import structlog
 
+from cloudless.aio.waiting import first_done
 from cloudless.api.v1 import control_pb2, session_pb2
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.backend import Backend
@@ -22,10 +23,9 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.services.replicas import Replicas
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.coordinator.sessions.channels import Channel
-from cloudless.core.labels import is_dns_label
 from cloudless.core.model import Replica
+from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable, from_code
-from cloudless.waiting import first_done
 
 COMMAND_BYTES_MAX: Final = 128 * 1024
 ALL_LINES: Final = -1

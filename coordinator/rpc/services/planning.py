@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any, Final
 
-from cloudless import work_pool
+from cloudless.aio import work_pool
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.core.commands import Command, PutWorkload
@@ -38,8 +38,8 @@ from cloudless.coordinator.workloads.core.scheduler.plan import place
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
 from cloudless.coordinator.workloads.core.scheduler.suggestions import would_fit_if
 from cloudless.coordinator.workloads.core.scheduler.weights import weights_of
-from cloudless.core import defaults
 from cloudless.core.model import Node, NodeState, NodeUsage, Replica, WorkloadRecord
+from cloudless.core.rules import defaults
 from cloudless.core.spec import Metadata
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.resources.volume.model import VolumeSpec, validate_volume

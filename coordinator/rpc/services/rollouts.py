@@ -14,9 +14,9 @@ from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.backend import Backend, required
 from cloudless.coordinator.rpc.services.admission import Admissions
 from cloudless.coordinator.rpc.services.workloads import changed
-from cloudless.core.labels import NAME_LENGTH_MAX, is_dns_label
 from cloudless.core.model import JobRun, RolloutAction, RunPhase, WorkloadRecord
 from cloudless.core.spec import Metadata
+from cloudless.core.syntax.labels import NAME_LENGTH_MAX, is_dns_label
 from cloudless.errors import InvalidArgument, NotFound
 
 

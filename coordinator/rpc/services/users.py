@@ -19,7 +19,7 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import LOCAL, READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.rpc.validation import user_violations
 from cloudless.core.model import RoleBinding, User
-from cloudless.core.validation import validate_name
+from cloudless.core.rules.validation import validate_name
 from cloudless.identity.ca import IssuedCertificate
 from cloudless.identity.csr import read_certificate
 from cloudless.identity.spiffe import COORDINATOR, NODE, USER, SpiffeId

@@ -29,13 +29,15 @@ from cloudless.coordinator.workloads.core.autoscaling.targets import with_autosc
 from cloudless.coordinator.workloads.core.records.resources import template_of
 from cloudless.coordinator.workloads.core.records.start_order import waves
 from cloudless.coordinator.workloads.core.views import workload_view
-from cloudless.core import defaults, image_volumes, stored_defaults, validation
-from cloudless.core.labels import COMPOSE_SERVICE, NAME_LENGTH_MAX, is_dns_label
+from cloudless.core import stored_defaults
 from cloudless.core.model import Workload, WorkloadRecord
 from cloudless.core.quick import quick_frozen
+from cloudless.core.rules import defaults, validation
+from cloudless.core.rules.stateful import ordinal_name_violations
+from cloudless.core.rules.validation import Violation
 from cloudless.core.spec import Metadata, WorkloadSpec, WorkloadType
-from cloudless.core.stateful_rules import ordinal_name_violations
-from cloudless.core.validation import Violation
+from cloudless.core.syntax.labels import COMPOSE_SERVICE, NAME_LENGTH_MAX, is_dns_label
+from cloudless.core.translated import image_volumes
 from cloudless.errors import AlreadyExists, CloudlessError, Conflict, InvalidArgument, NotFound, Unavailable, from_code
 from cloudless.request_size import WORKLOAD_BYTES_MAX
 

@@ -33,7 +33,7 @@ from cloudless.coordinator.storage.core.object_store import usage_of
 from cloudless.coordinator.storage.core.storage_nodes import holders
 from cloudless.core.model import Role
 from cloudless.core.replacing import replace
-from cloudless.core.validation import validate_name
+from cloudless.core.rules.validation import validate_name
 from cloudless.resources.bucket.model import Bucket, BucketSpec, BucketStatus, is_internal
 from cloudless.resources.bucket.rules import validate_bucket, validate_bucket_name
 

@@ -16,10 +16,10 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.storage.buckets import keys
 from cloudless.coordinator.storage.buckets.state import bucket_named
 from cloudless.coordinator.volumes.core.tasks import bucket_grants
-from cloudless.core.bucket_access import GATEWAY_LABEL as GATEWAY_LABEL
-from cloudless.core.bucket_access import REPLICA_KEY_PREFIX, STEP_KEY_PREFIX
 from cloudless.core.model import Node, Replica, ReplicaPhase
 from cloudless.core.spec import BucketUse
+from cloudless.core.storage.bucket_access import GATEWAY_LABEL as GATEWAY_LABEL
+from cloudless.core.storage.bucket_access import REPLICA_KEY_PREFIX, STEP_KEY_PREFIX
 from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
 from cloudless.resources.bucket.model import Bucket, BucketKey, is_internal
 

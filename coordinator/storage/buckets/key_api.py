@@ -15,7 +15,7 @@ from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Service
 from cloudless.coordinator.storage.buckets import grants, keys, sealing
 from cloudless.coordinator.storage.core.storage_nodes import STARTING, holders, s3_endpoints
 from cloudless.core.model import Role
-from cloudless.core.validation import validate_name
+from cloudless.core.rules.validation import validate_name
 from cloudless.errors import Conflict, InvalidArgument, PermissionDenied
 from cloudless.resources.bucket.model import Bucket, BucketKey
 from cloudless.resources.bucket.rules import validate_bucket_name

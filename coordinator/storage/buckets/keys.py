@@ -13,7 +13,7 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.core.transition import Transition
-from cloudless.core.master_key import SealedKey
+from cloudless.core.access.master_key import SealedKey
 from cloudless.core.model import Role
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace

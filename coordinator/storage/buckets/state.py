@@ -15,7 +15,7 @@ from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.storage.buckets import keys
 from cloudless.coordinator.storage.core.object_store import usage_of
-from cloudless.core.master_key import SealedKey
+from cloudless.core.access.master_key import SealedKey
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata

@@ -9,9 +9,9 @@ from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.workloads.core.scheduler.volumes import instability
-from cloudless.core.chunk_placement import Holder
 from cloudless.core.model import Node, NodeState
-from cloudless.core.storage_node import HOLDER_FEATURE, StorageNode
+from cloudless.core.storage.chunk_placement import Holder
+from cloudless.core.storage.storage_node import HOLDER_FEATURE, StorageNode
 
 STARTING: Final = "Starting"  # `Holder.refusing` of a node whose storage process has not reported yet
 UNREACHABLE: Final = "Unreachable"

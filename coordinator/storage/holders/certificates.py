@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from cloudless.core.host_names import is_host_name, parse_address
+from cloudless.core.syntax.host_names import is_host_name, parse_address
 from cloudless.errors import InvalidArgument
 
 _LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")

@@ -10,8 +10,8 @@ from cloudless.api.v1.convert import fill
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.storage.core.storage_nodes import holders
 from cloudless.coordinator.storage.holders import rules
-from cloudless.core.chunk_placement import Holder
-from cloudless.core.storage_node import StorageNode
+from cloudless.core.storage.chunk_placement import Holder
+from cloudless.core.storage.storage_node import StorageNode
 
 _VERSIONS_KEPT: Final = 64
 

@@ -14,7 +14,7 @@ from cloudless.coordinator.storage.core.storage_nodes import has_feature, storag
 from cloudless.coordinator.storage.holders.state import MarkStorageNode, RemoveStorageNode
 from cloudless.core.model import Node, NodeState
 from cloudless.core.quick import replace
-from cloudless.core.storage_node import HOLDER_FEATURE, STORAGE_FEATURE, StorageNode
+from cloudless.core.storage.storage_node import HOLDER_FEATURE, STORAGE_FEATURE, StorageNode
 from cloudless.errors import InvalidArgument
 
 GONE_AFTER_MS: Final = 4 * 3_600_000

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import structlog
 
+from cloudless.aio.streams import MessageStream
 from cloudless.api.v1 import storage_pb2 as pb
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.storage.core.object_store import horizon_of, inline_max_bytes
@@ -21,9 +22,8 @@ from cloudless.coordinator.storage.holders import rules
 from cloudless.coordinator.storage.holders.maps import StorageMaps
 from cloudless.coordinator.storage.holders.state import MarkStorageNode, ReportStorageNode
 from cloudless.coordinator.store.store import Store
-from cloudless.core.storage_node import StorageNode
+from cloudless.core.storage.storage_node import StorageNode
 from cloudless.errors import CloudlessError, Conflict, FailedPrecondition, Unavailable
-from cloudless.streams import MessageStream
 
 log = structlog.get_logger(__name__)
 

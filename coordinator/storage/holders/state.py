@@ -13,7 +13,7 @@ from cloudless.coordinator.storage.core.storage_nodes import storage_node
 from cloudless.core.model import Severity
 from cloudless.core.quick import quick_frozen, replace
 from cloudless.core.spec import Metadata
-from cloudless.core.storage_node import StorageNode
+from cloudless.core.storage.storage_node import StorageNode
 from cloudless.errors import Conflict, NotFound
 
 

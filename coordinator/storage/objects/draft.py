@@ -10,8 +10,8 @@ from cloudless.coordinator.storage.objects import records
 from cloudless.coordinator.storage.objects.commands import PARTS_MAX, ObjectChange, PartRange, StoredVersion, VersionKey
 from cloudless.coordinator.storage.objects.records import NULL_VERSION
 from cloudless.coordinator.tables.view import View
-from cloudless.core.chunk_placement import Holder
 from cloudless.core.quick import quick_frozen, replace
+from cloudless.core.storage.chunk_placement import Holder
 from cloudless.resources.bucket.model import Bucket
 from cloudless.resources.bucket.usage import BucketUsage
 

@@ -13,8 +13,8 @@ from cloudless.coordinator.storage.objects import limits, records
 from cloudless.coordinator.storage.objects.commands import PackedBlob, StoredVersion
 from cloudless.coordinator.storage.objects.draft import Circumstances, Draft
 from cloudless.coordinator.storage.objects.refusals import refusal
-from cloudless.core.chunk_placement import write_quorum
 from cloudless.core.quick import replace
+from cloudless.core.storage.chunk_placement import write_quorum
 from cloudless.errors import InvalidArgument
 from cloudless.resources.bucket.model import Bucket
 

@@ -26,7 +26,7 @@ from cloudless.coordinator.storage.repair.holder_calls import HolderCalls
 from cloudless.coordinator.storage.repair.records import BucketHealth, batch_of, health_of
 from cloudless.coordinator.storage.repair.state import RequestMaintenance
 from cloudless.coordinator.volumes.core.snapshots import sealed_repositories
-from cloudless.core.storage_node import StorageNode
+from cloudless.core.storage.storage_node import StorageNode
 from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.resources.bucket.model import Bucket
 

@@ -28,7 +28,7 @@ from cloudless.coordinator.storage.repair.waiting import until
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.tables.view import View
 from cloudless.core.quick import replace
-from cloudless.core.storage_node import StorageNode
+from cloudless.core.storage.storage_node import StorageNode
 from cloudless.errors import CloudlessError, Conflict
 from cloudless.resources.bucket.model import Bucket
 

@@ -15,8 +15,8 @@ from cloudless.coordinator.core.maintenance import maintenance_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.storage.core.object_store import ledger_of
 from cloudless.coordinator.storage.core.storage_nodes import holders, storage_node
-from cloudless.core.chunk_placement import Holder
 from cloudless.core.model import NodePresence
+from cloudless.core.storage.chunk_placement import Holder
 from cloudless.resources.bucket.model import COLD, REPLICATION_FACTOR, Bucket
 
 DATA_SHARDS: Final = 4

@@ -22,7 +22,7 @@ from cloudless.coordinator.storage.repair.state import CorrectCopies, FinishRepa
 from cloudless.coordinator.storage.repair.waiting import until
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.tables.view import View
-from cloudless.core.chunk_digest import COMPARED_MAX, DIGESTS_MAX, NAME_BYTES, PREFIXES, digest
+from cloudless.core.storage.chunk_digest import COMPARED_MAX, DIGESTS_MAX, NAME_BYTES, PREFIXES, digest
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
 POLL_S: Final = 15.0

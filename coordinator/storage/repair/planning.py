@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from cloudless.coordinator.storage.objects.tables import WHOLE
 from cloudless.coordinator.storage.repair.fleet import DATA_SHARDS, SHARDS, Fleet, Member, Redundancy, Standing, spreads
-from cloudless.core.chunk_placement import ranked
+from cloudless.core.storage.chunk_placement import ranked
 
 RECODE_BYTES_MIN: Final = 64 << 10  # below this, six files take about as many blocks as three copies
 VERIFIED_FOR_MS: Final = 300_000

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from cloudless.coordinator.storage.repair.planning import Copy
 from cloudless.coordinator.tables.view import View
-from cloudless.core.chunk_digest import PREFIXES, prefix_range
+from cloudless.core.storage.chunk_digest import PREFIXES, prefix_range
 
 PAGE_ROWS: Final = 3000
 _NAMES_PER_QUERY: Final = 500

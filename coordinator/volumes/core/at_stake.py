@@ -10,10 +10,10 @@ from typing import Final
 from cloudless.coordinator.core.state import State, WorkloadKey
 from cloudless.coordinator.volumes.core.inventory import holds_data, users
 from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES
-from cloudless.core import image_volumes
-from cloudless.core.labels import COMPOSE_SERVICE
 from cloudless.core.model import Replica
 from cloudless.core.spec import WorkloadSpec, all_containers
+from cloudless.core.syntax.labels import COMPOSE_SERVICE
+from cloudless.core.translated import image_volumes
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.volume.model import PersistentVolume
 

@@ -15,9 +15,9 @@ from cloudless.coordinator.volumes.core.demand import volume_demand
 from cloudless.coordinator.volumes.core.inventory import claims, free_bytes, takes_snapshots, volumes_on
 from cloudless.coordinator.volumes.core.table import TABLE, VOLUMES_MAX
 from cloudless.core.model import Replica, Severity, VolumeAttachment
-from cloudless.core.quantity import format_bytes
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata, VolumeTemplate, WorkloadSpec
+from cloudless.core.syntax.quantity import format_bytes
 from cloudless.resources.volume.model import PersistentVolume, VolumeSpec
 
 

@@ -13,7 +13,7 @@ from cloudless.core.ordinals import replica_volume_name
 from cloudless.core.remembered import remembered
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Volume, WorkloadSpec
-from cloudless.core.volume_tasks import FEATURE
+from cloudless.core.storage.volume_tasks import FEATURE
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 
 

@@ -12,10 +12,10 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core import found_copies
 from cloudless.coordinator.volumes.core.inventory import free_bytes, volumes_on
 from cloudless.coordinator.volumes.core.table import UNCLAIMED_MAX, VOLUMES_MAX
-from cloudless.core.labels import is_dns_label, is_dns_name
 from cloudless.core.model import VolumeObservation, VolumePresence
 from cloudless.core.replacing import replace
-from cloudless.core.stateful_rules import VOLUME_BYTES_MAX
+from cloudless.core.rules.stateful import VOLUME_BYTES_MAX
+from cloudless.core.syntax.labels import is_dns_label, is_dns_name
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 
 OBSERVATIONS_MAX: Final = 500  # in one entry

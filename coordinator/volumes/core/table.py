@@ -9,8 +9,8 @@ from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.table import Key, Table
 from cloudless.coordinator.core.transition import Transition
 from cloudless.core.model import Severity
-from cloudless.core.quantity import format_bytes
 from cloudless.core.replacing import replace
+from cloudless.core.syntax.quantity import format_bytes
 from cloudless.resources.volume.model import INITIAL_BYTES, PersistentVolume, VolumePhase, VolumeSpec, VolumeStatus
 from cloudless.resources.volume.transfer import VolumeFill
 

@@ -13,7 +13,7 @@ from cloudless.coordinator.volumes.core.inventory import takes_snapshots, volume
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS, is_sealed, snapshots_of, stored_in
 from cloudless.core.remembered import remembered
 from cloudless.core.replacing import replace
-from cloudless.core.volume_tasks import CaptureTask, PruneTask, RestoreTask, SnapshotRef, VolumeTask
+from cloudless.core.storage.volume_tasks import CaptureTask, PruneTask, RestoreTask, SnapshotRef, VolumeTask
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volume.policy import HOOK_TIMEOUT_MS, SnapshotPolicy
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, SnapshotTrigger, VolumeRepository, VolumeSnapshot

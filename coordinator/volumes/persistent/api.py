@@ -27,8 +27,8 @@ from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.request_reading import read_manifest
 from cloudless.coordinator.volumes.core.transfers import shown
 from cloudless.coordinator.volumes.persistent.state import TABLE, DeleteVolume, PutVolume
+from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
 from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.resources.volume.model import PersistentVolume, VolumeSpec, validate_volume
 

@@ -14,10 +14,10 @@ from cloudless.coordinator.volumes.core.inventory import free_bytes, holders, le
 from cloudless.coordinator.volumes.core.snapshots import ready_snapshot, require_snapshots
 from cloudless.coordinator.volumes.core.table import TABLE, TRANSFER_SCHEMA, VOLUMES_MAX
 from cloudless.core.model import Severity
-from cloudless.core.quantity import format_bytes
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
+from cloudless.core.syntax.quantity import format_bytes
 from cloudless.errors import FailedPrecondition, NotFound, ResourceExhausted
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeSpec, VolumeStatus
 

@@ -29,8 +29,8 @@ from cloudless.coordinator.volumes.core.snapshots import SNAPSHOTS, capture_obst
 from cloudless.coordinator.volumes.snapshots import task_api, transfer_api
 from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot, PutVolumeSnapshot
 from cloudless.core.replacing import replace
+from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
 from cloudless.errors import NotFound
 from cloudless.resources.volumesnapshot.model import (
     SnapshotPhase,

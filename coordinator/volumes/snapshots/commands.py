@@ -7,7 +7,7 @@ from enum import StrEnum
 from cloudless.coordinator.core.commands import Command
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata
-from cloudless.core.volume_tasks import VolumeTaskStatus
+from cloudless.core.storage.volume_tasks import VolumeTaskStatus
 from cloudless.resources.volume.transfer import TransferKind, TransferPhase
 from cloudless.resources.volumesnapshot.model import VolumeSnapshotSpec
 

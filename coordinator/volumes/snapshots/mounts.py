@@ -11,11 +11,11 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core import transfers
 from cloudless.coordinator.volumes.core.inventory import claims, has_volumes, may_mount, mounting
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
-from cloudless.core import step_jobs
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.spec import Metadata, WorkloadSpec
 from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.workflow.model import WorkflowSpec, WorkflowStep
+from cloudless.workflow import step_jobs
 
 
 def users(state: State, namespace: str, volume: str) -> list[WorkloadRecord]:

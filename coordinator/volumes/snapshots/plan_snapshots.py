@@ -23,10 +23,10 @@ from cloudless.coordinator.volumes.core.snapshots import (
 from cloudless.coordinator.volumes.snapshots import commands as c
 from cloudless.coordinator.volumes.snapshots import key_holders
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import AHEAD_MS, Deadlines
-from cloudless.core import cron
 from cloudless.core.model import NodeState
-from cloudless.core.quantity import format_duration
 from cloudless.core.spec import Schedule
+from cloudless.core.syntax import cron
+from cloudless.core.syntax.quantity import format_duration
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volume.policy import KEEP, SnapshotPolicy
 from cloudless.resources.volume.transfer import TaskProgress

@@ -20,7 +20,7 @@ from cloudless.coordinator.volumes.snapshots.rules import FAILOVER, MOVE, Member
 from cloudless.coordinator.volumes.snapshots.targets import Fit
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.core.model import NodeState, ReplicaPhase
-from cloudless.core.quantity import format_duration
+from cloudless.core.syntax.quantity import format_duration
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volume.transfer import FAILURES_MAX, PAUSED, TransferKind, TransferPhase
 from cloudless.resources.volumesnapshot.model import SnapshotPhase, VolumeSnapshot

@@ -17,9 +17,9 @@ from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, Job, job_nam
 from cloudless.coordinator.volumes.snapshots import captures
 from cloudless.coordinator.volumes.snapshots import commands as c
 from cloudless.core.model import Severity
-from cloudless.core.quantity import format_duration
 from cloudless.core.replacing import replace
-from cloudless.core.volume_tasks import CaptureTask, VolumeTaskState, VolumeTaskStatus
+from cloudless.core.storage.volume_tasks import CaptureTask, VolumeTaskState, VolumeTaskStatus
+from cloudless.core.syntax.quantity import format_duration
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volume.transfer import TaskProgress, VolumeFill

@@ -9,7 +9,7 @@ from cloudless.coordinator.volumes.core.inventory import holders
 from cloudless.coordinator.volumes.core.transfers import undecided
 from cloudless.coordinator.workloads.core.disruption_budgets import Allowance
 from cloudless.core.model import NodeState, Replica, ReplicaPhase
-from cloudless.core.quantity import format_duration
+from cloudless.core.syntax.quantity import format_duration
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 from cloudless.resources.volume.transfer import (

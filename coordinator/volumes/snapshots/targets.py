@@ -21,11 +21,11 @@ from cloudless.coordinator.workloads.core.scheduler.plan import Board
 from cloudless.coordinator.workloads.core.scheduler.relations import selects
 from cloudless.coordinator.workloads.core.scheduler.volumes import instability
 from cloudless.coordinator.workloads.core.scheduler.weights import weights_of
-from cloudless.core.label_matching import replica_labels
 from cloudless.core.model import Node, NodeState, WorkloadRecord
-from cloudless.core.quantity import format_bytes
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Affinity
+from cloudless.core.syntax.label_matching import replica_labels
+from cloudless.core.syntax.quantity import format_bytes
 from cloudless.resources.volume.model import PersistentVolume
 
 _WEIGHTS: Final = weights_of(SchedulerConfig())  # only the boards' filters are used

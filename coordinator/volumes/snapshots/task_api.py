@@ -15,6 +15,7 @@ from prometheus_client import Counter
 
 from cloudless.api.v1 import volume_task_pb2 as pb
 from cloudless.api.v1.convert import from_proto
+from cloudless.backups.remote import PASSWORD_LENGTH_MIN
 from cloudless.coordinator.access.secrets.access_tokens import refuse_expired
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.core.state import State
@@ -28,9 +29,8 @@ from cloudless.coordinator.volumes.snapshots import key_holders, results
 from cloudless.coordinator.volumes.snapshots.commands import RecordVolumeTask
 from cloudless.core.replacing import replace
 from cloudless.core.secret import SecretRecord
-from cloudless.core.volume_tasks import VolumeTaskState, VolumeTaskStatus
+from cloudless.core.storage.volume_tasks import VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import FailedPrecondition
-from cloudless.remote_backup import PASSWORD_LENGTH_MIN
 from cloudless.resources.volume.policy import SnapshotDestination
 from cloudless.resources.volumesnapshot.model import VolumeRepository
 

@@ -17,8 +17,8 @@ from cloudless.coordinator.volumes.snapshots import rules, starts
 from cloudless.coordinator.volumes.snapshots.commands import AdvanceVolumeTransfer, StartVolumeTransfer, TransferStep
 from cloudless.core.quick import quick_frozen
 from cloudless.core.replacing import replace
+from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 from cloudless.resources.volume.model import PersistentVolume
 from cloudless.resources.volume.transfer import TransferKind

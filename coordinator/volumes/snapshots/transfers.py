@@ -45,8 +45,8 @@ from cloudless.coordinator.volumes.snapshots.rules import (
     transfer_of,
 )
 from cloudless.core.model import ReplicaPhase, Severity
-from cloudless.core.quantity import format_bytes, format_duration
 from cloudless.core.replacing import replace
+from cloudless.core.syntax.quantity import format_bytes, format_duration
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeSpec, VolumeStatus
 from cloudless.resources.volume.transfer import (

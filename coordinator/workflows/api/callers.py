@@ -11,9 +11,9 @@ from cloudless.coordinator.workflows.api.operations import Target
 from cloudless.coordinator.workflows.api.people import Person
 from cloudless.coordinator.workflows.runs.engine import Engine
 from cloudless.core.model import Role
-from cloudless.core.workflow import limits
 from cloudless.errors import InvalidArgument
 from cloudless.identity.channel import REQUEST_ID_METADATA
+from cloudless.workflow.engine import limits
 
 
 def repeat_of(engine: Engine, request: Message) -> repeats.Request | None:

@@ -14,9 +14,9 @@ from cloudless.coordinator.workflows.runs import tables
 from cloudless.coordinator.workflows.runs.commands import StoredRun
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import Engine
-from cloudless.core.workflow.graph import Graph
-from cloudless.core.workflow.run import Phase, Run, Token
 from cloudless.errors import InvalidArgument
+from cloudless.workflow.engine.graph import Graph
+from cloudless.workflow.engine.run import Phase, Run, Token
 
 T = TypeVar("T")
 

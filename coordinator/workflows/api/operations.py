@@ -11,10 +11,10 @@ from cloudless.coordinator.workflows.runs import starts
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import Engine
 from cloudless.coordinator.workflows.runs.transaction import Outdated, Transaction
-from cloudless.core.workflow import events
-from cloudless.core.workflow.graph import Graph
-from cloudless.core.workflow.run import Role, Run, Status
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
+from cloudless.workflow.engine import events
+from cloudless.workflow.engine.graph import Graph
+from cloudless.workflow.engine.run import Role, Run, Status
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from cloudless import work_pool
+from cloudless.aio import work_pool
 from cloudless.coordinator.rpc.access import namespace_or_default
-from cloudless.core.workflow import json_values
+from cloudless.workflow.engine.values import json_values
 
 
 async def canonical(namespace: str, text: str, what: str) -> str:

@@ -10,10 +10,11 @@ from cloudless.coordinator.workflows.api import operations
 from cloudless.coordinator.workflows.api.operations import Done, Target
 from cloudless.coordinator.workflows.runs.engine import Engine
 from cloudless.coordinator.workflows.runs.transaction import Transaction
-from cloudless.core.workflow import events, json_values, limits
-from cloudless.core.workflow.graph import Executor, Graph
-from cloudless.core.workflow.run import Run, Status, Token
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
+from cloudless.workflow.engine import events, limits
+from cloudless.workflow.engine.graph import Executor, Graph
+from cloudless.workflow.engine.run import Run, Status, Token
+from cloudless.workflow.engine.values import json_values
 
 APPROVAL: Final = "approval"
 GROUP: Final = "group/"

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final
 
-from cloudless.core.workflow import json_values
-from cloudless.core.workflow.graph import ROOT, Graph, Node
-from cloudless.core.workflow.history import HistoryRecord, Type
-from cloudless.core.workflow.run import Failure, Role, Run, Status, StepState, Token
+from cloudless.workflow.engine.graph import ROOT, Graph, Node
+from cloudless.workflow.engine.history import HistoryRecord, Type
+from cloudless.workflow.engine.run import Failure, Role, Run, Status, StepState, Token
+from cloudless.workflow.engine.values import json_values
 
 PENDING: Final = "pending"
 _ENDED: Final[dict[str, str]] = {

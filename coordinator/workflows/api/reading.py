@@ -14,10 +14,10 @@ from cloudless.coordinator.workflows.runs import tables
 from cloudless.coordinator.workflows.runs.commands import StoredRun
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import Engine
-from cloudless.core.workflow import run as runs
-from cloudless.core.workflow.history import HistoryRecord
-from cloudless.core.workflow.run import Run
 from cloudless.errors import NotFound
+from cloudless.workflow.engine import run as runs
+from cloudless.workflow.engine.history import HistoryRecord
+from cloudless.workflow.engine.run import Run
 
 _PAGE_BYTES_MAX: Final = 2**20  # the record that crosses it is the last
 _FOLDED_AT_ONCE: Final = 2000

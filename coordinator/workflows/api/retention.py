@@ -17,9 +17,9 @@ from cloudless.coordinator.workflows.runs.commands import APPLIED
 from cloudless.coordinator.workflows.runs.committer import ACTOR
 from cloudless.coordinator.workflows.runs.engine import Engine
 from cloudless.coordinator.workflows.runs.transaction import guard_name
-from cloudless.core.workflow.limits import RETENTION_MS
 from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.observe.counters import LoopCounter
+from cloudless.workflow.engine.limits import RETENTION_MS
 
 log = structlog.get_logger(__name__)
 

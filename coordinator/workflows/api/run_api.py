@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import aclosing
 from typing import Any, Final
 
-from cloudless import work_pool
+from cloudless.aio import work_pool
 from cloudless.api.v1 import run_pb2 as pb
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.backend import Backend, required
@@ -19,13 +19,13 @@ from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import engine_of
 from cloudless.coordinator.workflows.runs.starts import StartRequest
 from cloudless.core.model import Role
-from cloudless.core.workflow import events, limits
-from cloudless.core.workflow.graph import Graph
-from cloudless.core.workflow.masking import Mask, mask_of
-from cloudless.core.workflow.run import ROOT_TOKEN, Phase, Run, Token
 from cloudless.errors import InvalidArgument
 from cloudless.identity.channel import IDEMPOTENCY_KEY_METADATA
 from cloudless.observe import tracing
+from cloudless.workflow.engine import events, limits
+from cloudless.workflow.engine.graph import Graph
+from cloudless.workflow.engine.masking import Mask, mask_of
+from cloudless.workflow.engine.run import ROOT_TOKEN, Phase, Run, Token
 
 _DATE_MS_MAX: Final = 253_402_214_400_000  # in the year 9999
 _PHASES: Final = {phase.value.lower(): phase for phase in Phase}

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from cloudless import work_pool
+from cloudless.aio import work_pool
 from cloudless.api.v1 import task_pb2 as pb
 from cloudless.api.v1 import workflow_pb2
 from cloudless.api.v1.convert import from_proto
@@ -21,12 +21,13 @@ from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import engine_of
 from cloudless.coordinator.workflows.runs.polling import Poll
 from cloudless.core.model import Role
-from cloudless.core.workflow import events, json_values
-from cloudless.core.workflow.graph import Graph
-from cloudless.core.workflow.masking import Mask, mask_of
-from cloudless.core.workflow.run import Failure, Run, Token
 from cloudless.errors import InvalidArgument
 from cloudless.resources.workflow.model import WorkflowSpec
+from cloudless.workflow.engine import events
+from cloudless.workflow.engine.graph import Graph
+from cloudless.workflow.engine.masking import Mask, mask_of
+from cloudless.workflow.engine.run import Failure, Run, Token
+from cloudless.workflow.engine.values import json_values
 
 LEASE_MS: Final = 30_000
 LEASE_MS_MAX: Final = 7 * 86_400_000

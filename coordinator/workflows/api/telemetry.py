@@ -17,12 +17,12 @@ from cloudless.coordinator.workflows.runs import index, summaries
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import Engine
 from cloudless.coordinator.workflows.runs.transaction import PendingRun
-from cloudless.core.workflow import json_values
-from cloudless.core.workflow.history import HistoryRecord, Type
-from cloudless.core.workflow.run import Origin, Phase
 from cloudless.observe import tracing
 from cloudless.observe.counters import LoopCounter
 from cloudless.observe.histograms import LoopHistogram
+from cloudless.workflow.engine.history import HistoryRecord, Type
+from cloudless.workflow.engine.run import Origin, Phase
+from cloudless.workflow.engine.values import json_values
 
 INTERVAL_S: Final = 5.0  # of the gauges
 WORKFLOWS_MAX: Final = 500  # with series of their own; further ones share the labels OTHER

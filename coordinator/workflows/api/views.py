@@ -11,11 +11,11 @@ from cloudless.coordinator.workflows.runs.commands import StoredRun
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.polling import Leased
 from cloudless.coordinator.workflows.runs.summaries import NOT_DELIVERED
-from cloudless.core.workflow import json_values
-from cloudless.core.workflow.graph import ROOT, Graph, Node
-from cloudless.core.workflow.history import HistoryRecord
-from cloudless.core.workflow.masking import Mask, mask_of
-from cloudless.core.workflow.run import (
+from cloudless.errors import NotFound
+from cloudless.workflow.engine.graph import ROOT, Graph, Node
+from cloudless.workflow.engine.history import HistoryRecord
+from cloudless.workflow.engine.masking import Mask, mask_of
+from cloudless.workflow.engine.run import (
     INPUT,
     ROOT_TOKEN,
     STEP_ERROR,
@@ -33,8 +33,8 @@ from cloudless.core.workflow.run import (
     task_input,
     visible_variables,
 )
-from cloudless.core.workflow.variables import run_facts
-from cloudless.errors import NotFound
+from cloudless.workflow.engine.values import json_values
+from cloudless.workflow.engine.variables import run_facts
 
 _TITLE_CHARS_MAX: Final = 500
 _LISTED_MESSAGE_CHARS_MAX: Final = 500  # a run may show a thousand errors; the history has them whole

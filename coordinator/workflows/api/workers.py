@@ -11,11 +11,12 @@ from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import Engine
 from cloudless.coordinator.workflows.runs.polling import Leased, Poll
 from cloudless.coordinator.workflows.runs.transaction import Transaction
-from cloudless.core.workflow import events, json_values
-from cloudless.core.workflow.graph import Executor, Node
-from cloudless.core.workflow.history import HistoryRecord, Type
-from cloudless.core.workflow.run import Failure, Role, Token
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
+from cloudless.workflow.engine import events
+from cloudless.workflow.engine.graph import Executor, Node
+from cloudless.workflow.engine.history import HistoryRecord, Type
+from cloudless.workflow.engine.run import Failure, Role, Token
+from cloudless.workflow.engine.values import json_values
 
 _TOO_LATE: Final = frozenset({"TaskNotFound", "AttemptEnded"})
 # The failures that the engine makes of a result.

@@ -20,13 +20,13 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workflows.runs.engine import Engine
 from cloudless.coordinator.workflows.runs.index import BUILTIN, LEASED, Entry, bucket_of
 from cloudless.coordinator.workflows.runs.transaction import Transaction
-from cloudless.core import defaults
 from cloudless.core import spec as s
 from cloudless.core.model import Role, WorkloadRecord
-from cloudless.core.workflow import builtin, events
-from cloudless.core.workflow.graph import Executor
-from cloudless.core.workflow.run import Failure
+from cloudless.core.rules import defaults
 from cloudless.errors import CloudlessError, PermissionDenied
+from cloudless.workflow.engine import builtin, events
+from cloudless.workflow.engine.graph import Executor
+from cloudless.workflow.engine.run import Failure
 
 log = structlog.get_logger(__name__)
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 from contextlib import aclosing
 from typing import Any, Final
 
-from cloudless import work_pool
+from cloudless.aio import work_pool
 from cloudless.api.v1 import builtin_pb2 as pb
 from cloudless.coordinator.rpc.access import in_namespace, namespace_or_default, operate
 from cloudless.coordinator.rpc.backend import Backend, required
@@ -19,12 +19,13 @@ from cloudless.coordinator.workflows.core.records import current_version
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import engine_of
 from cloudless.coordinator.workflows.runs.starts import StartRequest
-from cloudless.core.expressions.context import ExpressionError
-from cloudless.core.workflow import events, json_values, mock_ai, schemas
-from cloudless.core.workflow.graph import Graph
-from cloudless.core.workflow.run import Phase, output_of
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 from cloudless.observe import tracing
+from cloudless.workflow.engine import events, mock_ai
+from cloudless.workflow.engine.graph import Graph
+from cloudless.workflow.engine.run import Phase, output_of
+from cloudless.workflow.engine.values import json_values, schemas
+from cloudless.workflow.expressions.context import ExpressionError
 
 _ENTRY: Final = "infer:"
 _MOCK: Final = "mock"

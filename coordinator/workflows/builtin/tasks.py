@@ -23,10 +23,11 @@ from cloudless.coordinator.workflows.runs.index import BUILTIN
 from cloudless.coordinator.workflows.runs.polling import Leased, Poll
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.core.secret import SecretRecord
-from cloudless.core.workflow import builtin, events, json_values
-from cloudless.core.workflow.graph import Executor, Graph, Work
-from cloudless.core.workflow.run import Failure, Run, Status, Token, task_input
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
+from cloudless.workflow.engine import builtin, events
+from cloudless.workflow.engine.graph import Executor, Graph, Work
+from cloudless.workflow.engine.run import Failure, Run, Status, Token, task_input
+from cloudless.workflow.engine.values import json_values
 
 LEASE_MS: Final = 30_000
 WAIT_MS_MAX: Final = 60_000

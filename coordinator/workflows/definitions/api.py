@@ -28,8 +28,8 @@ from cloudless.coordinator.workflows.core.records import WorkflowVersion, curren
 from cloudless.coordinator.workflows.definitions.preparation import Preparation
 from cloudless.coordinator.workflows.definitions.state import TABLE, DeleteWorkflow, StoredWorkflow
 from cloudless.coordinator.workflows.runs.decoding import graph_of
+from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
 from cloudless.errors import InvalidArgument, NotFound
 
 _WORKFLOWS: Final = Collection.of(TABLE)

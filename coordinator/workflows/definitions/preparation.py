@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Iterator
 from typing import Any
 
-from cloudless import work_pool
+from cloudless.aio import work_pool
 from cloudless.api.v1 import convert, workflow_pb2
 from cloudless.coordinator.access.core.policy.admission import Denied
 from cloudless.coordinator.core.commands import PutWorkload
@@ -18,15 +18,16 @@ from cloudless.coordinator.rpc.request_reading import check_parts
 from cloudless.coordinator.rpc.services.admission import Admissions, role_in
 from cloudless.coordinator.workflows.definitions.state import PutWorkflow, StoredWorkflow
 from cloudless.coordinator.workflows.jobs.jobs import WORKFLOW_LABEL
-from cloudless.core import defaults, step_jobs
 from cloudless.core.quick import replace
+from cloudless.core.rules import defaults
 from cloudless.core.service import Service
 from cloudless.core.spec import Metadata
-from cloudless.core.workflow import graph, limits
 from cloudless.errors import AlreadyExists, InvalidArgument, PermissionDenied
 from cloudless.resources.workflow.bpmn.names import workflow_name
 from cloudless.resources.workflow.job_steps import walk
 from cloudless.resources.workflow.model import WorkflowSpec
+from cloudless.workflow import step_jobs
+from cloudless.workflow.engine import graph, limits
 
 
 class Preparation:

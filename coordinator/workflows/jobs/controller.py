@@ -27,9 +27,10 @@ from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import Engine
 from cloudless.coordinator.workflows.runs.index import JOB, Entry
 from cloudless.core import shares
-from cloudless.core.workflow import events, json_values
-from cloudless.core.workflow.run import Failure
 from cloudless.errors import CloudlessError, Compacted, InvalidArgument, NotFound, PermissionDenied, WatchLagged
+from cloudless.workflow.engine import events
+from cloudless.workflow.engine.run import Failure
+from cloudless.workflow.engine.values import json_values
 
 log = structlog.get_logger(__name__)
 

@@ -13,15 +13,16 @@ from cloudless.coordinator.access.core.policy.admission import admitted
 from cloudless.coordinator.core.commands import PutWorkload
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
-from cloudless.core import step_jobs, validation
 from cloudless.core.quick import replace
+from cloudless.core.rules import validation
 from cloudless.core.spec import Container, Metadata, StepAttempt, Substitution, WorkloadSpec, all_containers
-from cloudless.core.workflow import json_values
-from cloudless.core.workflow.run import Run, Token, task_input
 from cloudless.errors import InvalidArgument
 from cloudless.request_size import WORKLOAD_BYTES_MAX
 from cloudless.resources.workflow import job_steps
 from cloudless.resources.workflow.model import WorkflowSpec
+from cloudless.workflow import step_jobs
+from cloudless.workflow.engine.run import Run, Token, task_input
+from cloudless.workflow.engine.values import json_values
 
 WORKFLOW_LABEL: Final = "cloudless.dev/workflow"
 RUN_LABEL: Final = "cloudless.dev/run"

@@ -20,10 +20,10 @@ from cloudless.coordinator.workflows.runs.commands import StoredRun
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import engine_of
 from cloudless.core.model import NodeState, Replica
-from cloudless.core.workflow.graph import Executor
-from cloudless.core.workflow.history import Type
-from cloudless.core.workflow.run import Status
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable
+from cloudless.workflow.engine.graph import Executor
+from cloudless.workflow.engine.history import Type
+from cloudless.workflow.engine.run import Status
 
 _POLL_S: Final = 0.25
 _LATEST: Final = (

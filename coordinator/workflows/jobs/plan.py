@@ -10,9 +10,10 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workflows.jobs.jobs import name_of
 from cloudless.coordinator.workflows.runs.index import JOB, bucket_of
 from cloudless.core.model import RunPhase, WorkloadRecord
-from cloudless.core.workflow import events, json_values
-from cloudless.core.workflow.graph import Graph
-from cloudless.core.workflow.run import Run, Token
+from cloudless.workflow.engine import events
+from cloudless.workflow.engine.graph import Graph
+from cloudless.workflow.engine.run import Run, Token
+from cloudless.workflow.engine.values import json_values
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,10 +11,10 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workflows.jobs.results import StepResult, attempt_on, event_of
 from cloudless.coordinator.workflows.jobs.state import RecordStepLogs, StepLog
 from cloudless.coordinator.workflows.runs.engine import Engine
-from cloudless.core import step_jobs
 from cloudless.core.quick import replace
-from cloudless.core.workflow import events
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
+from cloudless.workflow import step_jobs
+from cloudless.workflow.engine import events
 
 JOBS = Counter("cloudless_workflow_jobs_total", "Attempts of job steps that have ended, by result.", ["result"])
 _RESULTS: Final = {events.Complete: "succeeded", events.Fail: "failed", events.Lose: "lost"}

@@ -6,13 +6,14 @@ from typing import Any, Final
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.records.runs import ENDED, ended_by_device
-from cloudless.core import step_jobs
 from cloudless.core.model import Replica, ReplicaPhase, ReplicaStatus
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import StepAttempt
-from cloudless.core.workflow import events, json_values
-from cloudless.core.workflow.run import Failure
 from cloudless.errors import InvalidArgument, NotFound
+from cloudless.workflow import step_jobs
+from cloudless.workflow.engine import events
+from cloudless.workflow.engine.run import Failure
+from cloudless.workflow.engine.values import json_values
 
 _JOB_FAILED: Final = "JobFailed"
 

@@ -15,8 +15,8 @@ from cloudless.coordinator.access.core.quotas.writes import REASON
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.workflows.core.records import RUNS, LiveRun
 from cloudless.core import shares
-from cloudless.core.workflow import limits
 from cloudless.errors import ResourceExhausted
+from cloudless.workflow.engine import limits
 
 GROWTH_FACTOR: Final = 7  # a namespace that is alone may grow to seven eighths of the pool
 # Divisors of the pool's bytes. Whatever others hold, a namespace may start runs below the one and grow to the other.

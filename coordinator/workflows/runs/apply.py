@@ -34,7 +34,7 @@ from cloudless.coordinator.workflows.runs.commands import (
 )
 from cloudless.core.model import Severity
 from cloudless.core.quick import replace
-from cloudless.core.workflow import json_values
+from cloudless.workflow.engine.values import json_values
 
 _PART_BYTES: Final = 64  # what a part costs in memory besides its text
 

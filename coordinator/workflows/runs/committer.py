@@ -16,7 +16,7 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless import work_pool
+from cloudless.aio import work_pool
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.workflows.runs.commands import APPLIED, ChangeRuns
@@ -24,8 +24,8 @@ from cloudless.coordinator.workflows.runs.deferral import Deferred, Held, Memo, 
 from cloudless.coordinator.workflows.runs.index import RunIndex
 from cloudless.coordinator.workflows.runs.transaction import Batch, Observer, Outdated, PendingRun, Transaction
 from cloudless.core import allowance, shares
-from cloudless.core.workflow.limits import COST_PER_ADVANCE
 from cloudless.errors import CloudlessError, Internal, ResourceExhausted
+from cloudless.workflow.engine.limits import COST_PER_ADVANCE
 
 log = structlog.get_logger(__name__)
 

@@ -8,9 +8,9 @@ from typing import Final
 
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workflows.core.records import LiveRun, WorkflowVersion, find_version
-from cloudless.core.workflow import graph, run
-from cloudless.core.workflow.graph import Graph
-from cloudless.core.workflow.run import Run
+from cloudless.workflow.engine import graph, run
+from cloudless.workflow.engine.graph import Graph
+from cloudless.workflow.engine.run import Run
 
 _RUNS_KEPT: Final = 4096
 _decode_graph: Final = lru_cache(1024)(graph.decode)

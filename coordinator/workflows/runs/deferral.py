@@ -11,8 +11,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from cloudless.core.expressions.context import ExpressionError
 from cloudless.errors import CloudlessError
+from cloudless.workflow.expressions.context import ExpressionError
 
 
 class Deferred(BaseException):

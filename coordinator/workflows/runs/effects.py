@@ -7,16 +7,10 @@ from typing import TypeAlias
 
 from cloudless.coordinator.workflows.runs import starts
 from cloudless.coordinator.workflows.runs.transaction import Transaction
-from cloudless.core.workflow import calls, events
-from cloudless.core.workflow.run import (
-    CancelChild,
-    NotifyParent,
-    PublishMessage,
-    Run,
-    StartChild,
-)
 from cloudless.errors import CloudlessError
 from cloudless.resources.workflow.bpmn.names import workflow_name
+from cloudless.workflow.engine import calls, events
+from cloudless.workflow.engine.run import CancelChild, NotifyParent, PublishMessage, Run, StartChild
 
 # Publishes a message of a run. It raises ResourceExhausted if the message must stay in the outbox for now.
 Publisher: TypeAlias = Callable[[Transaction, Run, PublishMessage], None]

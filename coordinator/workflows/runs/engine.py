@@ -20,9 +20,9 @@ from cloudless.coordinator.workflows.runs.effects import Publisher
 from cloudless.coordinator.workflows.runs.index import RunIndex
 from cloudless.coordinator.workflows.runs.polling import Polls
 from cloudless.coordinator.workflows.runs.transaction import Observer, Outdated, Transaction
-from cloudless.core.workflow import events
-from cloudless.core.workflow.run import Run
 from cloudless.errors import Internal
+from cloudless.workflow.engine import events
+from cloudless.workflow.engine.run import Run
 
 T = TypeVar("T")
 L = TypeVar("L")

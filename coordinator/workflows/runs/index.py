@@ -15,9 +15,9 @@ from cloudless.coordinator.store.watch import Batch
 from cloudless.coordinator.workflows.core.records import RECORDS, RUNS, VERSIONS, EngineRecord, LiveRun, WorkflowVersion
 from cloudless.coordinator.workflows.runs.admission import Tally
 from cloudless.coordinator.workflows.runs.decoding import RunCache, graph_of, version_of
-from cloudless.core.workflow.graph import Executor, Graph
-from cloudless.core.workflow.run import Run, Status, Token
 from cloudless.errors import Compacted, WatchLagged
+from cloudless.workflow.engine.graph import Executor, Graph
+from cloudless.workflow.engine.run import Run, Status, Token
 
 # The first element of a bucket; the comments give the others.
 WORKER: Final = "worker"  # namespace, task type: queued tasks

@@ -13,9 +13,9 @@ from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.coordinator.workflows.runs.index import Bucket, Entry, RunIndex, bucket_of
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.core import shares
-from cloudless.core.workflow import events
-from cloudless.core.workflow.run import INPUT, Run, Status, Token
 from cloudless.errors import ResourceExhausted
+from cloudless.workflow.engine import events
+from cloudless.workflow.engine.run import INPUT, Run, Status, Token
 
 POLLS_MAX: Final = 10_000  # that wait on one coordinator
 RESPONSE_BYTES_MAX: Final = 2**20  # of inputs; the task that crosses it is the last

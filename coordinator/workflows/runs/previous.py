@@ -8,11 +8,11 @@ from typing import Final
 from cloudless.coordinator.workflows.core.records import WorkflowVersion, record_name, successor
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.transaction import Transaction
-from cloudless.core.workflow import json_values
-from cloudless.core.workflow.draft import Advanced
-from cloudless.core.workflow.graph import Graph
-from cloudless.core.workflow.history import Type
-from cloudless.core.workflow.run import Role, Run
+from cloudless.workflow.engine.draft import Advanced
+from cloudless.workflow.engine.graph import Graph
+from cloudless.workflow.engine.history import Type
+from cloudless.workflow.engine.run import Role, Run
+from cloudless.workflow.engine.values import json_values
 
 KIND: Final = "previous"  # followed by a node's id; the data is the output
 BYTES_MAX: Final = 256 * 2**10  # of a workflow, in equal shares: the entry that starts a run carries them all

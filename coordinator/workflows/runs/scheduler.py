@@ -20,9 +20,9 @@ from cloudless.coordinator.workflows.runs.index import OUTBOX, PAUSED, Entry
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.core import shares
 from cloudless.core.shares import FairQueue
-from cloudless.core.workflow import events
-from cloudless.core.workflow.handlers import is_due
 from cloudless.errors import CloudlessError
+from cloudless.workflow.engine import events
+from cloudless.workflow.engine.handlers import is_due
 
 log = structlog.get_logger(__name__)
 

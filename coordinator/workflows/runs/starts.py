@@ -12,10 +12,11 @@ from cloudless.coordinator.workflows.core.records import WorkflowVersion, curren
 from cloudless.coordinator.workflows.runs import previous
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.transaction import Transaction
-from cloudless.core import cron
-from cloudless.core.workflow import events, json_values
-from cloudless.core.workflow.run import Origin, Parent, Run
+from cloudless.core.syntax import cron
 from cloudless.errors import NotFound
+from cloudless.workflow.engine import events
+from cloudless.workflow.engine.run import Origin, Parent, Run
+from cloudless.workflow.engine.values import json_values
 
 _LOCAL_DATE_SCHEMA: Final = 17
 

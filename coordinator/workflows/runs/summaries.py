@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from typing import Final
 
 from cloudless.coordinator.workflows.runs.commands import RunEvent, StoredRun
-from cloudless.core.workflow import json_values
-from cloudless.core.workflow.graph import Graph
-from cloudless.core.workflow.history import HistoryRecord, Type
-from cloudless.core.workflow.run import Run
+from cloudless.workflow.engine.graph import Graph
+from cloudless.workflow.engine.history import HistoryRecord, Type
+from cloudless.workflow.engine.run import Run
+from cloudless.workflow.engine.values import json_values
 
 NOT_DELIVERED: Final = "NotDelivered"  # in a row, as the error code of a run that has no error of its own
 _EVENTS_MAX: Final = 4  # of one change: a fan-out can raise a thousand incidents at once

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from cloudless.coordinator.core.disk_table import DiskTable
 from cloudless.coordinator.workflows.runs.commands import StoredRun
-from cloudless.core.workflow.history import HistoryRecord
+from cloudless.workflow.engine.history import HistoryRecord
 
 
 def _columns(cls: Any, **renamed: str) -> dict[str, type]:

@@ -33,14 +33,15 @@ from cloudless.coordinator.workflows.runs.decoding import RunCache, graph_of, ve
 from cloudless.coordinator.workflows.runs.deferral import Deferred, Held, Memo, Result
 from cloudless.core.allowance import Allowance, Exceeded
 from cloudless.core.quick import replace
-from cloudless.core.workflow import events, json_values, limits
-from cloudless.core.workflow import run as runs
-from cloudless.core.workflow.advance import advance
-from cloudless.core.workflow.draft import Advanced
-from cloudless.core.workflow.graph import Graph
-from cloudless.core.workflow.history import HistoryRecord
-from cloudless.core.workflow.run import Run
 from cloudless.errors import NotFound, ResourceExhausted
+from cloudless.workflow.engine import events, limits
+from cloudless.workflow.engine import run as runs
+from cloudless.workflow.engine.advance import advance
+from cloudless.workflow.engine.draft import Advanced
+from cloudless.workflow.engine.graph import Graph
+from cloudless.workflow.engine.history import HistoryRecord
+from cloudless.workflow.engine.run import Run
+from cloudless.workflow.engine.values import json_values
 
 T = TypeVar("T")
 

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from msgspec.structs import asdict, replace
 
-from cloudless import work_pool
+from cloudless.aio import work_pool
 from cloudless.api.v1 import lineage_pb2
 from cloudless.api.v1 import trigger_pb2 as pb
 from cloudless.coordinator.rpc import listing
@@ -37,11 +37,11 @@ from cloudless.coordinator.workflows.triggers import (
 from cloudless.coordinator.workflows.triggers.declarations import no_input
 from cloudless.coordinator.workflows.triggers.messages import Message
 from cloudless.coordinator.workflows.triggers.records import Backfill, Receipt, Reprocess
-from cloudless.core import cron
 from cloudless.core.model import Role
-from cloudless.core.workflow import json_values, schemas
+from cloudless.core.syntax import cron
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.observe import tracing
+from cloudless.workflow.engine.values import json_values, schemas
 
 _DATASETS_BYTES_MAX: Final = 2 * 2**20  # in one response
 

@@ -27,11 +27,11 @@ from cloudless.coordinator.workflows.triggers.records import (
     Records,
     Reprocess,
 )
-from cloudless.core import cron
 from cloudless.core.spec import Schedule
-from cloudless.core.workflow import events
-from cloudless.core.workflow.run import Phase
+from cloudless.core.syntax import cron
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
+from cloudless.workflow.engine import events
+from cloudless.workflow.engine.run import Phase
 
 DATES_MAX: Final = 10_000
 ACTIVE_RUNS_MAX: Final = 100

@@ -11,7 +11,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workflows.core.records import EngineRecord
 from cloudless.coordinator.workflows.triggers import records
 from cloudless.coordinator.workflows.triggers.records import Envelope
-from cloudless.core.workflow import json_values
+from cloudless.workflow.engine.values import json_values
 
 Topic: TypeAlias = tuple[str, str, str]  # namespace, name, correlation key
 _Order: TypeAlias = tuple[int, tuple[int, int], int]  # log index, position, number

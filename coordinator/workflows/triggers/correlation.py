@@ -24,11 +24,11 @@ from cloudless.coordinator.workflows.triggers.buffer import Topic
 from cloudless.coordinator.workflows.triggers.catalog import Catalog
 from cloudless.coordinator.workflows.triggers.declarations import declared
 from cloudless.coordinator.workflows.triggers.records import KEY, Envelope, Receiver, Records
-from cloudless.core.workflow import events
-from cloudless.core.workflow.draft import Advanced
-from cloudless.core.workflow.graph import Graph
-from cloudless.core.workflow.run import Run, Status
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument
+from cloudless.workflow.engine import events
+from cloudless.workflow.engine.draft import Advanced
+from cloudless.workflow.engine.graph import Graph
+from cloudless.workflow.engine.run import Run, Status
 
 RETRY_MS: Final = 5000  # after a run has refused a message, for lack of room
 

@@ -23,12 +23,13 @@ from cloudless.coordinator.workflows.triggers.records import (
     data_of,
     decode,
 )
-from cloudless.core.workflow import hooks, json_values
-from cloudless.core.workflow.draft import Advanced
-from cloudless.core.workflow.graph import Graph
-from cloudless.core.workflow.history import Type
-from cloudless.core.workflow.run import Role, Run
-from cloudless.core.workflow.variables import timestamp
+from cloudless.workflow.engine import hooks
+from cloudless.workflow.engine.draft import Advanced
+from cloudless.workflow.engine.graph import Graph
+from cloudless.workflow.engine.history import Type
+from cloudless.workflow.engine.run import Role, Run
+from cloudless.workflow.engine.values import json_values
+from cloudless.workflow.engine.variables import timestamp
 
 _NOTED = (Type.CHECKS_EVALUATED, Type.STEP_SUCCEEDED, Type.STEP_FAILED)
 

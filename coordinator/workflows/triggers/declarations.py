@@ -9,9 +9,10 @@ from typing import Any
 
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.coordinator.workflows.runs.decoding import graph_of
-from cloudless.core.workflow import evaluation, json_values, schemas
-from cloudless.core.workflow.context import ExpressionError
-from cloudless.core.workflow.graph import Graph, Node, StartEvent, Value
+from cloudless.workflow.engine import evaluation
+from cloudless.workflow.engine.graph import Graph, Node, StartEvent, Value
+from cloudless.workflow.engine.values import json_values, schemas
+from cloudless.workflow.engine.values.context import ExpressionError
 
 
 @dataclass(frozen=True, slots=True)

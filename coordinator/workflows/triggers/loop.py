@@ -33,8 +33,8 @@ from cloudless.coordinator.workflows.triggers import (
 from cloudless.coordinator.workflows.triggers.agenda import Subject
 from cloudless.coordinator.workflows.triggers.catalog import Catalog
 from cloudless.core import shares
-from cloudless.core.workflow.run import PublishMessage, Run
 from cloudless.errors import CloudlessError
+from cloudless.workflow.engine.run import PublishMessage, Run
 
 log = structlog.get_logger(__name__)
 

@@ -17,10 +17,11 @@ from cloudless.coordinator.workflows.triggers.catalog import Catalog
 from cloudless.coordinator.workflows.triggers.correlation import Correlation
 from cloudless.coordinator.workflows.triggers.records import Envelope, Receipt
 from cloudless.core import shares
-from cloudless.core.labels import is_dns_label
-from cloudless.core.workflow import json_values, limits
-from cloudless.core.workflow.run import PublishMessage, Run
+from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import InvalidArgument, NotFound, ResourceExhausted
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.run import PublishMessage, Run
+from cloudless.workflow.engine.values import json_values
 
 TTL_MAX_MS: Final = 30 * 86_400_000
 # Of one namespace. The fabric holds FABRIC_FACTOR times as much.

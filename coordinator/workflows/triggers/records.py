@@ -17,7 +17,7 @@ import msgspec
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workflows.core.records import EngineRecord, WorkflowVersion, record_name
 from cloudless.coordinator.workflows.runs.transaction import Transaction
-from cloudless.core.workflow.graph import Stored
+from cloudless.workflow.engine.graph import Stored
 
 S = TypeVar("S", bound=Stored)
 

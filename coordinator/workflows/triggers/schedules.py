@@ -23,10 +23,10 @@ from cloudless.coordinator.workflows.triggers.declarations import no_input
 from cloudless.coordinator.workflows.triggers.records import SCHEDULE, Records, ScheduleState
 from cloudless.coordinator.workloads.core.reconcile import cron as rules
 from cloudless.coordinator.workloads.core.records.runs import UNFINISHED_MAX
-from cloudless.core import cron
 from cloudless.core.spec import ConcurrencyPolicy, MissedRuns, Schedule
-from cloudless.core.workflow import events
+from cloudless.core.syntax import cron
 from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.workflow.engine import events
 
 ACTOR: Final = "system/schedule"
 RECHECK_MS: Final = 60_000  # while a stored time is so far ahead that a clock must be wrong

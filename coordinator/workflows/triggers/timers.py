@@ -13,10 +13,10 @@ from cloudless.coordinator.workflows.triggers import schedules
 from cloudless.coordinator.workflows.triggers.agenda import Subject
 from cloudless.coordinator.workflows.triggers.declarations import constant, declared, entry_of
 from cloudless.coordinator.workflows.triggers.records import TIMERS, Records, TimerState, TimerStates
-from cloudless.core.workflow import timers
-from cloudless.core.workflow.context import ExpressionError
-from cloudless.core.workflow.graph import StartEvent
 from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.workflow.engine import timers
+from cloudless.workflow.engine.graph import StartEvent
+from cloudless.workflow.engine.values.context import ExpressionError
 
 INTERVAL_MIN_MS: Final = 1000  # between two runs of one timer
 

@@ -28,8 +28,8 @@ from cloudless.coordinator.rpc.request_reading import read_manifest
 from cloudless.coordinator.workloads.autoscalers.state import TABLE, DeleteAutoscaler, PutAutoscaler
 from cloudless.coordinator.workloads.core.autoscaling.targets import why_inactive
 from cloudless.core.replacing import replace
+from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
 from cloudless.errors import NotFound
 from cloudless.resources.autoscaler.model import Autoscaler, AutoscalerSpec, AutoscalerStatus, validate_autoscaler
 

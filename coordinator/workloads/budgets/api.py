@@ -28,8 +28,8 @@ from cloudless.coordinator.rpc.request_reading import read_manifest
 from cloudless.coordinator.workloads.budgets.state import TABLE, DeleteDisruptionBudget, PutDisruptionBudget
 from cloudless.coordinator.workloads.core.disruption_budgets import budget_status
 from cloudless.core.replacing import replace
+from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
 from cloudless.errors import NotFound
 from cloudless.resources.disruptionbudget.model import (
     DisruptionBudget,

@@ -25,8 +25,8 @@ from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.request_reading import read_manifest
 from cloudless.coordinator.workloads.config_maps.state import TABLE, DeleteConfigMap, PutConfigMap
+from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
 from cloudless.errors import NotFound
 from cloudless.resources.configmap.model import ConfigMap, ConfigMapSpec, validate_config_map
 

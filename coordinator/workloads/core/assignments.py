@@ -14,7 +14,6 @@ from cloudless.coordinator.volumes.core.tasks import nodes_with_new_tasks
 from cloudless.coordinator.volumes.core.transfers import with_volume_lease
 from cloudless.coordinator.workloads.core.config_maps import config_maps_of, nodes_using
 from cloudless.coordinator.workloads.core.records.runs import is_result
-from cloudless.core.label_matching import replica_labels
 from cloudless.core.model import Assignment, Replica, SignatureDemand
 from cloudless.core.ordinals import ordinal_labels, replica_name
 from cloudless.core.policy import Policy
@@ -26,6 +25,7 @@ from cloudless.core.spec import (
     Rollout,
     WorkloadSpec,
 )
+from cloudless.core.syntax.label_matching import replica_labels
 
 
 def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:

@@ -12,9 +12,9 @@ from typing import Final
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES
 from cloudless.coordinator.workloads.core.views import wanted
-from cloudless.core.label_matching import replica_labels, selects
 from cloudless.core.model import NodeState, Replica, ReplicaPhase
 from cloudless.core.spec import RolloutStrategy
+from cloudless.core.syntax.label_matching import replica_labels, selects
 from cloudless.resources.disruptionbudget.model import DisruptionBudget, DisruptionBudgetStatus, amount_of
 
 VOLUNTARY: Final = ("NodeDraining", "Rebalanced")  # reasons for stops

@@ -12,7 +12,6 @@ from collections.abc import Sequence
 from cloudless.coordinator.core import failing
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.records import runs
-from cloudless.core.cron import in_words, next_due
 from cloudless.core.model import (
     JobRun,
     NodeState,
@@ -25,6 +24,7 @@ from cloudless.core.model import (
 )
 from cloudless.core.replacing import replace
 from cloudless.core.spec import WorkloadType
+from cloudless.core.syntax.cron import in_words, next_due
 
 _GO_ON = (ReplicaPhase.RUNNING, ReplicaPhase.READY)
 

@@ -15,7 +15,7 @@ import typer
 
 from cloudless.api.v1 import audit_pb2
 from cloudless.api.v1.convert import from_proto
-from cloudless.core.audit import OUTCOMES, AuditCheckpoint, AuditRecord
+from cloudless.core.access.audit import OUTCOMES, AuditCheckpoint, AuditRecord
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from functools import cache
 from typing import Any, BinaryIO, Final, TypeAlias
 
-from cloudless.core.audit import AuditCheckpoint, AuditRecord
+from cloudless.core.access.audit import AuditCheckpoint, AuditRecord
 from cloudless.core.quick import quick_frozen
 from cloudless.errors import InvalidArgument
 

@@ -11,7 +11,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 from msgspec.structs import astuple
 
-from cloudless.core.audit import CHECKPOINT_CONTEXT, AuditCheckpoint, AuditRecord, chain_hash
+from cloudless.core.access.audit import CHECKPOINT_CONTEXT, AuditCheckpoint, AuditRecord, chain_hash
 from cloudless.ctl.commands.audit.export_file import Header, Item
 from cloudless.errors import InvalidArgument, Unauthenticated
 from cloudless.identity.signing import Signature, Verifier

@@ -10,7 +10,7 @@ from typing import Annotated, Any
 import typer
 
 from cloudless.api.v1 import bucket_pb2
-from cloudless.core.bucket_access import REGION
+from cloudless.core.storage.bucket_access import REGION
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import typer
 
 from cloudless.api.v1 import bucket_pb2
-from cloudless.core.bucket_access import GATEWAY_LABEL
+from cloudless.core.storage.bucket_access import GATEWAY_LABEL
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.output.progress import Progress

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Final, NamedTuple
 
 from cloudless.api.v1 import bucket_pb2
-from cloudless.core.bucket_access import REGION
+from cloudless.core.storage.bucket_access import REGION
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.commands.bucket import gateway

@@ -11,6 +11,7 @@ from collections.abc import Callable, Generator, Iterator
 from pathlib import Path
 from typing import Any, Final
 
+from cloudless.aio.flow import Receipts, Window
 from cloudless.api.v1 import control_pb2
 from cloudless.archive.packing import Packer
 from cloudless.archive.report import Report
@@ -25,7 +26,6 @@ from cloudless.ctl.resources.replica import lookup
 from cloudless.ctl.resources.volume import wait as volume_wait
 from cloudless.ctl.resources.volume.resource import VOLUME
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, Unavailable
-from cloudless.flow import Receipts, Window
 
 FRAME_BYTES: Final = 256 * 1024
 STREAM: Final = "-"

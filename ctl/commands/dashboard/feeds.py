@@ -11,8 +11,8 @@ import threading
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
+from cloudless.aio.clock import Clock
 from cloudless.api.v1 import control_pb2
-from cloudless.clock import Clock
 from cloudless.ctl.client.client import Client
 from cloudless.ctl.commands.dashboard.board import Board, Outage
 from cloudless.ctl.resources import Query, Resource

@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from cloudless.core.image_rules import BUILT_REGISTRY
+from cloudless.core.rules.image import BUILT_REGISTRY
 from cloudless.ctl.app import App
 from cloudless.ctl.client.client import gather
 from cloudless.ctl.commands.image import builder as builders

@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from cloudless.api.v1 import control_pb2, types_pb2
-from cloudless.client._resuming import RECONNECT_ATTEMPTS_MAX, log_may_return, reconnect_delay_ms
+from cloudless.client._calls.resuming import RECONNECT_ATTEMPTS_MAX, log_may_return, reconnect_delay_ms
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage

@@ -16,13 +16,13 @@ import time
 from collections.abc import Iterator
 from typing import Any, Final
 
+from cloudless.aio.flow import Receipts, Window
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.resources.replica import lookup
 from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, Unavailable
-from cloudless.flow import Receipts, Window
 
 CONNECTIONS_MAX: Final = 120  # at once; a node serves 128 channels
 RETRY_MS: Final = 10_000  # for a coordinator to take over

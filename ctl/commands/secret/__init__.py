@@ -67,8 +67,8 @@ def registry(
     cloudlessctl secret create registry regcred --server ghcr.io --username bot --password-stdin < token.txt
     cloudlessctl secret create registry regcred --from-file ~/.docker/config.json
     """
-    from cloudless.core import registry_credentials as registries
     from cloudless.core.secret import REGISTRY
+    from cloudless.core.syntax import registry_credentials as registries
 
     if file and (username or password_stdin):
         raise usage("--from-file already provides usernames and passwords", "leave out --username and --password-stdin")

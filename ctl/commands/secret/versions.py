@@ -8,7 +8,7 @@ from typing import Annotated, Final
 import typer
 
 from cloudless.api.v1 import secret_pb2
-from cloudless.core import quantity
+from cloudless.core.syntax import quantity
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import label_changes, usage
 from cloudless.ctl.cli import options
@@ -119,7 +119,7 @@ COMMANDS: Final = (update, history, rollback)
 
 def expiry_ms(app: App, text: str) -> int:
     """The time that `--expires` names; 0 for never."""
-    from cloudless.core.secret_rules import EXPIRY_MS_MAX
+    from cloudless.core.rules.secret import EXPIRY_MS_MAX
     from cloudless.resources.secret.manifest import parse_time
 
     if text == "never":

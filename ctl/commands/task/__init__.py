@@ -9,7 +9,6 @@ from typing import Annotated, Any
 import typer
 
 from cloudless.api.v1 import task_pb2
-from cloudless.core.workflow import json_values
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options, run_options
@@ -19,6 +18,7 @@ from cloudless.ctl.output import formats, table
 from cloudless.ctl.output.times import age, instant, span
 from cloudless.ctl.resources.describe import block, pair, rows
 from cloudless.ctl.resources.run import calls, status, values
+from cloudless.workflow.engine.values import json_values
 
 task = group(
     "task",

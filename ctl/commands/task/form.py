@@ -7,11 +7,11 @@ import sys
 from dataclasses import dataclass
 from typing import Any, Final
 
-from cloudless.core.workflow import json_values
 from cloudless.ctl.app import App
 from cloudless.ctl.output.table import safe
 from cloudless.ctl.resources.run import values
 from cloudless.errors import CloudlessError
+from cloudless.workflow.engine.values import json_values
 
 _YES: Final = {"y": True, "yes": True, "true": True, "n": False, "no": False, "false": False}
 
@@ -96,7 +96,7 @@ def _answer(app: App, field: Field) -> list[Any]:
 
 
 def _violation(field: Field, value: Any) -> str | None:
-    from cloudless.core.workflow import schemas
+    from cloudless.workflow.engine.values import schemas
 
     if "$ref" in json_values.encode(field.schema):  # it refers to the whole form, which the coordinator checks
         return None

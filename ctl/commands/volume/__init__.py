@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 
 from cloudless.api.v1 import volume_pb2
-from cloudless.core import quantity
+from cloudless.core.syntax import quantity
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import pairs
 from cloudless.ctl.cli import options

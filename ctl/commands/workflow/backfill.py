@@ -9,7 +9,6 @@ from typing import Annotated, Any, Final, Literal
 import typer
 
 from cloudless.api.v1 import trigger_pb2 as pb
-from cloudless.core.workflow import json_values
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options, run_options
@@ -20,6 +19,7 @@ from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.run import calls, values
 from cloudless.errors import DeadlineExceeded, FailedPrecondition, NotFound
+from cloudless.workflow.engine.values import json_values
 
 _POLL_S: Final = 0.5
 _HEADER: Final = ("ID", "STATE", "FROM", "TO", "DUE", "STARTED", "ACTIVE", "FAILED", "SKIPPED", "BY")

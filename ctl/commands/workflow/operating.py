@@ -6,7 +6,6 @@ from typing import Annotated, Any, Literal
 
 import typer
 
-from cloudless.core.workflow import json_values
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options, run_options
@@ -14,6 +13,7 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.output import formats
 from cloudless.ctl.resources.run import calls, values
 from cloudless.ctl.resources.run import wait as waiting
+from cloudless.workflow.engine.values import json_values
 
 
 def _steps(flag: str, help: str) -> Any:

@@ -7,7 +7,6 @@ from typing import Annotated, Any
 import typer
 
 from cloudless.api.v1 import trigger_pb2 as pb
-from cloudless.core.workflow import json_values
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options, run_options
@@ -15,6 +14,7 @@ from cloudless.ctl.cli.tree import command
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.run import values
+from cloudless.workflow.engine.values import json_values
 
 Workflow = Annotated[str, typer.Argument(metavar="WORKFLOW", autocompletion=options.names_of("workflow"))]
 

@@ -40,11 +40,11 @@ def validate(
     cloudlessctl workflow validate orders.yaml --graph
     cloudlessctl workflow validate -f workflows/ -o json
     """
-    from cloudless.core.workflow.graph import Graph
     from cloudless.ctl.resources.run import drawing
     from cloudless.resources.workflow.bpmn.migration import requirements
     from cloudless.resources.workflow.compiler import compile_workflow
     from cloudless.resources.workflow.manifest import WorkflowManifest
+    from cloudless.workflow.engine.graph import Graph
 
     formats.check_data(format)
     if not paths and not files:

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from cloudless.api.v1 import bucket_pb2, control_pb2
-from cloudless.core.quantity import format_age
+from cloudless.core.syntax.quantity import format_age
 from cloudless.ctl.app import App
 from cloudless.ctl.output.table import safe
 from cloudless.ctl.output.times import age

@@ -17,7 +17,7 @@ from cloudless.resources import registered
 
 
 def _selector(budget: Any) -> str:
-    from cloudless.core.label_matching import describe_requirements
+    from cloudless.core.syntax.label_matching import describe_requirements
 
     selector = budget.spec.selector
     parts = [f"{key}={value}" for key, value in sorted(selector.match_labels.items())]

@@ -62,7 +62,7 @@ def _next_step(certificate: Any) -> str:
 
 
 def _options(spec: Any) -> Iterator[str]:
-    from cloudless.core.quantity import format_bytes, format_duration
+    from cloudless.core.syntax.quantity import format_bytes, format_duration
 
     if spec.HasField("redirect_to_https"):
         yield pair("Redirect", "to HTTPS" if spec.redirect_to_https else "never")

@@ -19,7 +19,7 @@ _DIRECTIONS: Final = ("ingress", "egress")
 
 
 def _selector(selector: Any) -> str:
-    from cloudless.core.label_matching import describe_requirements
+    from cloudless.core.syntax.label_matching import describe_requirements
 
     terms = [f"{key}={value}" for key, value in sorted(selector.match_labels.items())]
     return ",".join(filter(None, (*terms, describe_requirements(selector.match_expressions)))) or "all"

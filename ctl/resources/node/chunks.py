@@ -6,7 +6,7 @@ import time
 from typing import Any, Final
 
 from cloudless.api.v1 import repair_pb2
-from cloudless.core.storage_node import STORAGE_FEATURE
+from cloudless.core.storage.storage_node import STORAGE_FEATURE
 from cloudless.ctl.app import App
 from cloudless.ctl.output.progress import Progress
 from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from cloudless.core import quantity
+from cloudless.core.syntax import quantity
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age, instant, span

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from cloudless.core.hours import DAYS
+from cloudless.core.syntax.hours import DAYS
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from cloudless.api.v1 import volume_pb2
-from cloudless.core.volume_tasks import FEATURE
+from cloudless.core.storage.volume_tasks import FEATURE
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word, plain
 from cloudless.ctl.output.progress import Progress

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
-from cloudless.client._rpcs import rpcs
+from cloudless.client._calls.rpcs import rpcs
 from cloudless.ctl.app import App
 from cloudless.errors import CloudlessError, PermissionDenied
 from cloudless.problems.model import SOURCES, Facts, Source

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import Any, Final
 
-from cloudless.core import quantity
+from cloudless.core.syntax import quantity
 from cloudless.ctl.output import table
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.cells import rough_bytes, rough_cpu

@@ -16,7 +16,7 @@ from cloudless.ctl.resources import kinds
 from cloudless.errors import NotFound
 
 if TYPE_CHECKING:
-    from cloudless.core.workflow.graph import Graph
+    from cloudless.workflow.engine.graph import Graph
 
 SERVICE: Final = "WorkflowRun"
 FINISHED: Final = ("Succeeded", "Failed", "Cancelled")
@@ -77,7 +77,7 @@ def changes(app: App, id: int, left_ms: Callable[[], int] | None = None) -> Iter
 
 def graph_of(app: App, namespace: str, workflow: str, version: int) -> Graph:
     from cloudless.api.v1 import workflow_pb2
-    from cloudless.core.workflow import graph
+    from cloudless.workflow.engine import graph
 
     request = workflow_pb2.GetWorkflowVersionRequest(namespace=namespace, name=workflow, version=version)
     return graph.decode(app.client.call("Workflow", "GetWorkflowVersion", request).version.graph)

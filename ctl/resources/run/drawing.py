@@ -7,10 +7,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from cloudless.core.quantity import format_duration
-from cloudless.core.workflow.graph import ROOT, Executor, Graph, Join, Language, Node, Split, Trigger, Value, Wait
+from cloudless.core.syntax.quantity import format_duration
 from cloudless.ctl.output import rails, table
 from cloudless.ctl.resources.run import status
+from cloudless.workflow.engine.graph import ROOT, Executor, Graph, Join, Language, Node, Split, Trigger, Value, Wait
 
 _NAME_CHARS: Final = 48
 _VALUE_CHARS: Final = 60

@@ -9,9 +9,9 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from cloudless.core.workflow.limits import VALUE_BYTES_MAX
 from cloudless.ctl.arguments import usage
 from cloudless.errors import InvalidArgument
+from cloudless.workflow.engine.limits import VALUE_BYTES_MAX
 
 FILE_BYTES_MAX: Final = 16 * VALUE_BYTES_MAX  # room for indentation, comments and UTF-16
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from cloudless.api.v1 import control_pb2, volume_pb2
-from cloudless.core.quantity import format_bytes, parse_bytes
+from cloudless.core.syntax.quantity import format_bytes, parse_bytes
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.output.formats import field_word, plain

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from cloudless.api.v1 import volumesnapshot_pb2
-from cloudless.core.quantity import format_duration
+from cloudless.core.syntax.quantity import format_duration
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word, plain
 from cloudless.ctl.output.times import age, instant

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from cloudless.core.quantity import format_bytes
+from cloudless.core.syntax.quantity import format_bytes
 from cloudless.ctl.resources.describe import block, pair, rows
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from cloudless.core import quantity
+from cloudless.core.syntax import quantity
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age, instant, span
@@ -85,7 +85,9 @@ def workload_itself(item: Any, now_ms: int) -> Iterator[str]:
     if spec.restart_policy.keep_finished:
         yield pair("Finished", f"{status.completed} completed, {status.failed} failed; these are not replaced")
     for term in spec.placement.node_affinity:
-        from cloudless.core.label_matching import describe_requirements  # loads the spec classes, which `get` avoids
+        from cloudless.core.syntax.label_matching import (
+            describe_requirements,  # loads the spec classes, which `get` avoids
+        )
 
         strength = "required" if term.required else f"weight {term.weight or 100}"
         yield pair("Node affinity", f"{describe_requirements(term.match_expressions)} ({strength})")

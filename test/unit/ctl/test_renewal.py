@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from cloudless import contexts
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.contexts import Context, Contexts
 from cloudless.errors import InvalidArgument
 from cloudless.identity import csr, keys

@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
-from cloudless import backup
-from cloudless.backup import BackupInfo, BackupWriter
+from cloudless.backups import file_format as backup
+from cloudless.backups.file_format import BackupInfo, BackupWriter
 from cloudless.errors import Corrupt, DiskFull, FailedPrecondition, NotFound
 
 STATE = b"the state of it all" * 3

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from cloudless.errors import CloudlessError, DiskFull, FailedPrecondition, InvalidArgument, NotFound
-from cloudless.file_errors import explained
+from cloudless.host.file_errors import explained
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from cloudless import linux
+from cloudless.host import linux
 
 
 @pytest.fixture

@@ -6,10 +6,10 @@ import pytest
 from botocore.serialize import create_serializer
 from botocore.session import Session
 
-from cloudless import s3_endpoint
 from cloudless.agent.storage.s3.errors import S3Error
 from cloudless.agent.storage.s3.operations import delete, multipart
 from cloudless.errors import FailedPrecondition
+from cloudless.s3 import endpoint as s3_endpoint
 from cloudless.testing.fakes import s3 as fake
 
 

@@ -6,7 +6,7 @@ import weakref
 
 import pytest
 
-from cloudless.waiting import first_done, outcome
+from cloudless.aio.waiting import first_done, outcome
 
 
 async def test_it_goes_on_and_the_next_one_hears_of_it():

@@ -7,10 +7,11 @@ import threading
 
 import pytest
 
-from cloudless import work_pool
-from cloudless.core import allowance, bounded_json
-from cloudless.core.workflow import json_values
+from cloudless.aio import work_pool
+from cloudless.core import allowance
+from cloudless.core.syntax import bounded_json
 from cloudless.errors import InvalidArgument, ResourceExhausted
+from cloudless.workflow.engine.values import json_values
 
 
 @pytest.fixture

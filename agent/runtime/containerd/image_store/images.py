@@ -21,7 +21,6 @@ from weakref import WeakValueDictionary
 import structlog
 from prometheus_client import Counter
 
-from cloudless import linux
 from cloudless.agent.images import reference as references
 from cloudless.agent.paths import nearest_existing
 from cloudless.agent.runtime.containerd.api import diff_pb2, images_pb2, snapshots_pb2, types_pb2
@@ -31,7 +30,7 @@ from cloudless.agent.runtime.containerd.image_store.signatures import KeptSignat
 from cloudless.agent.runtime.containerd.image_store.tarindex import BadArchive
 from cloudless.agent.runtime.containerd.oci import users
 from cloudless.agent.runtime_api import Image
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.errors import (
     AlreadyExists,
     CloudlessError,
@@ -41,6 +40,7 @@ from cloudless.errors import (
     NotFound,
     Unavailable,
 )
+from cloudless.host import linux
 
 log = structlog.get_logger(__name__)
 IMPORTS = Counter("cloudless_image_imports_total", "Image archives imported", ["result"])

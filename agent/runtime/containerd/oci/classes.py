@@ -14,7 +14,7 @@ from typing import Final
 
 from cloudless.agent.runtime.containerd.oci import cgroups
 from cloudless.core.model import Feature
-from cloudless.core.security_rules import runtime_class_feature
+from cloudless.core.rules.security import runtime_class_feature
 from cloudless.errors import FailedPrecondition
 
 RUNC_SHIM: Final = "io.containerd.runc.v2"

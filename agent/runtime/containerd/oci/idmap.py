@@ -22,7 +22,7 @@ from typing import Any, Final
 from cloudless.agent.network import namespaces
 from cloudless.agent.runtime import ids
 from cloudless.agent.runtime.containerd.api import types_pb2
-from cloudless.core.security_rules import USERS_OF_A_NAMESPACE
+from cloudless.core.rules.security import USERS_OF_A_NAMESPACE
 from cloudless.errors import FailedPrecondition
 
 _SYS_OPEN_TREE, _SYS_MOVE_MOUNT, _SYS_MOUNT_SETATTR = 428, 429, 442  # on every architecture

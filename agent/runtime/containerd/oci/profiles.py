@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.runtime.containerd.oci.seccomp import PROFILE_BYTES_MAX, Profile, parse
-from cloudless.core.security_rules import is_profile_name
+from cloudless.core.rules.security import is_profile_name
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
 _SHIPPED: Final = {"RuntimeDefault": "default.json", "Strict": "strict.json"}

@@ -17,11 +17,11 @@ from cloudless.agent.runtime.containerd.oci.shared_namespaces import SHM_BYTES_D
 from cloudless.agent.runtime.containerd.oci.users import User
 from cloudless.agent.runtime.parent_cgroup import PIDS_WITHOUT_PARENT, Bounds
 from cloudless.agent.runtime_api import Sandbox
-from cloudless.core import security_rules
-from cloudless.core.file_rules import is_file_volume
-from cloudless.core.security_rules import USERS_OF_A_NAMESPACE, sysctl_namespace
+from cloudless.core.rules import security as security_rules
+from cloudless.core.rules.file import is_file_volume
+from cloudless.core.rules.security import USERS_OF_A_NAMESPACE, sysctl_namespace
+from cloudless.core.rules.volume import mount_target, volume_mount_problem
 from cloudless.core.spec import Container, ResourceAmounts, Resources, SecurityContext, SELinuxOptions, Ulimit
-from cloudless.core.volume_rules import mount_target, volume_mount_problem
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"

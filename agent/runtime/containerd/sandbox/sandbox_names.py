@@ -11,7 +11,7 @@ from google.protobuf.message import DecodeError
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.api.v1 import spec_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
-from cloudless.core.host_name_rules import DOCKER_RESOLVER, HOST_GATEWAY, SELF
+from cloudless.core.rules.host_name import DOCKER_RESOLVER, HOST_GATEWAY, SELF
 from cloudless.core.service import KUBERNETES_DOMAIN
 from cloudless.core.spec import DnsConfig, WorkloadSpec
 from cloudless.identity.files import write_private

@@ -16,9 +16,9 @@ from cloudless.agent.runtime.containerd.volumes import storage
 from cloudless.agent.runtime.containerd.volumes.rootfs import Entry, RootFilesystem
 from cloudless.agent.runtime_api import VolumesRequested
 from cloudless.agent.volumes import fs_group
-from cloudless.core import image_volumes as keeping
+from cloudless.core.rules.volume import mount_path_problem
 from cloudless.core.spec import Container, WorkloadSpec
-from cloudless.core.volume_rules import mount_path_problem
+from cloudless.core.translated import image_volumes as keeping
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
 IMAGE_VOLUMES_MAX: Final = 64

@@ -20,10 +20,10 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from cloudless.core.file_rules import relative_path_problem
-from cloudless.core.labels import is_dns_label
 from cloudless.core.references import secret_sources
+from cloudless.core.rules.file import relative_path_problem
 from cloudless.core.spec import Volume
+from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.identity.files import put_in_place, sync_directory
 from cloudless.observe.redaction import SecretValues

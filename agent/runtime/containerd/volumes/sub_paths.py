@@ -17,7 +17,7 @@ import stat
 from pathlib import Path
 from typing import Final
 
-from cloudless.core.file_rules import path_parts, relative_path_problem
+from cloudless.core.rules.file import path_parts, relative_path_problem
 from cloudless.errors import FailedPrecondition
 
 _MS_BIND: Final = 0x1000

@@ -13,7 +13,7 @@ from xml.sax.handler import ContentHandler
 from defusedxml import DefusedXmlException
 from defusedxml.expatreader import create_parser
 
-from cloudless.core.workflow.limits import DEFINITION_BYTES_MAX
+from cloudless.workflow.engine.limits import DEFINITION_BYTES_MAX
 
 DEPTH_MAX: Final = 64
 

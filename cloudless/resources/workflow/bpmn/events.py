@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from cloudless.core.expressions.context import ExpressionError
-from cloudless.core.workflow import json_values, limits, timers
-from cloudless.core.workflow.graph import ANY_CODE, Kind, Language, StartEvent, Timer, Wait
 from cloudless.resources.workflow.bpmn import tasks
 from cloudless.resources.workflow.bpmn.document import Element
 from cloudless.resources.workflow.bpmn.source import Source, constant
+from cloudless.workflow.engine import limits, timers
+from cloudless.workflow.engine.graph import ANY_CODE, Kind, Language, StartEvent, Timer, Wait
+from cloudless.workflow.engine.values import json_values
+from cloudless.workflow.expressions.context import ExpressionError
 
 NONE: Final = "none"
 SUPPORTED: Final = {

@@ -6,10 +6,11 @@ import re
 from collections.abc import Sequence
 from typing import Any, Final
 
-from cloudless.core.workflow import json_values, limits
-from cloudless.core.workflow.graph import Assignment, Each, Language, Loop, Value
 from cloudless.resources.workflow.bpmn.document import Element
 from cloudless.resources.workflow.bpmn.source import Source, constant
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.graph import Assignment, Each, Language, Loop, Value
+from cloudless.workflow.engine.values import json_values
 
 _COUNTER: Final = "loopCounter"
 _PATH: Final = re.compile(r"\s*([^\W\d]\w*)(\.\w+)*\s*")

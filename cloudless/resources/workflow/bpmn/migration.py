@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from cloudless.core.workflow import json_values
-from cloudless.core.workflow.graph import Definition, Executor, Language, Value
 from cloudless.resources.workflow.bpmn.names import workflow_name
+from cloudless.workflow.engine.graph import Definition, Executor, Language, Value
+from cloudless.workflow.engine.values import json_values
 
 
 def requirements(definition: Definition) -> Iterator[str]:

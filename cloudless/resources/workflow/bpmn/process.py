@@ -11,13 +11,13 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from cloudless.core.workflow import limits
-from cloudless.core.workflow.budget import OverBudget
-from cloudless.core.workflow.graph import ROOT, Catch, Definition, Edge, Join, Kind, Node, OnError, Split, StartEvent
 from cloudless.resources.workflow.bpmn import document, events, mappings, tasks
 from cloudless.resources.workflow.bpmn.document import Element, Finding, Unreadable
 from cloudless.resources.workflow.bpmn.source import Source
 from cloudless.resources.workflow.checker import DEPTH_MAX, GRAPH_BYTES_MAX
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.graph import ROOT, Catch, Definition, Edge, Join, Kind, Node, OnError, Split, StartEvent
+from cloudless.workflow.engine.values.budget import OverBudget
 
 _FINDINGS_MAX: Final = 100
 _ID: Final = re.compile(r"[^\s:/]{1,200}")

@@ -6,11 +6,12 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
-from cloudless.core.expressions.context import ExpressionError
-from cloudless.core.workflow import evaluation, json_values, limits
-from cloudless.core.workflow.budget import Budget
-from cloudless.core.workflow.graph import Language, Value
 from cloudless.resources.workflow.bpmn.document import Element, Finding
+from cloudless.workflow.engine import evaluation, limits
+from cloudless.workflow.engine.graph import Language, Value
+from cloudless.workflow.engine.values import json_values
+from cloudless.workflow.engine.values.budget import Budget
+from cloudless.workflow.expressions.context import ExpressionError
 
 _SIMPLE: Final = re.compile(r"[$#]\{")
 _LISTENERS: Final = "model it as a service task"

@@ -6,12 +6,13 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from cloudless.core.expressions.context import ExpressionError
-from cloudless.core.workflow import json_values, limits, timers
-from cloudless.core.workflow.graph import Assignment, Executor, Kind, Language, Publish, Retry, Value, Wait, Work
 from cloudless.resources.workflow.bpmn import mappings
 from cloudless.resources.workflow.bpmn.document import Element
 from cloudless.resources.workflow.bpmn.source import Source, constant
+from cloudless.workflow.engine import limits, timers
+from cloudless.workflow.engine.graph import Assignment, Executor, Kind, Language, Publish, Retry, Value, Wait, Work
+from cloudless.workflow.engine.values import json_values
+from cloudless.workflow.expressions.context import ExpressionError
 
 FORM_ID: Final = "io.camunda.zeebe:formId"  # headers of user tasks
 FORM_KEY: Final = "io.camunda.zeebe:formKey"

@@ -18,6 +18,7 @@ from cloudless.coordinator.access.core.policy.facts import HOST_FILES, Item, vol
 from cloudless.coordinator.access.core.policy.patterns import Patterns, Ranges
 from cloudless.coordinator.access.core.policy.resources import resources
 from cloudless.coordinator.access.core.policy.security_context import security_context
+from cloudless.core.access.signatures import public_key
 from cloudless.core.policy import (
     CapabilityCondition,
     EgressCondition,
@@ -35,9 +36,8 @@ from cloudless.core.policy import (
     VolumeCondition,
     conditions_of,
 )
-from cloudless.core.quantity import format_bytes
-from cloudless.core.signatures import public_key
 from cloudless.core.spec import EgressRule
+from cloudless.core.syntax.quantity import format_bytes
 
 Fault: TypeAlias = tuple[str, str]  # path, what is wrong
 Judge: TypeAlias = Callable[[Item], Sequence[Fault] | None]

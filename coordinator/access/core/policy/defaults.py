@@ -4,8 +4,8 @@ They are ordinary policies: an administrator can change or delete them, or exemp
 (`match.excludeNamespaces`). A fabric created by a version without policies has none of them.
 
 No default policy requires a CPU limit. Memory and processes cannot be reclaimed from a workload, so they are always
-limited: by default (`cloudless.core.defaults`), or with `resources.unlimited` by what the node's owner lends. Idle CPU
-time is the surplus that the fabric exists to use, and requests divide it under contention.
+limited: by default (`cloudless.core.rules.defaults`), or with `resources.unlimited` by what the node's owner lends.
+Idle CPU time is the surplus that the fabric exists to use, and requests divide it under contention.
 `config/examples/policies/require-cpu-limits.yaml` requires CPU limits.
 """
 
@@ -23,7 +23,7 @@ from cloudless.core.policy import (
     PrivilegedCondition,
     ResourceCondition,
 )
-from cloudless.core.security_rules import DANGEROUS_CAPABILITIES
+from cloudless.core.rules.security import DANGEROUS_CAPABILITIES
 from cloudless.core.spec import Metadata
 
 LABEL: Final = "cloudless.dev/default-policy"

@@ -13,7 +13,7 @@ from typing import Any, Final
 from cloudless.coordinator.access.core.policy.images import image_name
 from cloudless.coordinator.access.core.policy.view import key_of, view_of
 from cloudless.core.host_access import is_written
-from cloudless.core.security_rules import displaced_by
+from cloudless.core.rules.security import displaced_by
 from cloudless.core.spec import (
     Container,
     Metadata,

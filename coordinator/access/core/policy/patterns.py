@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from cloudless.core.policy_rules import parse_range
+from cloudless.core.rules.policy import parse_range
 
 
 class Patterns:

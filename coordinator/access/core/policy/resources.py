@@ -8,8 +8,8 @@ from typing import Final
 from cloudless.coordinator.access.core.policy.facts import Item
 from cloudless.coordinator.access.core.policy.patterns import Patterns
 from cloudless.core.policy import ResourceCondition
-from cloudless.core.quantity import format_bitrate, format_bytes, format_cpu
 from cloudless.core.spec import ResourceAmounts, Resources, WorkloadSpec
+from cloudless.core.syntax.quantity import format_bitrate, format_bytes, format_cpu
 
 AMOUNTS: Final[Mapping[str, tuple[str, Callable[[int], str]]]] = {
     "cpu": ("cpu_millis", format_cpu),

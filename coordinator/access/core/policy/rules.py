@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from cloudless.coordinator.access.core.policy import cel
+from cloudless.core.access.signatures import BadKey, public_key
 from cloudless.core.policy import PolicyEffect, PolicyRule, PolicySpec
-from cloudless.core.policy_rules import validate_policy
-from cloudless.core.signatures import BadKey, public_key
+from cloudless.core.rules.policy import validate_policy
 from cloudless.core.spec import Metadata
 from cloudless.core.violations import Violation
 

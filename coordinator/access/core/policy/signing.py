@@ -16,9 +16,9 @@ from cloudless.coordinator.access.core.policy.facts import Item
 from cloudless.coordinator.access.core.policy.images import image_name
 from cloudless.coordinator.core.commands import RecordEvent, ReportedReplica
 from cloudless.coordinator.core.state import State
+from cloudless.core.access.signatures import SIGNATURE_INVALID, SIGNATURE_MISSING
 from cloudless.core.model import Severity, SignatureDemand
 from cloudless.core.policy import Policy, PolicyEffect, PolicyRule
-from cloudless.core.signatures import SIGNATURE_INVALID, SIGNATURE_MISSING
 from cloudless.core.spec import Metadata, WorkloadSpec, all_containers
 
 _TEXT_MAX: Final = 900

@@ -21,7 +21,7 @@ from josepy.errors import Error as JoseError
 from josepy.jwa import ES256
 from josepy.jwk import JWKEC
 
-from cloudless.clock import Clock
+from cloudless.aio.clock import Clock
 from cloudless.config.acme import AcmeConfig
 from cloudless.identity.keys import load_key_pem
 

@@ -30,7 +30,7 @@ from cloudless.coordinator.network.ingress.issuance.names import FabricNames
 from cloudless.coordinator.network.ingress.issuance.pacing import OrderPacer
 from cloudless.coordinator.network.ingress.wanted import ingress_nodes, tls_hosts
 from cloudless.coordinator.rpc.backend import Backend
-from cloudless.core.certificate import NAMESPACE, SECRET, AcmeOrder, HostCertificate, StoredCertificate
+from cloudless.core.access.certificate import NAMESPACE, SECRET, AcmeOrder, HostCertificate, StoredCertificate
 from cloudless.core.replacing import replace
 from cloudless.core.secret import OPAQUE, TLS, SecretRecord
 from cloudless.core.spec import Metadata

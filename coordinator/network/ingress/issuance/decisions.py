@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from cloudless.coordinator.network.ingress.issuance.names import FabricNames
-from cloudless.core.certificate import ACME, FABRIC, SECRET, AcmeBackoff, HostCertificate
+from cloudless.core.access.certificate import ACME, FABRIC, SECRET, AcmeBackoff, HostCertificate
 from cloudless.core.replacing import replace
 from cloudless.core.secret import Secret, is_expired
 from cloudless.resources.ingress.model import INGRESS_LABEL

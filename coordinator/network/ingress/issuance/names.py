@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from cloudless.coordinator.core.state import State
-from cloudless.core.host_names import parse_address
-from cloudless.core.storage_node import StorageNode
+from cloudless.core.storage.storage_node import StorageNode
+from cloudless.core.syntax.host_names import parse_address
 from cloudless.resources.ingress.hosts import is_private, wildcard_of
 
 

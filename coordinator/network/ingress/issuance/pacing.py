@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final, TypeAlias
 
 from cloudless.coordinator.network.ingress.issuance.decisions import Step
-from cloudless.core.certificate import ACME, HostCertificate
+from cloudless.core.access.certificate import ACME, HostCertificate
 from cloudless.core.replacing import replace
 from cloudless.core.shares import room
 

@@ -21,11 +21,11 @@ from cloudless.coordinator.workflows.runs import starts
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import engine_of
 from cloudless.coordinator.workflows.triggers.api import triggers_of
-from cloudless.core.workflow import json_values
-from cloudless.core.workflow.graph import Executor, Graph
-from cloudless.core.workflow.masking import mask_of
-from cloudless.core.workflow.run import INPUT, ROOT_TOKEN, Run
 from cloudless.errors import InvalidArgument, NotFound
+from cloudless.workflow.engine.graph import Executor, Graph
+from cloudless.workflow.engine.masking import mask_of
+from cloudless.workflow.engine.run import INPUT, ROOT_TOKEN, Run
+from cloudless.workflow.engine.values import json_values
 
 INSTANCES_MAX: Final = 20_000  # of one run
 

@@ -11,7 +11,7 @@ from cloudless.coordinator.rpc.gateway.foreign import Exchange, Reply
 from cloudless.coordinator.workflows.compat.airflow import dag_runs, dags, parameters, tasks, views
 from cloudless.coordinator.workflows.compat.airflow.parameters import ALL, Condition
 from cloudless.coordinator.workflows.compat.airflow.refusals import Refusal, unsupported
-from cloudless.core.workflow.graph import ROOT, Graph
+from cloudless.workflow.engine.graph import ROOT, Graph
 
 _FAILED: Final = ("failed", "upstream_failed")
 _UNSUPPORTED: Final = {"note": None, "run_on_latest_version": False}

@@ -21,7 +21,7 @@ from cloudless.coordinator.workflows.compat.airflow.parameters import (
 )
 from cloudless.coordinator.workflows.compat.airflow.refusals import Refusal, invalid, unsupported
 from cloudless.coordinator.workflows.triggers.dates import start_key
-from cloudless.core.workflow import json_values
+from cloudless.workflow.engine.values import json_values
 
 _TYPES: Final = ("backfill", "scheduled", "manual", "operator_triggered", "asset_triggered", "asset_materialization")
 RUNS: Final = Listing(

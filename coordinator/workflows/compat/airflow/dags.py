@@ -9,9 +9,9 @@ from cloudless.coordinator.rpc.gateway.foreign import Exchange, Reply
 from cloudless.coordinator.workflows.compat.airflow import parameters, views
 from cloudless.coordinator.workflows.compat.airflow.parameters import Condition, Listing, Query, equal, one_of, patterns
 from cloudless.coordinator.workflows.compat.airflow.refusals import Refusal
-from cloudless.core.workflow import graph
-from cloudless.core.workflow.graph import Graph
 from cloudless.errors import NotFound
+from cloudless.workflow.engine import graph
+from cloudless.workflow.engine.graph import Graph
 
 RUN_STATES: Final = one_of("queued", "running", "success", "failed")
 DAGS: Final = Listing(

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from typing import Final
 
 from cloudless.coordinator.workflows.api.progress import Progress, Step
-from cloudless.core.workflow import json_values
-from cloudless.core.workflow.graph import Executor, Graph, Node
-from cloudless.core.workflow.history import HistoryRecord, Type
-from cloudless.core.workflow.run import Failure, Role, Run, Status
+from cloudless.workflow.engine.graph import Executor, Graph, Node
+from cloudless.workflow.engine.history import HistoryRecord, Type
+from cloudless.workflow.engine.run import Failure, Role, Run, Status
+from cloudless.workflow.engine.values import json_values
 
 UNMAPPED: Final = -1
 

@@ -21,7 +21,7 @@ from cloudless.coordinator.workflows.compat.airflow.parameters import (
     ranges,
 )
 from cloudless.coordinator.workflows.compat.airflow.refusals import Refusal, invalid, unsupported
-from cloudless.core.workflow import json_values
+from cloudless.workflow.engine.values import json_values
 
 XCOM_KEY: Final = "return_value"
 NDJSON: Final = "application/x-ndjson"

@@ -6,8 +6,9 @@ import uuid
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from cloudless.core.workflow import json_values, limits
-from cloudless.core.workflow.graph import Graph, Node, Trigger
+from cloudless.workflow.engine import limits
+from cloudless.workflow.engine.graph import Graph, Node, Trigger
+from cloudless.workflow.engine.values import json_values
 
 Body = dict[str, Any]
 

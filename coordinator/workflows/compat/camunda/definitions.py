@@ -7,18 +7,18 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from typing import Any, Final
 
-from cloudless import work_pool
+from cloudless.aio import work_pool
 from cloudless.api.v1 import control_pb2, convert, workflow_pb2
 from cloudless.coordinator.rpc.gateway.foreign import Exchange, Reply
 from cloudless.coordinator.workflows.compat.camunda import keys, searching
 from cloudless.coordinator.workflows.compat.camunda.fields import TENANT, unsupported
 from cloudless.coordinator.workflows.compat.camunda.searching import Item
-from cloudless.core.workflow import graph
 from cloudless.errors import InvalidArgument
 from cloudless.resources.workflow.bpmn import files
 from cloudless.resources.workflow.bpmn.document import Unreadable
 from cloudless.resources.workflow.bpmn.names import workflow_name
 from cloudless.resources.workflow.model import WorkflowSpec
+from cloudless.workflow.engine import graph
 
 RESOURCES_MAX: Final = 100  # files, and processes, of one deployment
 

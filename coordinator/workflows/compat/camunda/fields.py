@@ -7,8 +7,8 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from cloudless.coordinator.rpc.gateway.foreign import Exchange
-from cloudless.core.workflow import json_values
 from cloudless.errors import InvalidArgument
+from cloudless.workflow.engine.values import json_values
 
 TENANT: Final = "<default>"  # the namespace is in the path
 _WORDS: Final = {str: "text", int: "an integer", bool: "true or false", dict: "an object", list: "a list"}

@@ -13,8 +13,8 @@ from cloudless.coordinator.workflows.compat.camunda import keys, searching
 from cloudless.coordinator.workflows.compat.camunda.definitions import Definition, Definitions, workflow_in
 from cloudless.coordinator.workflows.compat.camunda.fields import TENANT, Fields, body, date, unsupported, variables_of
 from cloudless.coordinator.workflows.compat.camunda.searching import Item
-from cloudless.core.workflow import json_values
 from cloudless.errors import DeadlineExceeded, FailedPrecondition, InvalidArgument, NotFound
+from cloudless.workflow.engine.values import json_values
 
 RUNS: Final = "WorkflowRunService/"
 DONE: Final = Reply(status=204)

@@ -9,8 +9,8 @@ from __future__ import annotations
 import hashlib
 from typing import Final
 
-from cloudless.core.workflow.run import ROOT_TOKEN
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
+from cloudless.workflow.engine.run import ROOT_TOKEN
 
 _INNER: Final = 2**62  # set in the key of something within a run
 _NUMBER_BITS: Final = 26

@@ -23,9 +23,9 @@ from typing import Final
 from cloudless.coordinator.core.fabric_time import FAR_MS
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.coordinator.workloads.core.records import runs
-from cloudless.core.cron import due_between, next_due
 from cloudless.core.model import JobRun, RunPhase, WorkloadRecord
 from cloudless.core.spec import ConcurrencyPolicy, MissedRuns, Schedule
+from cloudless.core.syntax.cron import due_between, next_due
 
 ON_TIME_MS: Final = 60_000
 SURE_MS: Final = 10 * 60_000

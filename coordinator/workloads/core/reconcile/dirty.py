@@ -12,8 +12,8 @@ from cloudless.coordinator.volumes.core.transfers import workloads_on_draining
 from cloudless.coordinator.workloads.core.reconcile.dependencies import has_begun
 from cloudless.coordinator.workloads.core.records.runs import is_result
 from cloudless.coordinator.workloads.core.scheduler.relations import label_sets, selects
-from cloudless.core.annotation_rules import rebalances
 from cloudless.core.model import ReplicaPhase
+from cloudless.core.rules.annotation import rebalances
 
 
 def dirty_keys(changes: Iterable[Change], state: State) -> set[WorkloadKey]:

@@ -1,4 +1,5 @@
-"""Answers the replicas that wait for volumes at their image's `VOLUME`s. See `cloudless.core.image_volumes`."""
+"""Answers the replicas that wait for volumes at their image's `VOLUME`s. See
+`cloudless.core.translated.image_volumes`."""
 
 from __future__ import annotations
 
@@ -8,11 +9,12 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.demand import sizes_to_create, volume_demand
 from cloudless.coordinator.volumes.core.inventory import free_bytes
 from cloudless.coordinator.workloads.core.scheduler import attributes, filters
-from cloudless.core import image_volumes, validation
 from cloudless.core.model import Replica, WorkloadRecord
-from cloudless.core.quantity import format_bytes
+from cloudless.core.rules import validation
+from cloudless.core.rules.stateful import ordinal_name_violations
 from cloudless.core.spec import WorkloadSpec
-from cloudless.core.stateful_rules import ordinal_name_violations
+from cloudless.core.syntax.quantity import format_bytes
+from cloudless.core.translated import image_volumes
 
 
 def amendment(state: State, record: WorkloadRecord) -> AmendGeneration | None:

@@ -16,9 +16,9 @@ from cloudless.coordinator.workloads.core.reconcile.plan_builder import Draft
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Census, Deadlines
 from cloudless.coordinator.workloads.core.reconcile.targets import bounds
 from cloudless.coordinator.workloads.core.records import rollouts
-from cloudless.core.annotation_rules import rebalances
 from cloudless.core.model import NodeState, Replica, RolloutProgress, WorkloadRecord
 from cloudless.core.replacing import replace
+from cloudless.core.rules.annotation import rebalances
 from cloudless.core.spec import RolloutStrategy
 
 SCHEMA: Final = 3  # of entries that say what a replica replaces

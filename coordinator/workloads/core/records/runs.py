@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from cloudless.core.job_rules import RUN_RETRIES
 from cloudless.core.model import JobRun, Replica, ReplicaPhase, ReplicaStatus, RunPhase, WorkloadRecord
 from cloudless.core.replacing import replace
+from cloudless.core.rules.job import RUN_RETRIES
 from cloudless.core.spec import Completion, WorkloadSpec, WorkloadType
 
 RUN_TYPES: Final = (WorkloadType.JOB, WorkloadType.CRON)

@@ -14,9 +14,9 @@ from typing import Final, Protocol
 from cloudless.coordinator.core.state import State, WorkloadKey
 from cloudless.coordinator.workloads.core.scheduler.nominations import claims
 from cloudless.coordinator.workloads.core.scheduler.relations import by_labels, selects
-from cloudless.core.label_matching import describe_requirements, replica_labels
 from cloudless.core.model import Replica, ReplicaPhase, WorkloadRecord
 from cloudless.core.spec import Affinity, AntiAffinity
+from cloudless.core.syntax.label_matching import describe_requirements, replica_labels
 
 FULL_WEIGHT: Final = 100
 _EXPRESSIONS_MAX: Final = 200  # characters in a reason

@@ -16,11 +16,10 @@ from cloudless.coordinator.network.core import policies
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.scheduler import node_affinity
 from cloudless.coordinator.workloads.core.scheduler.attributes import PRESSURE, VALUE
-from cloudless.core import quantity
 from cloudless.core.host_access import host_access_refusal, uses_host
 from cloudless.core.model import NodeState, Taint, WorkloadRecord
 from cloudless.core.references import secret_names
-from cloudless.core.security_rules import (
+from cloudless.core.rules.security import (
     CONTAINER_CLASSES,
     PRIVILEGED_FEATURE,
     USER_NAMESPACES_FEATURE,
@@ -31,9 +30,10 @@ from cloudless.core.security_rules import (
 from cloudless.core.sources import Source, sources_for
 from cloudless.core.spec import ResourceAmounts, TaintEffect, Toleration, WorkloadSpec, all_containers, secrets_of
 from cloudless.core.spec_schema import spec_schema_of
-from cloudless.core.storage_node import STORAGE_FEATURE
-from cloudless.core.workflow import builtin
+from cloudless.core.storage.storage_node import STORAGE_FEATURE
+from cloudless.core.syntax import quantity
 from cloudless.resources.networkpolicy.model import FEATURE as NETWORK_POLICY_FEATURE
+from cloudless.workflow.engine import builtin
 
 _RUNTIMES_FOR: Final = {
     Source.IMAGE: ("containerd", "fake"),

@@ -6,8 +6,8 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from cloudless.coordinator.workloads.core.scheduler.attributes import LABELS
-from cloudless.core.label_matching import describe_requirements, meets_all
 from cloudless.core.spec import NodeAffinity
+from cloudless.core.syntax.label_matching import describe_requirements, meets_all
 
 _REASON_MAX: Final = 200  # characters; the reason is stored with each decision
 

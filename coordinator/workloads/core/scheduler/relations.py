@@ -13,9 +13,9 @@ from typing import Final, TypeAlias, TypeVar
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import Ids, State, Touched, WorkloadKey, touched_since
 from cloudless.coordinator.workloads.core.records import resources
-from cloudless.core.label_matching import meets_all, replica_labels
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.spec import Affinity, AntiAffinity
+from cloudless.core.syntax.label_matching import meets_all, replica_labels
 
 Label: TypeAlias = tuple[str, str, str]  # (namespace, key, value)
 Repulsion: TypeAlias = tuple[int, AntiAffinity]  # (generation, required term about others)

@@ -26,7 +26,7 @@ from cloudless.coordinator.workloads.core.scheduler import attributes, filters, 
 from cloudless.coordinator.workloads.core.scheduler.filters import Filter, Part
 from cloudless.coordinator.workloads.core.scheduler.preferences import Preference
 from cloudless.core.model import DeviceClass, Node, WorkloadRecord
-from cloudless.core.quantity import format_bytes
+from cloudless.core.syntax.quantity import format_bytes
 from cloudless.resources.volume.model import PersistentVolume
 
 PINNED: Final = "volume"  # the names of the filters

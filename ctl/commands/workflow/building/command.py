@@ -11,7 +11,7 @@ from typing import Annotated
 
 import typer
 
-from cloudless.core.image_rules import is_image_reference
+from cloudless.core.rules.image import is_image_reference
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options

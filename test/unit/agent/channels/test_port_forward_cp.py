@@ -16,14 +16,14 @@ import pytest
 from cloudless.agent.channels.server import ChannelServer
 from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.runtime_api import ContainerStats, Sandbox
+from cloudless.aio.clock import SystemClock
+from cloudless.aio.flow import WINDOW_BYTES
 from cloudless.api.v1 import session_pb2 as pb
-from cloudless.clock import SystemClock
 from cloudless.coordinator.rpc.access import API, Scope
 from cloudless.coordinator.rpc.registry import METHODS
 from cloudless.core.model import Assignment, ReplicaPhase, Role
 from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.errors import FailedPrecondition, Unavailable
-from cloudless.flow import WINDOW_BYTES
 from cloudless.testing.fakes.runtime import FakeDevice, FakeRuntime
 
 

@@ -19,12 +19,12 @@ from cloudless.agent.logs.recorder import LogBook
 from cloudless.agent.logs.retention import KeptLogs
 from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.runtime_api import ExecRequest, Image, Sandbox
+from cloudless.aio.clock import SystemClock
+from cloudless.aio.flow import WINDOW_BYTES
 from cloudless.api.v1 import session_pb2 as pb
-from cloudless.clock import SystemClock
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.errors import FailedPrecondition, InvalidArgument, Unavailable
-from cloudless.flow import WINDOW_BYTES
 from cloudless.testing.fakes.runtime import FakeDevice, FakeExec, FakeRuntime
 
 

@@ -9,8 +9,8 @@ import pytest
 from cloudless.agent.core import health_checks, pressure, probes, replica
 from cloudless.agent.core import model as m
 from cloudless.agent.core.status import status_of
-from cloudless.core import defaults
 from cloudless.core.model import Assignment, ReplicaPhase
+from cloudless.core.rules import defaults
 from cloudless.core.spec import (
     Container,
     ExecProbe,

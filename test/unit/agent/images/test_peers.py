@@ -12,10 +12,10 @@ from cloudless.agent.images.progress import Progress
 from cloudless.agent.images.reference import parse
 from cloudless.agent.images.registry import MISMATCH, Document, Registry
 from cloudless.agent.images.sources import Sources
+from cloudless.aio.flow import WINDOW_BYTES
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.config import RegistriesConfig
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound, ResourceExhausted, Unavailable
-from cloudless.flow import WINDOW_BYTES
 from cloudless.testing import simloop
 
 MIB = 2**20

@@ -15,10 +15,10 @@ from cloudless.agent.images.selection import candidates
 from cloudless.agent.images.settings import hosts_of
 from cloudless.agent.runtime.containerd.image_store.images import reference_candidates
 from cloudless.config import AgentConfig, RegistriesConfig, load
-from cloudless.core import registry_credentials
-from cloudless.core.image_rules import pull_policy
-from cloudless.core.registry_credentials import Credential
+from cloudless.core.rules.image import pull_policy
 from cloudless.core.spec import Container, ImagePullPolicy
+from cloudless.core.syntax import registry_credentials
+from cloudless.core.syntax.registry_credentials import Credential
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
 D = "sha256:" + "0a" * 32

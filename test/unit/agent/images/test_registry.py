@@ -31,7 +31,7 @@ from cloudless.agent.images.registry import Registry
 from cloudless.agent.images.settings import Host
 from cloudless.agent.images.transport import Transport
 from cloudless.config import RegistriesConfig
-from cloudless.core.registry_credentials import Credential
+from cloudless.core.syntax.registry_credentials import Credential
 from cloudless.errors import CloudlessError, NotFound, Unavailable
 from cloudless.observe import redaction
 

@@ -25,9 +25,9 @@ from cloudless.agent.images.simplesigning import (
 from cloudless.agent.images.trust import Trust
 from cloudless.config import RegistriesConfig
 from cloudless.coordinator.access.core.policy.rules import policy_violations
+from cloudless.core.access.signatures import BadKey, public_key
 from cloudless.core.model import SignatureDemand
 from cloudless.core.policy import PolicyEffect, PolicyMatch, PolicyRule, PolicySpec, SignatureCondition
-from cloudless.core.signatures import BadKey, public_key
 from cloudless.core.spec import Metadata
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
 from cloudless.testing.signing import ImageSigner, payload, signatures_image

@@ -12,8 +12,8 @@ from cloudless.agent.network.catalogue import CatalogueCopy
 from cloudless.api.v1 import session_pb2
 from cloudless.coordinator.network.services.state import DeleteService, PutService
 from cloudless.coordinator.sessions import service_catalog as told
+from cloudless.core.rules.service import with_defaults
 from cloudless.core.service import Service, ServiceBackend, ServicePort, ServiceSpec
-from cloudless.core.service_rules import with_defaults
 from cloudless.core.spec import Metadata
 from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric
 from cloudless.testing.simloop import run

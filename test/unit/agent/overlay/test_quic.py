@@ -12,10 +12,10 @@ import pytest
 from cloudless.agent.channels import diagnostics
 from cloudless.agent.overlay import diagnostics as survey
 from cloudless.agent.overlay import quic
+from cloudless.aio.datagrams import UdpSocket
 from cloudless.api.v1.session_pb2 import PingOpen
 from cloudless.core.overlay import paths
 from cloudless.core.overlay.routing import Peer
-from cloudless.datagrams import UdpSocket
 from cloudless.errors import InvalidArgument, NotFound, Unavailable
 from cloudless.identity.csr import read_certificate
 from cloudless.testing.identity import Fabric

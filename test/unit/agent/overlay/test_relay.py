@@ -7,11 +7,11 @@ from types import SimpleNamespace
 import pytest
 
 from cloudless.agent.overlay.nat_discovery import Outside
+from cloudless.aio.datagrams import UdpSocket
 from cloudless.coordinator.network.relay import RelayPort
 from cloudless.core.overlay import paths, relay, stun
 from cloudless.core.overlay.relay import Relay
 from cloudless.core.overlay.stun import Message
-from cloudless.datagrams import UdpSocket
 from cloudless.identity.csr import read_certificate
 from cloudless.testing.identity import Fabric
 from cloudless.testing.mesh import MeshNode

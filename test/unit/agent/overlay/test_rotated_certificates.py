@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.core.authority import ISSUING, Authority
+from cloudless.core.access.authority import ISSUING, Authority
 from cloudless.identity import ca_files
 from cloudless.testing.identity import Fabric
 from cloudless.testing.mesh import MeshNode, know

@@ -11,7 +11,7 @@ import pytest
 from cloudless.agent.owner import terms_file
 from cloudless.agent.session.fingerprint import DeviceWatch
 from cloudless.agent.volumes.filesystems import FEATURE
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.config import AgentConfig, OwnerConfig
 from cloudless.core.model import DeviceInfo, Feature, OwnerTerms
 from cloudless.core.spec import ResourceAmounts

@@ -23,9 +23,9 @@ from cloudless.agent.owner.enforcer import OwnerRules
 from cloudless.agent.owner.watcher import STATE_FILE, OwnerWatch, local_time
 from cloudless.agent.state.status import ReportBook
 from cloudless.config import AgentConfig, OwnerConfig
-from cloudless.core import hours
 from cloudless.core.model import Assignment, ReplicaStatus
 from cloudless.core.spec import Container, ResourceAmounts, Resources, SecurityContext, WorkloadSpec
+from cloudless.core.syntax import hours
 from cloudless.errors import InvalidArgument
 
 

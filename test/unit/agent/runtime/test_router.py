@@ -13,7 +13,7 @@ from cloudless.agent.runtime_api import ListedInPart, RuntimeEvent, Sandbox, San
 from cloudless.agent.state.journal import Journal
 from cloudless.agent.supervisor.resync import Looking
 from cloudless.agent.supervisor.supervisor import Supervisor
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.core.model import Assignment, ReplicaPhase
 from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable

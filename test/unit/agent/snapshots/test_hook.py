@@ -9,7 +9,7 @@ import pytest
 
 from cloudless.agent.runtime_api import ExecRequest
 from cloudless.agent.snapshots import hook
-from cloudless.core.volume_tasks import SnapshotHook
+from cloudless.core.storage.volume_tasks import SnapshotHook
 from cloudless.errors import FailedPrecondition
 from cloudless.testing import simloop
 

@@ -24,9 +24,9 @@ from cloudless.agent.volumes.store import VolumeStore
 from cloudless.api.v1 import volume_task_pb2 as pb
 from cloudless.core.model import AssignedVolume
 from cloudless.core.replacing import replace
-from cloudless.core.volume_tasks import CaptureTask, RestoreTask, SnapshotRef, VolumeTask
+from cloudless.core.storage.volume_tasks import CaptureTask, RestoreTask, SnapshotRef, VolumeTask
 from cloudless.errors import FailedPrecondition, Unavailable
-from cloudless.s3_endpoint import S3Location
+from cloudless.s3.endpoint import S3Location
 from cloudless.testing.fakes import s3
 from cloudless.testing.snapshot_volumes import KEY, MIB, new_volume, volume_store
 

@@ -16,7 +16,7 @@ from cloudless.agent.core.model import RunProbe
 from cloudless.agent.core.probes import ProbeKind
 from cloudless.agent.runtime_api import ExecRequest, Sandbox
 from cloudless.agent.supervisor.probes import NetworkProber, _encode_health, _words
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.core.model import Assignment
 from cloudless.core.spec import (
     Container,

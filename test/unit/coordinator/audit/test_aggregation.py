@@ -9,7 +9,7 @@ import pytest
 
 from cloudless.coordinator.access.audit import aggregation
 from cloudless.coordinator.access.audit.aggregation import Failures, Repeats
-from cloudless.core.audit import AuditRecord
+from cloudless.core.access.audit import AuditRecord
 
 HOUR_MS = 3_600_000
 

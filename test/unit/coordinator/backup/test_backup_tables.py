@@ -13,9 +13,10 @@ from typing import Any
 
 import pytest
 
-from cloudless import backup, recovery
-from cloudless.backup import BackupWriter
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
+from cloudless.backups import file_format as backup
+from cloudless.backups import recovery
+from cloudless.backups.file_format import BackupWriter
 from cloudless.config import CoordinatorConfig, StoreConfig
 from cloudless.coordinator.backup import restore
 from cloudless.coordinator.backup.create import Backups

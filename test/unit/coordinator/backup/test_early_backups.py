@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
-from cloudless import backup
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
+from cloudless.backups import file_format as backup
 from cloudless.config import CoordinatorConfig, StoreConfig
 from cloudless.coordinator.backup.coverage import GAP_MS_MAX, GAP_MS_MIN, Pace, fabric_changed_at_ms
 from cloudless.coordinator.backup.directory import BackupFolder

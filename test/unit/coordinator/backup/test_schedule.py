@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 from prometheus_client import REGISTRY
 
-from cloudless import backup
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
+from cloudless.backups import file_format as backup
 from cloudless.config import BackupConfig, CoordinatorConfig, StoreConfig
 from cloudless.coordinator.backup import schedule
 from cloudless.coordinator.backup.directory import BackupFolder

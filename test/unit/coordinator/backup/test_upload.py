@@ -16,8 +16,9 @@ from typing import Any
 
 import pytest
 
-from cloudless import backup, remote_backup
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
+from cloudless.backups import file_format as backup
+from cloudless.backups import remote as remote_backup
 from cloudless.config import BackupConfig, BackupS3Config, CoordinatorConfig, StoreConfig
 from cloudless.coordinator.backup import upload
 from cloudless.coordinator.backup.directory import RESTORED_FILE
@@ -30,7 +31,7 @@ from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.errors import CloudlessError, Corrupt, InvalidArgument
 from cloudless.identity.ca import CertificateAuthority
 from cloudless.identity.tokens import TokenSigner
-from cloudless.s3_endpoint import PART_BYTES, S3Directory
+from cloudless.s3.endpoint import PART_BYTES, S3Directory
 from cloudless.testing.fakes import s3
 
 pytestmark = pytest.mark.timeout(300)

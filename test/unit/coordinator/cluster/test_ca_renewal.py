@@ -13,7 +13,7 @@ import pytest
 from cryptography import x509
 from structlog.testing import capture_logs
 
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.coordinator.cluster.ca_renewal import EXPIRES, IssuingKeeper
 from cloudless.identity import ca
 from cloudless.identity.ca import ISSUING_TTL_MS, CertificateAuthority

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless import kinds
+from cloudless.config import kinds
 from cloudless.coordinator.cluster import key_sources
 from cloudless.errors import FailedPrecondition
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.coordinator.controllers import runner
 from cloudless.coordinator.controllers.runner import ReconcileLoop
 from cloudless.coordinator.store import watch as feed

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.config import StoreConfig
 from cloudless.coordinator.engine.interface import EngineParts
 from cloudless.coordinator.engine.storage import Storage

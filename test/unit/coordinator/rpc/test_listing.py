@@ -30,8 +30,8 @@ from cloudless.coordinator.rpc.call import Call, Principal
 from cloudless.coordinator.rpc.collection import REPLICAS, TOKENS, WORKLOADS
 from cloudless.coordinator.rpc.listing import unfiltered
 from cloudless.coordinator.store.watch import Batch
-from cloudless.core import defaults
 from cloudless.core.model import JoinToken, Role, RoleBinding
+from cloudless.core.rules import defaults
 from cloudless.core.spec import Container, Metadata, WorkloadSpec
 from cloudless.errors import CloudlessError, InvalidArgument, NotFound
 

@@ -13,8 +13,8 @@ from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
-from cloudless.core import defaults
 from cloudless.core.model import DeviceInfo, JoinToken, PlacementDecision, ReplicaPhase, ReplicaStatus
+from cloudless.core.rules import defaults
 from cloudless.core.spec import Container, Metadata, ResourceAmounts, WorkloadSpec
 from cloudless.errors import Unavailable
 from cloudless.testing.fakes.disk import SimDisk

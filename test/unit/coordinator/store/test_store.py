@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.config import StoreConfig
 from cloudless.coordinator.engine import single
 from cloudless.coordinator.store import watch as feed

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import uvloop
 
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.config import StoreConfig
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.tables import tables

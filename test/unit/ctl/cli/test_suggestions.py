@@ -17,8 +17,8 @@ import grpc
 import pytest
 import typer
 
+from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import control_pb2, types_pb2
-from cloudless.clock import SystemClock
 from cloudless.contexts import Context, Contexts
 from cloudless.ctl.client import watch
 from cloudless.ctl.commands.events import watch_events as watch_events_of

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
+from cloudless.aio.clock import Clock, SystemClock
 from cloudless.api.v1 import control_pb2, types_pb2
-from cloudless.client._retries import Attempts
-from cloudless.clock import Clock, SystemClock
+from cloudless.client._calls.retries import Attempts
 from cloudless.ctl.client import watch
 from cloudless.ctl.client.client import Client, deadline, gather
 from cloudless.ctl.main import run

@@ -13,8 +13,8 @@ import grpc
 import pytest
 
 from cloudless import contexts
+from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import control_pb2
-from cloudless.clock import SystemClock
 from cloudless.contexts import Context, Contexts
 from cloudless.ctl.client import watch
 from cloudless.ctl.client.client import Client
@@ -80,7 +80,7 @@ def slow_hedging(monkeypatch: pytest.MonkeyPatch):
     """Once called, waiting for a coordinator costs so long that a busy machine cannot be mistaken for it."""
 
     def slow_down():
-        monkeypatch.setattr("cloudless.client._routing.HEDGE_MS", 2 * NO_WAIT_S * 1000)
+        monkeypatch.setattr("cloudless.client._calls.routing.HEDGE_MS", 2 * NO_WAIT_S * 1000)
 
     return slow_down
 

@@ -14,7 +14,9 @@ from pathlib import Path
 
 import pytest
 
-from cloudless import backup, build, recovery
+from cloudless import build
+from cloudless.backups import file_format as backup
+from cloudless.backups import recovery
 from cloudless.contexts import Contexts
 from cloudless.ctl.main import run
 from cloudless.errors import Unavailable

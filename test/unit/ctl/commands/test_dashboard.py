@@ -10,8 +10,8 @@ from pathlib import Path
 import grpc
 import pytest
 
+from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import control_pb2, types_pb2
-from cloudless.clock import SystemClock
 from cloudless.ctl.commands.dashboard import columns
 from cloudless.ctl.commands.dashboard.columns import Field
 from cloudless.ctl.commands.dashboard.details import refusal

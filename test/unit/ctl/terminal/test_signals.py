@@ -94,7 +94,7 @@ PREPARED = f"{PATIENT}signals.prepare()\n"
 )
 def test_an_interrupt_that_python_drops_comes_again(prepared: str, dropping: str) -> None:
     """While a program loads, every import may drop one."""
-    code = f"import signal, time, weakref\nimport cloudless.interrupts\n{prepared}{dropping}time.sleep(600)\n"
+    code = f"import signal, time, weakref\nimport cloudless.aio.interrupts\n{prepared}{dropping}time.sleep(600)\n"
     assert ended(start(code)) == (-signal.SIGINT, "", "")
 
 

@@ -7,7 +7,6 @@ import os
 
 import pytest
 
-from cloudless import backup
 from cloudless.api.v1 import (
     audit_pb2,
     audit_pb2_grpc,
@@ -20,15 +19,16 @@ from cloudless.api.v1 import (
     secret_pb2,
     secret_pb2_grpc,
 )
+from cloudless.backups import file_format as backup
 from cloudless.coordinator.access.secrets import resealing
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.access.secrets.master_keys import keys_of
 from cloudless.coordinator.core.commands import RevokeUser, UpdateNode
 from cloudless.coordinator.storage.buckets import grants, keys, sealing
-from cloudless.core.bucket_access import GATEWAY_LABEL
-from cloudless.core.master_key import SealedKey
+from cloudless.core.access.master_key import SealedKey
 from cloudless.core.model import Role
 from cloudless.core.spec import Metadata
+from cloudless.core.storage.bucket_access import GATEWAY_LABEL
 from cloudless.resources.bucket.model import Bucket, BucketSpec
 from cloudless.testing.buckets import put_bucket
 from cloudless.testing.coordinator import eventually, failure_of, running_coordinator

@@ -8,11 +8,11 @@ from cloudless.coordinator.access.secrets.master_keys import BeginRotation
 from cloudless.coordinator.core.commands import DeleteWorkload, PutUser, RevokeUser, UpdateNode
 from cloudless.coordinator.storage.buckets import grants, keys
 from cloudless.coordinator.storage.buckets.state import ConfigureBucket, DeleteBucket
-from cloudless.core.master_key import SealedKey
+from cloudless.core.access.master_key import SealedKey
 from cloudless.core.model import Feature, Role, RoleBinding, User
 from cloudless.core.replacing import replace
 from cloudless.core.spec import BucketUse
-from cloudless.core.storage_node import STORAGE_FEATURE
+from cloudless.core.storage.storage_node import STORAGE_FEATURE
 from cloudless.errors import CloudlessError
 from cloudless.resources.bucket.model import BucketKey, BucketSpec
 from cloudless.testing.buckets import OWNER, add_key, put_bucket

@@ -4,12 +4,12 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.core.bucket_access import validate_bucket_name
-from cloudless.core.quantity import QuantityError, format_age, parse_age
 from cloudless.core.replacing import replace
+from cloudless.core.rules.validation import validate_spec
 from cloudless.core.spec import BucketUse, Container, Metadata
 from cloudless.core.spec_schema import spec_schema_of
-from cloudless.core.validation import validate_spec
+from cloudless.core.storage.bucket_access import validate_bucket_name
+from cloudless.core.syntax.quantity import QuantityError, format_age, parse_age
 from cloudless.manifest.parse import Source, parse
 from cloudless.resources.bucket.model import BucketSpec, BucketTag, CorsRule, ExpiryRule
 from cloudless.resources.bucket.rules import validate_bucket

@@ -10,8 +10,8 @@ from aiohttp import web
 from cryptography import x509
 from cryptography.x509.verification import PolicyBuilder, Store
 
+from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import authority_pb2, authority_pb2_grpc
-from cloudless.clock import SystemClock
 from cloudless.config.acme import AcmeConfig
 from cloudless.coordinator.access.secrets import proposals
 from cloudless.coordinator.access.secrets.encryption import Envelope
@@ -20,7 +20,7 @@ from cloudless.coordinator.core.commands import ReportNode, UpdateNode
 from cloudless.coordinator.network.certificates import serving
 from cloudless.coordinator.network.ingress.issuance.acme_client import AcmeClient, AcmeFailure
 from cloudless.coordinator.network.ingress.state import DeleteIngress, PutIngress
-from cloudless.core.certificate import NAMESPACE, HostCertificate
+from cloudless.core.access.certificate import NAMESPACE, HostCertificate
 from cloudless.core.model import NodeState
 from cloudless.core.secret import TLS, SecretRecord
 from cloudless.core.spec import Metadata

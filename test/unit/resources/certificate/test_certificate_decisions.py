@@ -5,7 +5,7 @@ import pytest
 from cloudless.coordinator.network.ingress.issuance import decisions
 from cloudless.coordinator.network.ingress.issuance.decisions import Action, Issuers, Wanted, next_step
 from cloudless.coordinator.network.ingress.issuance.names import FabricNames
-from cloudless.core.certificate import AcmeOrder, HostCertificate, StoredCertificate
+from cloudless.core.access.certificate import AcmeOrder, HostCertificate, StoredCertificate
 from cloudless.core.replacing import replace
 from cloudless.core.secret import Secret
 

@@ -6,7 +6,7 @@ import pytest
 
 from cloudless.coordinator.network.ingress.issuance.decisions import Action, Step, renewal_time
 from cloudless.coordinator.network.ingress.issuance.pacing import OrderPacer
-from cloudless.core.certificate import AcmeBackoff, AcmeOrder, HostCertificate, StoredCertificate
+from cloudless.core.access.certificate import AcmeBackoff, AcmeOrder, HostCertificate, StoredCertificate
 
 HOUR, DAY = 3_600_000, 86_400_000
 CA, NOW = "https://ca.example/dir", 100 * DAY

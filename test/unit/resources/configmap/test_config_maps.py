@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from cloudless.agent.state.config_maps import ReceivedConfigMaps
+from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import session_pb2 as pb
-from cloudless.clock import SystemClock
 from cloudless.coordinator.access.secrets.state import PutSecret
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas

@@ -8,7 +8,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.config import CoordinatorConfig, from_environment
 from cloudless.config.oidc import OidcConfig, is_protected_url
 from cloudless.coordinator.access.login import id_tokens, identity, limits, provider

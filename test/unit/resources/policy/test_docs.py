@@ -6,8 +6,8 @@ from pathlib import Path
 
 from cloudless.coordinator.access.core.policy.defaults import default_policies
 from cloudless.core.policy import CONDITIONS, PolicyMatch, PolicyRule
-from cloudless.core.policy_rules import RULES_MAX
-from cloudless.core.security_rules import DANGEROUS_CAPABILITIES
+from cloudless.core.rules.policy import RULES_MAX
+from cloudless.core.rules.security import DANGEROUS_CAPABILITIES
 from cloudless.manifest import schema
 
 TEXT = (Path(__file__).parents[4] / "docs" / "policy.md").read_text()

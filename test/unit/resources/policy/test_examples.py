@@ -6,8 +6,8 @@ import pytest
 
 from cloudless.coordinator.access.core.policy.evaluation import PolicySet
 from cloudless.coordinator.access.core.policy.rules import policy_violations
-from cloudless.core import defaults
 from cloudless.core.policy import Policy
+from cloudless.core.rules import defaults
 from cloudless.manifest import Source, parse
 from cloudless.manifest.encode import policy_manifest, to_yaml
 

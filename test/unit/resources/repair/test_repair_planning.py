@@ -14,8 +14,8 @@ from cloudless.coordinator.storage.repair.fleet import (
     vanished_together,
 )
 from cloudless.coordinator.storage.repair.planning import Copy
-from cloudless.core.chunk_placement import Holder
 from cloudless.core.model import NodePresence
+from cloudless.core.storage.chunk_placement import Holder
 
 CHUNK, SIZE, NOW_MS, HOUR_MS = b"c" * 32, 1 << 20, 10**9, 3_600_000
 HOT, COLD = Redundancy(3), Redundancy(3, cold=True)

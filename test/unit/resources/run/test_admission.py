@@ -11,14 +11,14 @@ from cloudless.coordinator.workflows.runs.admission import Tally
 from cloudless.coordinator.workflows.runs.starts import StartRequest
 from cloudless.coordinator.workflows.triggers import backfills, loop
 from cloudless.core.spec import Metadata
-from cloudless.core.workflow import events, limits
-from cloudless.core.workflow.graph import Each, Executor, Schedule, Work
-from cloudless.core.workflow.json_values import encode
-from cloudless.core.workflow.run import Phase, Status
 from cloudless.errors import ResourceExhausted
 from cloudless.resources.quota.model import QuotaSpec
 from cloudless.testing.triggers import triggered
 from cloudless.testing.workflows import NAMESPACE, cel, const, dag, drive, task
+from cloudless.workflow.engine import events, limits
+from cloudless.workflow.engine.graph import Each, Executor, Schedule, Work
+from cloudless.workflow.engine.run import Phase, Status
+from cloudless.workflow.engine.values.json_values import encode
 
 WAITS = dag(task("a"))
 MIB = 2**20

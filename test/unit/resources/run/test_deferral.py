@@ -8,16 +8,16 @@ from dataclasses import dataclass
 
 import pytest
 
-from cloudless import work_pool
+from cloudless.aio import work_pool
 from cloudless.coordinator.workflows.runs.starts import StartRequest
 from cloudless.core import allowance
-from cloudless.core.expressions.meter import Meter
-from cloudless.core.workflow import events
-from cloudless.core.workflow.graph import Assignment, Kind, Language, Value
-from cloudless.core.workflow.run import Status, visible_variables
 from cloudless.errors import InvalidArgument
 from cloudless.testing.triggers import Triggered, triggered
 from cloudless.testing.workflows import NAMESPACE, cel, flow, step, task
+from cloudless.workflow.engine import events
+from cloudless.workflow.engine.graph import Assignment, Kind, Language, Value
+from cloudless.workflow.engine.run import Status, visible_variables
+from cloudless.workflow.expressions.meter import Meter
 
 THREAD_S = 5
 SUM = Value(Language.FEEL, "sum(for i in 1..2000 return i)")

@@ -4,11 +4,11 @@ import json
 
 from cloudless.coordinator.core.disk_table import PutRow
 from cloudless.coordinator.fsm import machine, snapshot
-from cloudless.core.workflow import events, graph
-from cloudless.core.workflow import run as runs
-from cloudless.core.workflow.advance import advance
 from cloudless.testing import golden_log
 from cloudless.testing.golden_workflow_runs import GRAPH, PARTS
+from cloudless.workflow.engine import events, graph
+from cloudless.workflow.engine import run as runs
+from cloudless.workflow.engine.advance import advance
 
 LOG = golden_log.LOGS["workflow_runs"]()
 

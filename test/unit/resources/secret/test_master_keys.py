@@ -15,7 +15,7 @@ from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.commands import AnnounceCoordinator
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine, snapshot
-from cloudless.core.master_key import CoordinatorReport, ExternalKey
+from cloudless.core.access.master_key import CoordinatorReport, ExternalKey
 from cloudless.core.secret import OPAQUE, SecretRecord, kept_versions
 from cloudless.core.spec import Metadata
 from cloudless.errors import Corrupt

@@ -21,8 +21,8 @@ from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.coordinator.fsm.snapshot import decode, encode
 from cloudless.coordinator.workloads.core.assignments import may_have_data, may_have_secrets
 from cloudless.core.model import Node, NodeState, PlacementDecision, Replica, ReplicaPhase, ReplicaStatus
+from cloudless.core.rules.secret import DATA_BYTES_MAX, validate_secret
 from cloudless.core.secret import REGISTRY, SealedData, Secret, SecretRecord
-from cloudless.core.secret_rules import DATA_BYTES_MAX, validate_secret
 from cloudless.core.spec import (
     ConfigVolume,
     EnvVar,

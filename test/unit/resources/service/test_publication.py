@@ -11,8 +11,8 @@ from cloudless.coordinator.network.core import port_reports
 from cloudless.coordinator.network.services.state import PutService
 from cloudless.core.model import Feature, NodeState
 from cloudless.core.replacing import replace
+from cloudless.core.rules.service import with_defaults
 from cloudless.core.service import Service, ServicePort, ServiceSpec
-from cloudless.core.service_rules import with_defaults
 from cloudless.core.spec import Metadata, Protocol
 from cloudless.problems.find import find_problems
 from cloudless.problems.model import Facts

@@ -21,8 +21,8 @@ from cloudless.coordinator.network.core.address_owners import nodes_touched, res
 from cloudless.coordinator.network.core.endpoints import Selection, endpoints_of, entry_of, services_touched
 from cloudless.coordinator.network.services.state import DeleteService, PutService
 from cloudless.core.model import NodeState, ReplicaPhase, ReplicaStatus
+from cloudless.core.rules.service import with_defaults
 from cloudless.core.service import Service, ServiceBackend, ServiceEndpoint, ServicePort, ServiceSpec
-from cloudless.core.service_rules import with_defaults
 from cloudless.core.spec import ContainerPort, Metadata, Protocol
 from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, service
 

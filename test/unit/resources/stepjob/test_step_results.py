@@ -13,16 +13,16 @@ from cloudless.coordinator.workflows.jobs.jobs import job_name
 from cloudless.coordinator.workflows.jobs.reports import logs_entry
 from cloudless.coordinator.workflows.jobs.results import StepResult, event_of
 from cloudless.coordinator.workflows.jobs.state import StepLog
-from cloudless.core import step_jobs
-from cloudless.core.labels import is_dns_label
 from cloudless.core.model import ContainerStatus, Feature, NodeState, Replica, ReplicaPhase, ReplicaStatus, Taint
 from cloudless.core.quick import replace
 from cloudless.core.spec import StepAttempt, TaintEffect
-from cloudless.core.storage_node import STORAGE_FEATURE
-from cloudless.core.workflow import events
+from cloudless.core.storage.storage_node import STORAGE_FEATURE
+from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.testing.fakes.fabric_model import device
 from cloudless.testing.fakes.job_fabric import JobFabric, job
+from cloudless.workflow import step_jobs
+from cloudless.workflow.engine import events
 
 STEP = StepAttempt(run=5, token=2, attempt=3, bucket="lake", prefix="w/5/a/1/")
 SUCCEEDED = ReplicaStatus(ReplicaPhase.SUCCEEDED, "Completed")

@@ -21,9 +21,9 @@ from cloudless.coordinator.storage.holders import rules
 from cloudless.coordinator.storage.holders.sessions import StorageSessions
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
-from cloudless.core.chunk_placement import wanted_copies
 from cloudless.core.model import DeviceInfo, Feature, JoinToken, NodeState
-from cloudless.core.storage_node import HOLDER_FEATURE, STORAGE_FEATURE
+from cloudless.core.storage.chunk_placement import wanted_copies
+from cloudless.core.storage.storage_node import HOLDER_FEATURE, STORAGE_FEATURE
 from cloudless.errors import FailedPrecondition, InvalidArgument, Unavailable
 from cloudless.testing import buckets, simloop
 from cloudless.testing.fakes.disk import SimDisk

@@ -10,10 +10,10 @@ from prometheus_client import REGISTRY
 from cloudless.coordinator.workflows.runs import previous
 from cloudless.coordinator.workflows.triggers import loop
 from cloudless.coordinator.workflows.triggers.lineage import Lineage
-from cloudless.core.workflow.graph import Check
-from cloudless.core.workflow.run import PREVIOUS, ROOT_TOKEN
 from cloudless.testing.triggers import Triggered, triggered
 from cloudless.testing.workflows import NAMESPACE, cel, dag, task
+from cloudless.workflow.engine.graph import Check
+from cloudless.workflow.engine.run import PREVIOUS, ROOT_TOKEN
 
 CHECKS = (Check("stable", cel("output >= previous"), needs_previous=True), Check("small", cel("output < 5"), warn=True))
 LOAD = dag(task("load", checks=CHECKS, reads=("raw",), writes=("s3://lake/orders",)))

@@ -12,13 +12,13 @@ from cloudless.coordinator.workflows.runs.starts import StartRequest
 from cloudless.coordinator.workflows.triggers import backfills, loop, schedules
 from cloudless.coordinator.workflows.triggers.records import Backfill, Reprocess
 from cloudless.core.spec import Metadata
-from cloudless.core.workflow.graph import Definition, Kind, Schedule, StartEvent, Timer, Wait
-from cloudless.core.workflow.variables import timestamp
 from cloudless.errors import InvalidArgument
 from cloudless.resources.workflow.compiler import compile_workflow
 from cloudless.resources.workflow.model import WorkflowSchedule, WorkflowSpec, WorkflowStep
 from cloudless.testing.triggers import Triggered, triggered
 from cloudless.testing.workflows import NAMESPACE, const, dag, flow, step, task
+from cloudless.workflow.engine.graph import Definition, Kind, Schedule, StartEvent, Timer, Wait
+from cloudless.workflow.engine.variables import timestamp
 
 INSTANT, SLOW = dag(step("a", Kind.SET)), dag(task("a"))
 

@@ -6,10 +6,10 @@ import pytest
 
 from cloudless.coordinator.workflows.api import telemetry, views
 from cloudless.coordinator.workflows.runs.decoding import graph_of
-from cloudless.core.workflow.graph import Executor, Hook, Retry, Work
 from cloudless.ctl.resources.run import status
 from cloudless.testing.triggers import Triggered, triggered
 from cloudless.testing.workflows import NAMESPACE, cel, const, dag, task
+from cloudless.workflow.engine.graph import Executor, Hook, Retry, Work
 
 
 def notifying(message: str = "'hello'"):

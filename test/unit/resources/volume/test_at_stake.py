@@ -20,11 +20,11 @@ from cloudless.coordinator.rpc.services.usage import NodeAnswer
 from cloudless.coordinator.storage.repair.records import HolderHealth, StorageHealth
 from cloudless.coordinator.storage.repair.state import RecordStorageHealth
 from cloudless.coordinator.volumes.core import at_stake
-from cloudless.core import image_volumes
 from cloudless.core import spec as s
-from cloudless.core.labels import COMPOSE_SERVICE
 from cloudless.core.model import ContainerStatus, NodeState, Replica, RolloutAction, Taint
 from cloudless.core.replacing import replace
+from cloudless.core.syntax.labels import COMPOSE_SERVICE
+from cloudless.core.translated import image_volumes
 from cloudless.testing.fakes.fabric_model import NAMESPACE, service
 from cloudless.testing.fakes.volume_fabric import VolumeFabric, lender, using
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from cloudless.core import defaults
 from cloudless.core.replacing import replace
+from cloudless.core.rules import defaults
+from cloudless.core.rules.validation import validate, validate_scale
 from cloudless.core.spec import Metadata, Rollout, RolloutStrategy, WorkloadType
-from cloudless.core.validation import validate, validate_scale
 from cloudless.resources.volume.model import VolumeSpec, validate_volume
 from cloudless.testing.fakes.volume_fabric import numbered, using
 

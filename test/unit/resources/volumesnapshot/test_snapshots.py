@@ -14,7 +14,7 @@ from cloudless.coordinator.volumes.snapshots.task_api import credentials_of, rep
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
-from cloudless.core.volume_tasks import SnapshotHook, VolumeTaskState, VolumeTaskStatus
+from cloudless.core.storage.volume_tasks import SnapshotHook, VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import FailedPrecondition
 from cloudless.resources.quota.model import QuotaSpec
 from cloudless.resources.volume.model import VolumeSpec, validate_volume

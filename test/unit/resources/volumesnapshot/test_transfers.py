@@ -13,7 +13,7 @@ from cloudless.coordinator.workloads.core.assignments import assignments_for
 from cloudless.core.model import NodeState
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata, ResourceAmounts
-from cloudless.core.volume_tasks import VolumeTaskState, VolumeTaskStatus
+from cloudless.core.storage.volume_tasks import VolumeTaskState, VolumeTaskStatus
 from cloudless.errors import CloudlessError
 from cloudless.resources.disruptionbudget.model import DisruptionBudgetSpec
 from cloudless.resources.volume.model import VolumeSpec

@@ -7,12 +7,13 @@ from dataclasses import dataclass
 
 import pytest
 
-from cloudless.core.workflow import events, json_values
-from cloudless.core.workflow.graph import Timer
-from cloudless.core.workflow.run import Phase
 from cloudless.errors import FailedPrecondition
 from cloudless.testing.bpmn import compiled, definitions, element, flow, flows, service, text, timer
 from cloudless.testing.workflows import DrivenRun, drive
+from cloudless.workflow.engine import events
+from cloudless.workflow.engine.graph import Timer
+from cloudless.workflow.engine.run import Phase
+from cloudless.workflow.engine.values import json_values
 
 MINUTE_MS = 60_000
 ROOTS = (

@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from cloudless.core.validation import validate_name
+from cloudless.core.rules.validation import validate_name
 from cloudless.manifest import Source, parse
 from cloudless.resources.workflow.bpmn import files, migration
 from cloudless.resources.workflow.bpmn.names import workflow_name

@@ -10,12 +10,12 @@ from SpiffWorkflow.bpmn import BpmnWorkflow
 from SpiffWorkflow.bpmn.parser import BpmnParser
 from SpiffWorkflow.util.task import TaskState
 
-from cloudless.core.workflow.graph import Kind
-from cloudless.core.workflow.history import Type
-from cloudless.core.workflow.run import Phase
 from cloudless.testing import bpmn
 from cloudless.testing.soak import repetitions
 from cloudless.testing.workflows import drive
+from cloudless.workflow.engine.graph import Kind
+from cloudless.workflow.engine.history import Type
+from cloudless.workflow.engine.run import Phase
 
 
 def result_of(task: str) -> dict[str, int]:

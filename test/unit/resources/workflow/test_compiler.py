@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 
 from cloudless.api.v1 import convert, workflow_pb2
-from cloudless.core.workflow.graph import Definition
-from cloudless.core.workflow.run import Phase
 from cloudless.manifest import Source, encode, parse
 from cloudless.resources.workflow import job_steps
 from cloudless.resources.workflow.compiler import compile_workflow
 from cloudless.resources.workflow.manifest import WorkflowManifest
 from cloudless.resources.workflow.model import WorkflowSpec
 from cloudless.testing.workflows import drive
+from cloudless.workflow.engine.graph import Definition
+from cloudless.workflow.engine.run import Phase
 
 EXAMPLES = Path(__file__).parents[4] / "config" / "examples" / "workflows"
 HEADER = "apiVersion: cloudless.dev/v1\nkind: Workflow\nmetadata: {name: w, namespace: shop}\nspec:\n"

@@ -11,8 +11,8 @@ import pytest
 from cloudless.builtin_worker.exchange import Outside
 from cloudless.builtin_worker.task import Failed, Task
 from cloudless.builtin_worker.worker import outcome
-from cloudless.core.workflow import inference, mock_ai
 from cloudless.testing.web_server import Reply, completion, web_server
+from cloudless.workflow.engine import inference, mock_ai
 
 SCHEMA = {"type": "object", "required": ["n"], "properties": {"n": {"type": "integer"}}}
 MOCK = {"name": "mock", "type": "mock"}

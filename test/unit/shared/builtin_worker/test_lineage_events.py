@@ -9,11 +9,11 @@ import pytest
 
 from cloudless import manifest
 from cloudless.builtin_worker.lineage import run_event
-from cloudless.core.workflow import events
 from cloudless.resources.workflow.compiler import compile_workflow
 from cloudless.resources.workflow.manifest import WorkflowManifest
 from cloudless.testing.openlineage import check_run_event
 from cloudless.testing.workflows import drive
+from cloudless.workflow.engine import events
 
 WORKFLOW = b"""
 apiVersion: cloudless.dev/v1

@@ -9,8 +9,8 @@ import pytest
 
 from cloudless.api.v1 import control_pb2 as pb
 from cloudless.client import Stream, _events, _replicas
+from cloudless.client._calls.stream import run
 from cloudless.client._collection import Collection
-from cloudless.client._stream import run
 from cloudless.core.model import Workload
 from cloudless.errors import Compacted, PermissionDenied, ResourceExhausted, Unavailable
 from cloudless.resources import WORKLOAD

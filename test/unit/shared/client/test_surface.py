@@ -15,7 +15,8 @@ import pytest
 
 import cloudless.client
 from cloudless.api.v1 import control_pb2, secret_pb2
-from cloudless.client import Client, _async_client, _async_run_client, _client, _rpcs, _run_client, _writes
+from cloudless.client import Client, _async_client, _async_run_client, _client, _run_client, _writes
+from cloudless.client._calls import rpcs as _rpcs
 from cloudless.client._collection import Collection, kind_of
 from cloudless.contexts import Context
 from cloudless.coordinator.rpc.method import WRITE
@@ -89,7 +90,7 @@ def test_it_needs_no_extra_and_the_cli_loads_only_its_transport() -> None:
     program = """
 import sys
 import cloudless.ctl.client.client
-assert not {"cloudless.core.model", "cloudless.client._client", "cloudless.client._steps"} & set(sys.modules)
+assert not {"cloudless.core.model", "cloudless.client._client", "cloudless.client._calls.steps"} & set(sys.modules)
 for name in "jwt OpenSSL numpy aiohttp httpx psutil opentelemetry prometheus_client grpc_health immutables".split():
     sys.modules[name] = None
 from cloudless.client import AsyncClient, Client, FakeTasks, Worker, _rpcs, _writes

@@ -14,7 +14,8 @@ from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 
 from cloudless.api.v1 import task_pb2
-from cloudless.client import AsyncWorker, BusinessError, FakeTasks, Task, TaskError, TaskOutcome, Worker, _handlers
+from cloudless.client import AsyncWorker, BusinessError, FakeTasks, Task, TaskError, TaskOutcome, Worker
+from cloudless.client._workers import handlers as _handlers
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unavailable
 from cloudless.testing import simloop
 

@@ -1,4 +1,4 @@
-from cloudless.client._rpcs import rpcs
+from cloudless.client._calls.rpcs import rpcs
 from cloudless.console import api_table
 from cloudless.dev import console_table
 

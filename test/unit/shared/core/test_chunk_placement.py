@@ -6,7 +6,7 @@ from itertools import islice
 
 import pytest
 
-from cloudless.core.chunk_placement import Holder, ranked, wanted_copies, write_quorum
+from cloudless.core.storage.chunk_placement import Holder, ranked, wanted_copies, write_quorum
 
 CHUNKS = [number.to_bytes(32) for number in range(1000)]
 

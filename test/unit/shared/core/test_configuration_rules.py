@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from cloudless.core import spec as s
+from cloudless.core.rules.validation import validate_spec
 from cloudless.core.spec_schema import needs_schema_14
-from cloudless.core.validation import validate_spec
 
 DATA = s.Volume("data", s.EphemeralVolume())
 

@@ -5,9 +5,9 @@ import yaml
 
 from cloudless.coordinator.core.commands import PutWorkload
 from cloudless.coordinator.fsm.registry import schema_of
-from cloudless.core import defaults
 from cloudless.core.model import Feature
 from cloudless.core.replacing import replace
+from cloudless.core.rules import defaults
 from cloudless.core.spec import Disruption, EphemeralVolume, Metadata, Placement, Volume
 from cloudless.manifest import Source, parse
 from cloudless.testing.fakes.fabric_model import Fabric, device, service

@@ -4,8 +4,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from cloudless.core import cron
 from cloudless.core.spec import Schedule
+from cloudless.core.syntax import cron
 
 # The nights of 2026 on which clocks change.
 BERLIN, NEW_YORK, LORD_HOWE = "Europe/Berlin", "America/New_York", "Australia/Lord_Howe"

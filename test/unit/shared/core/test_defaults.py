@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from cloudless.core import defaults
+from cloudless.core.rules import defaults
 from cloudless.core.spec import (
     Backoff,
     Container,

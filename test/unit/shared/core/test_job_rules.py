@@ -6,8 +6,9 @@ import pytest
 
 from cloudless.coordinator.core.commands import PutWorkload
 from cloudless.coordinator.fsm.registry import schema_of
-from cloudless.core import defaults
 from cloudless.core.model import ReplicaPhase
+from cloudless.core.rules import defaults
+from cloudless.core.rules.validation import validate_spec
 from cloudless.core.spec import (
     NO_RETRIES,
     Completion,
@@ -22,7 +23,6 @@ from cloudless.core.spec import (
     WorkloadSpec,
     WorkloadType,
 )
-from cloudless.core.validation import validate_spec
 from cloudless.manifest import Source, parse
 from cloudless.testing.fakes.job_fabric import JobFabric, job
 

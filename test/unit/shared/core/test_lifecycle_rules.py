@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from cloudless.core import defaults
-from cloudless.core.host_access_rules import device_entries, host_path_entries
-from cloudless.core.security_rules import merged, reaches_out
+from cloudless.core.rules import defaults
+from cloudless.core.rules.host_access import device_entries, host_path_entries
+from cloudless.core.rules.security import merged, reaches_out
+from cloudless.core.rules.validation import validate_spec
 from cloudless.core.spec import (
     Container,
     ContainerPort,
@@ -22,7 +23,6 @@ from cloudless.core.spec import (
     Volume,
     WorkloadSpec,
 )
-from cloudless.core.validation import validate_spec
 
 EXEC = ExecProbe(("true",))
 PORT = (ContainerPort(container_port=80),)

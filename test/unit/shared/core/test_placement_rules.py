@@ -2,9 +2,9 @@
 
 import pytest
 
-from cloudless.core import defaults
+from cloudless.core.rules import defaults
+from cloudless.core.rules.validation import validate_spec
 from cloudless.core.spec import Affinity, AntiAffinity, Metadata, Placement, SpreadConstraint
-from cloudless.core.validation import validate_spec
 from cloudless.testing.fakes.fabric_model import service
 
 

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cloudless.core import quantity as q
+from cloudless.core.syntax import quantity as q
 
 PAIRS = [
     (q.parse_cpu, q.format_cpu),

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.core import defaults
-from cloudless.core.rollout_rules import STEPS_MAX, rollout_violations
+from cloudless.core.rules import defaults
+from cloudless.core.rules.rollout import STEPS_MAX, rollout_violations
 from cloudless.core.spec import (
     MANUAL,
     Canary,

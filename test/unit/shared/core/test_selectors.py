@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cloudless.core import selectors
+from cloudless.core.syntax import selectors
 from cloudless.errors import InvalidArgument
 
 LABELS = {"app": "web", "zone": "a", "gpu": "", "cloudless.dev/tier": "front"}

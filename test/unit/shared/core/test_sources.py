@@ -2,10 +2,10 @@
 
 import pytest
 
-from cloudless.core import defaults
+from cloudless.core.rules import defaults
+from cloudless.core.rules.validation import validate
 from cloudless.core.sources import Source, narrowed, sources_for, sources_of
 from cloudless.core.spec import Container, Metadata, SecurityContext, WorkloadSpec
-from cloudless.core.validation import validate
 
 IMAGE, MODULE, PROCESS = {"image": "web:1"}, {"module": "hello:1"}, {"process": ("sleep", "1")}
 

@@ -6,9 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.core import validation
-from cloudless.core.image_rules import is_image_reference
-from cloudless.core.labels import is_dns_label, is_label_key, is_label_value
+from cloudless.core.rules import validation
+from cloudless.core.rules.image import is_image_reference
 from cloudless.core.spec import (
     Container,
     EnvVar,
@@ -27,6 +26,7 @@ from cloudless.core.spec import (
     Toleration,
     WorkloadSpec,
 )
+from cloudless.core.syntax.labels import is_dns_label, is_label_key, is_label_value
 
 METADATA = Metadata(name="web", namespace="default")
 CONTAINER = Container(name="web", image="nginx")

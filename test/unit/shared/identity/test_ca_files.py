@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
-from cloudless.clock import SystemClock
-from cloudless.core.authority import ISSUING, STABLE, Authority
+from cloudless.aio.clock import SystemClock
+from cloudless.core.access.authority import ISSUING, STABLE, Authority
 from cloudless.errors import Corrupt
 from cloudless.identity import ca_files
 from cloudless.identity.ca import CertificateAuthority

@@ -7,7 +7,6 @@ import json
 import pytest
 import yaml
 
-from cloudless.core.label_matching import selects
 from cloudless.core.service import ServicePort, ServiceSpec
 from cloudless.core.spec import (
     AntiAffinity,
@@ -27,8 +26,13 @@ from cloudless.core.spec import (
     Ulimit,
     WorkloadType,
 )
+from cloudless.core.syntax.label_matching import selects
 from cloudless.manifest import Source, parse
-from cloudless.manifest.foreign import compose, compose_networks, compose_ports, compose_volumes, deploying
+from cloudless.manifest.foreign import compose
+from cloudless.manifest.foreign.compose import deploying
+from cloudless.manifest.foreign.compose import networks as compose_networks
+from cloudless.manifest.foreign.compose import ports as compose_ports
+from cloudless.manifest.foreign.compose import volumes as compose_volumes
 from cloudless.manifest.foreign.reading import Reader, Translation, Writer
 from cloudless.manifest.loader import load
 

@@ -10,7 +10,8 @@ import pytest
 
 from cloudless.compose_settings import ComposeSettings
 from cloudless.manifest import Source, parse
-from cloudless.manifest.foreign import compose_fields, compose_uploads
+from cloudless.manifest.foreign.compose import fields as compose_fields
+from cloudless.manifest.foreign.compose import uploads as compose_uploads
 from cloudless.manifest.foreign.field_table import Treatment, reachable
 from cloudless.manifest.workstation import Workstation
 from cloudless.testing.compose_reference import PROGRAM, differences, reference_config, uploaded_files

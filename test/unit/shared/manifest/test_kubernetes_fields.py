@@ -13,7 +13,7 @@ import yaml
 
 from cloudless.manifest.foreign import kubernetes
 from cloudless.manifest.foreign.field_table import ANYTHING, Table, Treatment, reachable
-from cloudless.manifest.foreign.kubernetes_fields import KINDS, ROOTS
+from cloudless.manifest.foreign.kubernetes.fields import KINDS, ROOTS
 from cloudless.manifest.foreign.reading import Translation
 from cloudless.manifest.loader import load
 

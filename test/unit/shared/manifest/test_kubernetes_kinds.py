@@ -7,9 +7,9 @@ import json
 
 import pytest
 
-from cloudless.core.label_matching import selects
 from cloudless.core.service import ServiceBackend, ServicePort
 from cloudless.core.spec import LabelSelector
+from cloudless.core.syntax.label_matching import selects
 from cloudless.manifest import Parsed, Source, parse
 from cloudless.resources.autoscaler.model import AutoscalerMetric, ScalingPolicy, ScalingRules
 from cloudless.resources.networkpolicy.model import NetworkPolicyPeer, NetworkPolicyRule, NetworkPolicyRules

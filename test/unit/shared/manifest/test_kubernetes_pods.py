@@ -6,9 +6,7 @@ import textwrap
 
 import pytest
 
-from cloudless.core import defaults
-from cloudless.core.config_digest import CONFIG_DIGEST
-from cloudless.core.label_matching import replica_labels
+from cloudless.core.rules import defaults
 from cloudless.core.spec import (
     ConfigMapKeyReference,
     ConfigMapVolume,
@@ -37,6 +35,8 @@ from cloudless.core.spec import (
     VolumeTemplate,
     WorkloadType,
 )
+from cloudless.core.syntax.label_matching import replica_labels
+from cloudless.core.translated.config_digest import CONFIG_DIGEST
 from cloudless.manifest import Parsed, Source, parse
 
 

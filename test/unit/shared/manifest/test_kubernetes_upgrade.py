@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from cloudless.core import defaults, stored_defaults
-from cloudless.core.config_digest import CONFIG_DIGEST
+from cloudless.core import stored_defaults
+from cloudless.core.rules import defaults
+from cloudless.core.translated.config_digest import CONFIG_DIGEST
 from cloudless.manifest import Source, parse
 
 CONFIG = "{apiVersion: v1, kind: ConfigMap, metadata: {name: site}, data: {MODE: prod, page: hello}}\n---\n"

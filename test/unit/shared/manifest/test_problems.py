@@ -6,7 +6,7 @@ import textwrap
 
 import pytest
 
-from cloudless.core.security_rules import SYSCTLS
+from cloudless.core.rules.security import SYSCTLS
 from cloudless.manifest import Parsed, Source, parse
 
 # Line numbers below count from the first line of this frame.

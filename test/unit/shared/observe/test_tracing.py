@@ -15,7 +15,7 @@ from opentelemetry.trace import StatusCode, Tracer
 
 from cloudless.agent.state.status import ReportBook
 from cloudless.agent.supervisor import tracing as traces
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.config import CtlConfig, TracingConfig, from_environment
 from cloudless.coordinator.core import commands, schemas
 from cloudless.coordinator.core.state import State

@@ -9,7 +9,7 @@ import pytest
 from cloudless.agent.runtime.containerd.sandbox import sandbox_names
 from cloudless.agent.runtime.containerd.sandbox.sandbox_files import Folders
 from cloudless.agent.runtime_api import Sandbox
-from cloudless.core.host_name_rules import host_name_violations
+from cloudless.core.rules.host_name import host_name_violations
 from cloudless.core.spec import Container, DnsConfig, HostAlias, WorkloadSpec
 
 OWN = "nameserver 10.160.0.1\nsearch shop.svc.cloudless svc.cloudless\noptions ndots:2 edns0\n"

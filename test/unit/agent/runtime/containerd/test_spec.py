@@ -15,9 +15,9 @@ from cloudless.agent.runtime.containerd.image_store import images
 from cloudless.agent.runtime.containerd.oci import cgroups, classes, idmap, profiles, seccomp, security, spec, users
 from cloudless.agent.runtime.containerd.tasks import start_failure
 from cloudless.agent.runtime_api import ContainerState, Sandbox
-from cloudless.core import security_rules
-from cloudless.core.egress_rules import PORTS_MAX, RULES_MAX
 from cloudless.core.model import PortBinding
+from cloudless.core.rules import security as security_rules
+from cloudless.core.rules.egress import PORTS_MAX, RULES_MAX
 from cloudless.core.spec import (
     Capabilities,
     Container,

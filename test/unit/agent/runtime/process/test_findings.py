@@ -6,7 +6,7 @@ from cloudless.agent.device import features
 from cloudless.agent.device.system import System
 from cloudless.agent.runtime.process import findings
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.errors import Unavailable
 
 

@@ -12,7 +12,7 @@ from cloudless.agent.storage.chunks.cipher import CHUNK_BYTES, ChunkCipher, name
 from cloudless.agent.storage.chunks.reader import READ_AHEAD, ChunkReader
 from cloudless.agent.storage.chunks.writer import BlobWriter, WriteTarget
 from cloudless.api.v1.object_pb2 import Extent, Shard
-from cloudless.core.chunk_placement import Holder
+from cloudless.core.storage.chunk_placement import Holder
 from cloudless.errors import DiskFull, FailedPrecondition, NotFound, Unavailable
 from cloudless.testing import simloop
 

@@ -27,7 +27,7 @@ from cloudless.agent.storage.s3.gateway import S3Gateway
 from cloudless.agent.storage.s3.operations import copy
 from cloudless.agent.storage.s3.request import parse_request
 from cloudless.api.v1 import object_pb2, s3_gateway_pb2
-from cloudless.core.chunk_placement import Holder
+from cloudless.core.storage.chunk_placement import Holder
 from cloudless.errors import DiskFull, FailedPrecondition, NotFound, PermissionDenied
 
 LARGE = random.Random(1).randbytes(3 << 20)

@@ -15,8 +15,8 @@ from cloudless.coordinator.core.commands import (
 from cloudless.coordinator.network.core.tunnel_access import admit
 from cloudless.coordinator.network.services.state import PutService
 from cloudless.core.model import ReplicaPhase, ReplicaStatus
+from cloudless.core.rules.service import with_defaults
 from cloudless.core.service import ServicePort, ServiceSpec
-from cloudless.core.service_rules import with_defaults
 from cloudless.core.spec import Container, ContainerPort, Metadata, Protocol, SecurityContext
 from cloudless.errors import CloudlessError
 from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, service

@@ -6,7 +6,6 @@ import pytest
 
 from cloudless.coordinator.access.core.policy.defaults import default_policies
 from cloudless.coordinator.access.core.policy.evaluation import PolicySet
-from cloudless.core import defaults
 from cloudless.core.policy import (
     CapabilityCondition,
     EgressCondition,
@@ -28,6 +27,7 @@ from cloudless.core.policy import (
     SourceCondition,
     VolumeCondition,
 )
+from cloudless.core.rules import defaults
 from cloudless.core.spec import (
     Capabilities,
     Completion,

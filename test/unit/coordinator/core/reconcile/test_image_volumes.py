@@ -11,10 +11,10 @@ from cloudless.api.v1.convert import fill
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.rpc.services.workloads import puts_of
-from cloudless.core import image_volumes
 from cloudless.core.model import ContainerStatus, Replica, ReplicaPhase, ReplicaStatus, RolloutAction
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Container
+from cloudless.core.translated import image_volumes
 from cloudless.manifest import Source, parse
 from cloudless.testing.fakes.fabric_model import NAMESPACE
 from cloudless.testing.fakes.volume_fabric import GIB, VolumeFabric, lender

@@ -5,8 +5,8 @@ import pytest
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.health.records import with_health
 from cloudless.coordinator.fsm.registry import schema_of
-from cloudless.core import defaults
 from cloudless.core.model import NodeState
+from cloudless.core.rules import defaults
 from cloudless.core.spec import AUTO, Disruption, WorkloadType
 from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, service
 

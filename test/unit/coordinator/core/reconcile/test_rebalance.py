@@ -14,7 +14,6 @@ from cloudless.coordinator.workloads.core.reconcile import dirty_keys, reconcile
 from cloudless.coordinator.workloads.core.reconcile.rebalance import LOOK_EVERY_MS, STAYS_MS
 from cloudless.coordinator.workloads.core.scheduler import Weights
 from cloudless.coordinator.workloads.core.scheduler.rebalance import MARGIN, better_place
-from cloudless.core.annotation_rules import REBALANCE
 from cloudless.core.model import (
     Coordinator,
     DeviceClass,
@@ -25,6 +24,8 @@ from cloudless.core.model import (
     RolloutAction,
     Taint,
 )
+from cloudless.core.rules.annotation import REBALANCE
+from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import (
     Affinity,
     AntiAffinity,
@@ -36,7 +37,6 @@ from cloudless.core.spec import (
     TaintEffect,
     WorkloadType,
 )
-from cloudless.core.validation import validate_metadata
 from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, device, service
 
 KEY = (NAMESPACE, "web")

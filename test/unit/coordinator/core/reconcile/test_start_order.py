@@ -9,6 +9,7 @@ from cloudless.coordinator.workloads.core.records.resources import NOTHING
 from cloudless.coordinator.workloads.core.records.start_order import waves
 from cloudless.coordinator.workloads.core.views import workload_status
 from cloudless.core.model import ContainerStatus, NodeState, ReplicaPhase, ReplicaStatus, RolloutPhase, WorkloadPhase
+from cloudless.core.rules.validation import validate_spec
 from cloudless.core.spec import (
     Dependency,
     DependencyCondition,
@@ -19,7 +20,6 @@ from cloudless.core.spec import (
     RolloutStrategy,
     WorkloadType,
 )
-from cloudless.core.validation import validate_spec
 from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, service
 
 STARTED, READY, COMPLETED = DependencyCondition

@@ -12,6 +12,7 @@ from cloudless.coordinator.workloads.core.records.resources import fragment_of, 
 from cloudless.coordinator.workloads.core.scheduler import Weights
 from cloudless.coordinator.workloads.core.scheduler.suggestions import would_fit_if
 from cloudless.core.model import Coordinator, Feature, OwnerTerms
+from cloudless.core.rules.validation import validate_spec
 from cloudless.core.spec import (
     Affinity,
     AntiAffinity,
@@ -26,7 +27,6 @@ from cloudless.core.spec import (
     Resources,
     Volume,
 )
-from cloudless.core.validation import validate_spec
 from cloudless.resources.networkpolicy.model import FEATURE, NetworkPolicySpec
 from cloudless.testing.fakes.fabric_model import MIB, NAMESPACE, Fabric, device, service
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from cloudless.clock import SystemClock
+from cloudless.aio.clock import SystemClock
 from cloudless.config import StoreConfig
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import versions

@@ -6,12 +6,13 @@ from typing import Any
 
 import pytest
 
-from cloudless.core.expressions.cel import syntax
-from cloudless.core.expressions.context import ExpressionError, References
-from cloudless.core.expressions.meter import COST_MAX, LimitExceeded
-from cloudless.core.workflow import evaluation, templates
-from cloudless.core.workflow.graph import Language, Value
 from cloudless.testing.expressions import CEL, DATA, FixedContext, evaluated, generate
+from cloudless.workflow.engine import evaluation
+from cloudless.workflow.engine.graph import Language, Value
+from cloudless.workflow.engine.values import templates
+from cloudless.workflow.expressions.cel import syntax
+from cloudless.workflow.expressions.context import ExpressionError, References
+from cloudless.workflow.expressions.meter import COST_MAX, LimitExceeded
 
 LARGE = {"list": list(range(9000)), "text": "ab" * 100_000}
 

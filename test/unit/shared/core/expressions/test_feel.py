@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from cloudless.core.expressions.context import ExpressionError
-from cloudless.core.expressions.meter import LimitExceeded
-from cloudless.core.workflow.graph import Language
 from cloudless.testing.expressions import evaluated
+from cloudless.workflow.engine.graph import Language
+from cloudless.workflow.expressions.context import ExpressionError
+from cloudless.workflow.expressions.meter import LimitExceeded
 
 
 @pytest.mark.parametrize(

@@ -7,9 +7,10 @@ from typing import Any
 
 import pytest
 
-from cloudless.core.expressions.context import ExpressionError
-from cloudless.core.workflow import json_values, schemas, timers
-from cloudless.core.workflow.graph import Timer
+from cloudless.workflow.engine import timers
+from cloudless.workflow.engine.graph import Timer
+from cloudless.workflow.engine.values import json_values, schemas
+from cloudless.workflow.expressions.context import ExpressionError
 
 
 def violation(schema: Any, value: Any) -> str | None:

@@ -2,12 +2,12 @@
 
 import pytest
 
-from cloudless.core.workflow import events, limits
-from cloudless.core.workflow.graph import Catch, Check, Executor, Hook, Kind, OnError, Retry, Timer, Wait, Work
-from cloudless.core.workflow.history import Type
-from cloudless.core.workflow.run import Phase, Status
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 from cloudless.testing.workflows import cel, const, dag, drive, flow, step, task
+from cloudless.workflow.engine import events, limits
+from cloudless.workflow.engine.graph import Catch, Check, Executor, Hook, Kind, OnError, Retry, Timer, Wait, Work
+from cloudless.workflow.engine.history import Type
+from cloudless.workflow.engine.run import Phase, Status
 
 CALL, INCIDENT = Executor.CALL, OnError.INCIDENT
 POSITIVE = (Check("positive", cel("output > 0")),)

@@ -3,12 +3,13 @@
 import pytest
 
 from cloudless.coordinator.etcd.layout import ENTRY_BYTES_MAX
-from cloudless.core.workflow import events, json_values, limits
-from cloudless.core.workflow.graph import Assignment, Each, Executor, Hook, Kind, Loop, Publish, Timer, Wait, Work
-from cloudless.core.workflow.history import Type
-from cloudless.core.workflow.run import Phase
 from cloudless.errors import InvalidArgument, ResourceExhausted
 from cloudless.testing.workflows import Runs, cel, const, dag, drive, flow, step, task
+from cloudless.workflow.engine import events, limits
+from cloudless.workflow.engine.graph import Assignment, Each, Executor, Hook, Kind, Loop, Publish, Timer, Wait, Work
+from cloudless.workflow.engine.history import Type
+from cloudless.workflow.engine.run import Phase
+from cloudless.workflow.engine.values import json_values
 
 LARGE = "x" * (limits.VALUE_BYTES_MAX - 1000)
 ENDLESS = {

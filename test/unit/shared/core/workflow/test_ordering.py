@@ -4,8 +4,10 @@ import itertools
 
 import pytest
 
-from cloudless.core.workflow import events
-from cloudless.core.workflow.graph import (
+from cloudless.errors import FailedPrecondition, NotFound
+from cloudless.testing.workflows import cel, const, dag, drive, flow, step, task
+from cloudless.workflow.engine import events
+from cloudless.workflow.engine.graph import (
     Assignment,
     Catch,
     Edge,
@@ -18,10 +20,8 @@ from cloudless.core.workflow.graph import (
     Trigger,
     Wait,
 )
-from cloudless.core.workflow.history import Type
-from cloudless.core.workflow.run import Phase
-from cloudless.errors import FailedPrecondition, NotFound
-from cloudless.testing.workflows import cel, const, dag, drive, flow, step, task
+from cloudless.workflow.engine.history import Type
+from cloudless.workflow.engine.run import Phase
 
 ROUTE, WAIT = Kind.ROUTE, Kind.WAIT
 BROKEN = Wait(Timer.AFTER, cel("vars.missing"))

@@ -2,10 +2,10 @@
 
 import pytest
 
-from cloudless.core.workflow import events, limits
-from cloudless.core.workflow.graph import Catch, Each, Executor, Hook, Kind, Loop, OnError, Retry, Work
-from cloudless.core.workflow.run import Phase, Role
 from cloudless.testing.workflows import cel, const, dag, drive, flow, step, task
+from cloudless.workflow.engine import events, limits
+from cloudless.workflow.engine.graph import Catch, Each, Executor, Hook, Kind, Loop, OnError, Retry, Work
+from cloudless.workflow.engine.run import Phase, Role
 
 
 def fan(each, **fields):

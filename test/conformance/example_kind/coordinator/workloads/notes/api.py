@@ -22,9 +22,9 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.workloads.notes.state import TABLE, DeleteNote, PutNote
-from cloudless.core import defaults
+from cloudless.core.rules import defaults
+from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.spec import Metadata
-from cloudless.core.validation import validate_metadata
 from cloudless.errors import NotFound
 from cloudless.resources.note.model import Note, NoteSpec, validate_note
 

@@ -1,0 +1,1 @@
+"""How the blocking and the asyncio client make a call: routing, retries, transports and streams."""

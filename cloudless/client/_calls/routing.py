@@ -1,0 +1,354 @@
+"""Decides which coordinator gets a call, and what a failed call means. No I/O.
+
+A call goes to the coordinator that answered last. If that one fails or is silent for a second, the next is tried as
+well. The first response wins. All attempts of a write carry the same request ID, so it is applied once.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import importlib
+import threading
+import uuid
+from collections.abc import Callable, Iterable, Sequence
+from functools import cache
+from typing import TYPE_CHECKING, Any, Final
+
+import grpc
+from google.protobuf import descriptor_pool
+
+from cloudless.aio.clock import Clock
+from cloudless.client._calls.retries import HUNG_UP, Attempts, Metadata, Retries, had_no_effect, was_never_sent
+from cloudless.errors import CloudlessError, FailedPrecondition, Unauthenticated, Unavailable
+from cloudless.identity.channel import (
+    CONSISTENCY_METADATA,
+    COORDINATORS_METADATA,
+    COORDINATORS_NOW_TRAILER,
+    ERROR_TRAILER,
+    LINEARIZABLE,
+    TRUST_TRAILER,
+    addresses_digest,
+    bundle_digest,
+    error_from_rpc,
+)
+from cloudless.request_size import check_request_size
+
+if TYPE_CHECKING:
+    from cloudless.identity.credentials import Credentials
+
+# Without a word for so long, the next coordinator is asked as well: this one may be dead without having said so.
+HEDGE_MS: Final = 1_000
+# A coordinator that no connection came about to is asked last for so long.
+AVOIDED_MS: Final = 5_000
+HEALTH_CHECK: Final = "/grpc.health.v1.Health/Check"
+
+# What a broken handshake may mean while a coordinator comes up or goes down: another one is asked before it is said.
+_OF_ONE: Final = frozenset({"CoordinatorNotTrusted", "CertificateRefused"})
+# Refusals that a missed CA rotation can cause.
+_OF_ROTATION: Final = frozenset({HUNG_UP, "CertificateExpired", "CertificateRetired"})
+FOLLOW_INTERVAL_MS: Final = 2_000  # at least, between attempts to follow a rotation that changed nothing
+# Reasons of errors that no coordinator gave.
+_OF_THE_WAY: Final = ("CoordinatorUnreachable", "Unavailable")
+
+
+def moves_on(error: CloudlessError) -> bool:
+    """Whether another coordinator may answer better."""
+    return isinstance(error, Unavailable) or (isinstance(error, Unauthenticated) and error.reason in _OF_ONE)
+
+
+def is_response(error: grpc.RpcError) -> bool:
+    """Whether a failed health check still shows that a coordinator is there."""
+    code: Any = getattr(error, "code", lambda: grpc.StatusCode.UNAVAILABLE)
+    return code() not in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
+
+
+def closed_error() -> FailedPrecondition:
+    return FailedPrecondition(
+        "the client is closed", reason="ClientClosed", remedy="a write that was in progress may have been applied"
+    )
+
+
+class Round:
+    """One round of a call: each coordinator is asked at most once, in order.
+
+    With `at_most_once`, the next one is asked only when the previous one has certainly not executed the request.
+    """
+
+    def __init__(self, addresses: Sequence[str], *, at_most_once: bool) -> None:
+        self._waiting = list(addresses)
+        self._at_most_once = at_most_once
+        self._running = 0
+        self._refusal: CloudlessError | None = None
+
+    def next(self) -> str | None:
+        """The coordinator to ask now; None: only wait. Raises the most informative failure when all have failed."""
+        if self._may_ask:
+            self._running += 1
+            return self._waiting.pop(0)
+        if not self._running:
+            raise self._refusal or Unavailable("no coordinator is known")
+        return None
+
+    def patience_s(self, left_ms: int) -> float:
+        """How long to wait for a response before calling `next` again."""
+        return max(min(HEDGE_MS, left_ms) if self._may_ask else left_ms, 1) / 1000
+
+    def failed(self, failure: CloudlessError) -> None:
+        """Raises it, unless another coordinator may be asked."""
+        self._running -= 1
+        if not moves_on(failure):
+            raise failure from None
+        if self._at_most_once and isinstance(failure, Unavailable) and not had_no_effect(failure):
+            raise Unavailable(
+                f"the response was lost: {failure.message}",
+                reason="OutcomeUnknown",
+                remedy="the call was not retried, because it may have been executed",
+            ) from None
+        if self._refusal is None or not was_never_sent(failure):
+            self._refusal = failure  # the word of one that is there says more than that another is not
+
+    @property
+    def _may_ask(self) -> bool:
+        return bool(self._waiting) and not (self._at_most_once and self._running)
+
+
+class Router:
+    """The base of both transports: what a client knows of one fabric's coordinators. Thread-safe.
+
+    `consistency`: `linearizable`, or `stale` for reads that any coordinator may answer from what it has. `on_learnt` is
+    told the coordinators' addresses when they are others than `addresses`, the one that answered first, and the client
+    goes on with those; without it, it asks nobody but `addresses`. `traceparent` (W3C Trace Context) goes along with
+    each call; empty: they shall be in no trace; None: as the coordinators like.
+
+    The client follows a CA rotation by itself, and passes the new credentials to `on_rotated`.
+    """
+
+    timeout_hint = "a larger timeout_s gives it more time"
+
+    def __init__(
+        self,
+        addresses: Sequence[str],
+        *,
+        credentials: Credentials | None,
+        clock: Clock,
+        timeout_ms: int,
+        open_channel: Callable[[str], Any] | None = None,
+        trace: Callable[[str], None] | None = None,
+        new_request_id: Callable[[], str] = lambda: str(uuid.uuid4()),
+        consistency: str = LINEARIZABLE,
+        on_learnt: Callable[[tuple[str, ...]], None] | None = None,
+        traceparent: str | None = None,
+        on_rotated: Callable[[Credentials], None] = lambda credentials: None,
+    ) -> None:
+        self.addresses = tuple(addresses)
+        self.timeout_ms = timeout_ms
+        self.consistency = consistency
+        self._credentials = credentials
+        self._clock = clock
+        self._open = open_channel
+        self._trace = trace
+        self._new_request_id = new_request_id
+        self._on_learnt = on_learnt
+        self._traceparent = traceparent
+        self._lock = threading.Lock()
+        self._channels: dict[str, Any] = {}
+        self.closed = False  # if so, no channel is opened again
+        self._first = self.addresses[0] if self.addresses else ""  # the one that answered last
+        self._answered: set[str] = set()
+        self._accepted = False  # this certificate, by any coordinator, ever
+        self._avoided_until_ms: dict[str, int] = {}
+        self._digest = addresses_digest(self.addresses)
+        self._on_rotated = on_rotated
+        self._following = threading.Lock()
+        self._outdated = False  # the credentials may be of an earlier CA
+        self._follow_at_ms: int | None = None  # monotonic
+        self._stubs: dict[tuple[str, str], tuple[Any, Any]] = {}  # by address and service
+        self._replaced: list[Any] = []  # channels with earlier credentials, on which calls may still run
+
+    @property
+    def answering(self) -> str:
+        """The address of the coordinator that answered last."""
+        return self._first
+
+    def _retries(self, method: str, request: Any, *, write: bool, timeout_ms: int | None) -> Retries:
+        check_request_size(request)
+        return Retries(
+            method,
+            request_id=self._new_request_id() if write else "",
+            clock=self._clock,
+            timeout_ms=timeout_ms if timeout_ms is not None else self.timeout_ms,
+            unreachable=self._unreachable,
+            timeout_hint=self.timeout_hint,
+        )
+
+    def _candidates(self) -> list[str]:
+        """All coordinators: first the one that answered last, last those that could not be reached a moment ago."""
+        if len(self.addresses) == 1:
+            return [self.addresses[0]]
+        now_ms = self._clock.monotonic_ms()
+        with self._lock:
+            avoided = {address for address, until_ms in self._avoided_until_ms.items() if now_ms < until_ms}
+            return sorted(self.addresses, key=lambda address: (address in avoided, address != self._first))
+
+    def _avoid(self, address: str) -> None:
+        with self._lock:
+            self._answered.discard(address)
+            self._avoided_until_ms[address] = self._clock.monotonic_ms() + AVOIDED_MS
+
+    def _succeeded(self, address: str, trailers: Iterable[tuple[str, Any]] | None) -> None:
+        with self._lock:
+            self._first = address
+            self._accepted = True
+            self._answered.add(address)
+            self._avoided_until_ms.pop(address, None)
+        for key, value in trailers or ():
+            if key == COORDINATORS_NOW_TRAILER and self._on_learnt is not None:
+                self._learn(address, tuple(part for part in str(value).split(",") if part))
+            elif key == TRUST_TRAILER and self._credentials is not None:
+                self._outdated = self._outdated or value != bundle_digest(self._credentials.bundle_pem)
+
+    def _follow_rotation(self) -> None:
+        """Replaces outdated credentials. Blocks. A failure changes nothing, so the call's own outcome stands."""
+        from cloudless.identity import trust
+
+        with self._following, contextlib.suppress(CloudlessError):
+            now_ms, used = self._clock.monotonic_ms(), self._credentials
+            if used is None or not self._outdated or (self._follow_at_ms is not None and now_ms < self._follow_at_ms):
+                return
+            self._outdated, self._follow_at_ms = False, now_ms + FOLLOW_INTERVAL_MS
+            fresh = trust.follow(used, self._candidates(), timeout_s=min(trust.CALL_TIMEOUT_S, self.timeout_ms / 1000))
+            if fresh is not used:
+                with self._lock:
+                    self._credentials, self._follow_at_ms = fresh, None
+                    self._replaced += self._channels.values()
+                    self._channels = {}
+                    self._avoided_until_ms.clear()
+                self._on_rotated(fresh)
+
+    def _may_repeat(self, error: CloudlessError, used: Credentials | None, *, at_most_once: bool) -> bool:
+        """Whether a call that failed with these credentials is repeated at once with new ones."""
+        return self._credentials is not used and (not at_most_once or isinstance(error, Unauthenticated))
+
+    def _learn(self, answered: str, now: tuple[str, ...]) -> None:
+        """Takes over the coordinators' addresses as they are now. One that answers at an address that they do not know
+        is reached through a tunnel or a forwarded port: this client's addresses stay then, for theirs may lead nowhere
+        from here, and a single coordinator has nothing to add."""
+        others = tuple(address for address in now if address != answered)
+        if answered not in now:
+            own = tuple(address for address in self.addresses if address != answered and address not in now)
+            others = (*own, *others) if len(now) > 1 else own
+        learnt = (answered, *others)
+        if set(learnt) == set(self.addresses):
+            return
+        with self._lock:
+            self.addresses = learnt
+            self._digest = addresses_digest(learnt)
+        assert self._on_learnt is not None
+        self._on_learnt(learnt)
+
+    def _failed(self, address: str, error: grpc.RpcError) -> CloudlessError:
+        """What the failure means. A coordinator that cannot be reached is asked last for a while."""
+        raised = error_from_rpc(error, credentials=self._credentials, now_ms=self._clock.now_ms())
+        code = getattr(error, "code", None)
+        if callable(code) and code() is grpc.StatusCode.CANCELLED and not _is_named(error):
+            # Not by us: a coordinator that stops ends what it has not answered.
+            raised = Unavailable(f"the coordinator at {address} ended the call", reason="CoordinatorUnreachable")
+        if moves_on(raised) and not _is_named(error):
+            self._avoid(address)
+        self._outdated = self._outdated or raised.reason in _OF_ROTATION
+        if raised.reason == HUNG_UP and self._accepted:
+            # With this certificate others answered: it was a coordinator that ended during the handshake.
+            return Unavailable(f"the coordinator at {address} hung up", reason="CoordinatorUnreachable")
+        return raised
+
+    def _connect(self, address: str, credentials: Credentials) -> Any:
+        raise NotImplementedError
+
+    def _channel(self, address: str) -> Any:
+        with self._lock:
+            if self.closed:
+                raise closed_error()
+            channel = self._channels.get(address)
+            if channel is None:
+                if self._open is not None:
+                    channel = self._open(address)
+                else:
+                    assert self._credentials is not None
+                    channel = self._connect(address, self._credentials)
+                self._channels[address] = channel
+            return channel
+
+    def _stub(self, address: str, service: str) -> Any:
+        """Kept with its channel: making one prepares every method of the service."""
+        channel, known = self._channel(address), self._stubs.get((address, service))
+        if known is None or known[0] is not channel:
+            known = self._stubs[address, service] = channel, _stub_class(service)(channel)
+        return known[1]
+
+    def _metadata(self, attempts: Attempts) -> Metadata:
+        metadata = attempts.metadata()
+        if self._on_learnt is not None:
+            metadata = (*metadata, (COORDINATORS_METADATA, self._digest))
+        if self.consistency != LINEARIZABLE:
+            metadata = (*metadata, (CONSISTENCY_METADATA, self.consistency))
+        if self._traceparent is not None:
+            metadata = (*metadata, ("traceparent", self._traceparent))
+        return metadata
+
+    def _log(self, text: str, started_ms: int) -> None:
+        if self._trace is not None:
+            self._trace(f"# {text} {self._clock.monotonic_ms() - started_ms} ms")
+
+    def _take_channels(self) -> list[Any]:
+        with self._lock:
+            channels = [*self._replaced, *self._channels.values()]
+            self._replaced, self._channels, self._stubs = [], {}, {}
+        return channels
+
+    def _stream_metadata(self) -> Metadata:
+        return self._metadata(Attempts(self._new_request_id(), self._clock))
+
+    def _stream_failed(
+        self, address: str, error: grpc.RpcError, *, begun: bool, once: bool, waiting: Sequence[str]
+    ) -> None:
+        """Raises what the failure means, unless the stream can be opened with one of the `waiting` coordinators."""
+        raised = self._failed(address, error)
+        if raised.reason == "CertificateRetired":  # a watch resumes with the new certificate
+            raised = Unavailable(raised.message, reason=raised.reason, remedy=raised.remedy)
+        if begun or once or not waiting or not moves_on(raised):
+            raise self._broke(raised, address, begun=begun, once=once) from None
+
+    def _broke(self, error: CloudlessError, address: str, *, begun: bool, once: bool) -> CloudlessError:
+        # A program may run that has printed nothing yet; a request that no coordinator got has started none.
+        sent = begun or (error.reason in _OF_THE_WAY and not was_never_sent(error))
+        if sent and once and isinstance(error, Unavailable) and not error.remedy:
+            return Unavailable(
+                f"the connection through coordinator {address} broke",
+                reason="StreamBroken",
+                remedy="the command may still be running: check before you start it again",
+            )
+        return self._unreachable(error) if isinstance(error, Unavailable) else error
+
+    def _unreachable(self, error: Unavailable) -> CloudlessError:
+        if error.remedy or error.reason not in _OF_THE_WAY:
+            return error
+        where = " or ".join(self.addresses)
+        return Unavailable(
+            f"no coordinator answers at {where}",
+            reason="CoordinatorUnreachable",
+            remedy="check that it runs and that this machine reaches it; `cloudlessctl config view` shows the context",
+        )
+
+
+@cache
+def _stub_class(service: str) -> Any:
+    """The generated stub of a service. The caller has imported the service's messages, which registers its file."""
+    file = descriptor_pool.Default().FindServiceByName(f"cloudless.api.v1.{service}Service").file.name
+    module = importlib.import_module(f"{file.removesuffix('.proto').replace('/', '.')}_pb2_grpc")
+    return getattr(module, f"{service}ServiceStub")
+
+
+def _is_named(error: grpc.RpcError) -> bool:
+    """Whether a coordinator gave the error, not the way to it."""
+    trailing = getattr(error, "trailing_metadata", None)
+    return any(key == ERROR_TRAILER for key, _ in (trailing() if callable(trailing) else None) or ())

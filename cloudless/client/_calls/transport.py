@@ -1,0 +1,215 @@
+"""The blocking transport: executes the decisions of `_routing`, `_retries` and `_resuming` on gRPC channels."""
+
+from __future__ import annotations
+
+import queue
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from typing import TYPE_CHECKING, Any
+
+import grpc
+
+from cloudless.client._calls import routing as _routing
+from cloudless.client._calls.resuming import Pages
+from cloudless.client._calls.retries import Retries
+from cloudless.client._calls.routing import HEALTH_CHECK, Round, Router, is_response
+from cloudless.errors import CloudlessError, DeadlineExceeded
+from cloudless.identity.channel import open_sync_channel
+
+if TYPE_CHECKING:
+    from cloudless.identity.credentials import Credentials
+
+
+class Transport(Router):
+    """Thread-safe. `options` are those of `Router`."""
+
+    def __init__(
+        self, addresses: Sequence[str], *, sleep: Callable[[float], object] = time.sleep, **options: Any
+    ) -> None:
+        super().__init__(addresses, **options)
+        self._sleep = sleep
+
+    def close(self) -> None:
+        """Closes the channels. A later call opens new ones, unless `closed` is set."""
+        if not self._abandons(self):
+            for channel in self._take_channels():
+                channel.close()
+
+    def call(
+        self,
+        service: str,
+        method: str,
+        request: Any,
+        *,
+        write: bool = False,
+        timeout_ms: int | None = None,
+        at_most_once: bool = False,
+    ) -> Any:
+        """One unary call, e.g. `call("Node", "GetNode", request)`. `at_most_once` is for a read with an effect, which
+        coordinators do not deduplicate. Raises CloudlessError."""
+        retries = self._retries(method, request, write=write, timeout_ms=timeout_ms)
+        while True:
+            used = self._credentials
+            try:
+                answer = self._ask(service, method, request, retries, at_most_once)
+            except CloudlessError as error:
+                self._follow_if_outdated()
+                if not self._may_repeat(error, used, at_most_once=at_most_once):
+                    self._sleep(retries.delay_s(error))
+            else:
+                self._follow_if_outdated()
+                return answer
+
+    def _follow_if_outdated(self) -> None:
+        if self._outdated or self._following.locked():
+            self._follow_rotation()
+
+    def _ask(self, service: str, method: str, request: Any, retries: Retries, at_most_once: bool) -> Any:
+        """Every coordinator once, until one answers."""
+        attempts = retries.attempts
+        suffix = f" request_id={attempts.request_id}" if attempts.request_id else ""
+
+        def explain(address: str, error: grpc.RpcError) -> CloudlessError:
+            self._log(f"{service}.{method} {address}{suffix}", started_ms)
+            failure = self._failed(address, error)
+            attempts.heard(failure)
+            return failure
+
+        started_ms = self._clock.monotonic_ms()
+        candidates = self._candidates()
+        if len(candidates) == 1 and not at_most_once:
+            address = candidates[0]
+            invoke = getattr(self._stub(address, service), method)
+            try:
+                answer, call = invoke.with_call(request, timeout=retries.left_s(), metadata=self._metadata(attempts))
+            except grpc.RpcError as error:
+                raise explain(address, error) from None
+        else:
+
+            def begin(address: str) -> Any:
+                invoke = getattr(self._stub(address, service), method)
+                return invoke.future(request, timeout=retries.left_s(), metadata=self._metadata(attempts))
+
+            if at_most_once:  # without hedging, a silent coordinator would use up the deadline
+                candidates.insert(0, self._reachable(candidates))
+            address, call = self._first_answer(Round(candidates, at_most_once=at_most_once), begin, explain, retries)
+            answer = call.result()
+        self._log(f"{service}.{method} {address}{suffix}", started_ms)
+        self._succeeded(address, call.trailing_metadata())
+        return answer
+
+    def _first_answer(
+        self,
+        round: Round,
+        begin: Callable[[str], Any],
+        explain: Callable[[str, grpc.RpcError], CloudlessError],
+        retries: Retries,
+    ) -> tuple[str, Any]:
+        """The coordinator that answered, and its finished call. The other calls are cancelled."""
+        ended: queue.SimpleQueue[tuple[str, Any]] = queue.SimpleQueue()
+        running: dict[str, Any] = {}
+        try:
+            while True:
+                if (address := round.next()) is not None:
+                    call = running[address] = begin(address)
+                    call.add_done_callback(lambda done, asked=address: ended.put((asked, done)))
+                try:
+                    address, call = ended.get(timeout=round.patience_s(retries.left_ms()))
+                except queue.Empty:
+                    if retries.left_ms() <= 0:
+                        raise DeadlineExceeded("no coordinator answered in time") from None
+                    continue
+                del running[address]
+                try:
+                    call.result()
+                except grpc.RpcError as error:
+                    round.failed(explain(address, error))
+                else:
+                    return address, call
+        finally:
+            for call in () if self._abandons(running) else running.values():
+                call.cancel()
+
+    def stream(
+        self, service: str, method: str, request: Any, *, timeout_ms: int | None = None
+    ) -> tuple[Iterator[Any], Callable[[], None]]:
+        """A call that answers with a stream: its messages, and a function that ends it. `request` may be an iterator
+        of messages. The messages raise CloudlessError where the call fails; after being ended they just stop.
+
+        While nothing came yet, a coordinator that fails is replaced by the next, unless `request` is an iterator, which
+        cannot be had twice. A stream that breaks later is not resumed here: its reader knows from where."""
+        self._follow_if_outdated()
+        once = isinstance(request, Iterator)
+        metadata = self._stream_metadata()
+        timeout_s = None if timeout_ms is None else max(timeout_ms, 1) / 1000
+        waiting = self._candidates()
+        running: list[Any] = []
+        ended = threading.Event()
+
+        def begin() -> str:
+            address = self._reachable(waiting)
+            running[:] = [getattr(self._stub(address, service), method)(request, timeout=timeout_s, metadata=metadata)]
+            if ended.is_set():
+                running[0].cancel()
+            return address
+
+        def cancel() -> None:
+            ended.set()
+            if not self._abandons(running):
+                running[0].cancel()
+
+        def messages(address: str) -> Iterator[Any]:
+            begun = False
+            while True:
+                started_ms, used = self._clock.monotonic_ms(), self._credentials
+                try:
+                    for message in running[0]:
+                        begun = True
+                        yield message
+                    return
+                except grpc.RpcError as error:
+                    if ended.is_set():
+                        return
+                    try:
+                        self._stream_failed(address, error, begun=begun, once=once, waiting=waiting)
+                    except CloudlessError:
+                        self._follow_if_outdated()
+                        if begun or once or self._credentials is used:
+                            raise
+                        waiting[:] = self._candidates()
+                finally:
+                    self._log(f"{service}.{method} {address} stream", started_ms)
+                address = begin()
+
+        return messages(begin()), cancel
+
+    def pages(self, service: str, method: str, request: Any, field: str) -> tuple[list[Any], int]:
+        """Every item of a list, over all its pages, and the revision to watch from (0 where the list has none)."""
+        pages = Pages(request, field)
+        while not pages.complete:
+            pages.add(self.call(service, method, request))
+        return pages.items, pages.revision
+
+    def _reachable(self, waiting: list[str]) -> str:
+        """Takes the next coordinator that answers; the last one without a look."""
+        while len(waiting) > 1:
+            address = waiting.pop(0)
+            if address in self._answered or self._answers(address):
+                return address
+            self._avoid(address)
+        return waiting.pop(0)
+
+    def _answers(self, address: str) -> bool:
+        try:
+            self._channel(address).unary_unary(HEALTH_CHECK)(b"", timeout=_routing.HEDGE_MS / 1000)
+        except grpc.RpcError as error:
+            return is_response(error)
+        return True
+
+    def _connect(self, address: str, credentials: Credentials) -> grpc.Channel:
+        return open_sync_channel(address, credentials)
+
+    def _abandons(self, held: object) -> bool:
+        """Whether these gRPC objects must not be touched any more, as in a program that a signal is ending."""
+        return False

@@ -1,0 +1,1 @@
+"""The records of the CA, certificates, master keys, image signatures and the audit log."""

@@ -1,0 +1,90 @@
+"""Validates image and module references, pull policies and pull secrets."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+from cloudless.core.spec import Container, ImagePullPolicy, SecretReference
+from cloudless.core.syntax.labels import is_dns_name
+from cloudless.core.violations import Violation
+
+_DOMAIN: Final = (
+    r"(?:[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?)(?:\.[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?)*(?::\d{1,5})?"
+)
+_COMPONENT: Final = r"[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*"
+_IMAGE: Final = re.compile(
+    rf"(?:{_DOMAIN}/)?{_COMPONENT}(?:/{_COMPONENT})*(?::[A-Za-z0-9_][A-Za-z0-9_.-]{{0,127}})?(?:@sha256:[0-9a-f]{{64}})?",
+    re.ASCII,
+)
+_IMAGE_LENGTH_MAX: Final = 512
+PULL_SECRETS_MAX: Final = 16
+# Names the images that `apply` builds. There is no such registry (RFC 6761): nodes get these images from each other.
+BUILT_REGISTRY: Final = "built.cloudless.invalid"
+
+
+def is_image_reference(text: str) -> bool:
+    """`[registry[:port]/]name[/name...][:tag][@sha256:digest]`, as the OCI distribution specification writes it."""
+    return len(text) <= _IMAGE_LENGTH_MAX and _IMAGE.fullmatch(text) is not None
+
+
+def source_violations(container: Container, path: str) -> Iterator[Violation]:
+    """Rules of one container at `path`."""
+    if container.image and not is_image_reference(container.image):
+        yield Violation(
+            f"{path}.image",
+            f"{container.image[:80]!r} is not an image reference",
+            "write registry/name:tag or registry/name@sha256:digest, the name in lower case",
+        )
+    if container.module:
+        yield from _module_violations(container, path)
+    if container.image_pull_policy is not None and not (container.image or container.module):
+        yield Violation(
+            f"{path}.imagePullPolicy", "a process has no image to pull", "remove it, or give the container an image"
+        )
+
+
+def pull_secret_violations(references: tuple[SecretReference, ...], path: str) -> Iterator[Violation]:
+    """Rules of a workload's `imagePullSecrets`."""
+    if len(references) > PULL_SECRETS_MAX:
+        yield Violation(path, f"{len(references)} secrets are too many", f"use at most {PULL_SECRETS_MAX}")
+    seen: set[str] = set()
+    for index, reference in enumerate(references):
+        here = f"{path}[{index}].name"
+        if not is_dns_name(reference.name):
+            what = f"{reference.name[:80]!r} is not a valid secret name" if reference.name else "a name is required"
+            yield Violation(here, what, "name a secret of the workload's namespace")
+        elif reference.name in seen:
+            yield Violation(here, f"{reference.name!r} is listed twice", "remove one of the two")
+        seen.add(reference.name)
+
+
+def pull_policy(container: Container) -> ImagePullPolicy:
+    """When the image is asked for at its registry: as the spec says, else as Kubernetes does: Always for a name that
+    may mean something else tomorrow (`:latest`, or no tag and no digest), IfNotPresent for every other."""
+    if container.image_pull_policy is not None:
+        return container.image_pull_policy
+    name, _, digest = (container.image or container.module).partition("@")
+    tag = name.rpartition("/")[2].partition(":")[2]
+    moves = not digest and tag in ("", "latest")
+    return ImagePullPolicy.ALWAYS if moves else ImagePullPolicy.IF_NOT_PRESENT
+
+
+def _module_violations(container: Container, path: str) -> Iterator[Violation]:
+    """A module sees its arguments, its environment and a folder: what needs more is not promised in silence."""
+    if not is_image_reference(container.module):
+        yield Violation(
+            f"{path}.module",
+            f"{container.module[:80]!r} is not a module reference",
+            "write registry/name:tag, or the name given to `cloudlessctl image import FILE.wasm --reference`",
+        )
+    if container.ports:
+        yield Violation(f"{path}.ports", "a module has no network", "remove the ports or the module")
+    for key, probe in (
+        ("startupProbe", container.startup_probe),
+        ("livenessProbe", container.liveness_probe),
+        ("readinessProbe", container.readiness_probe),
+    ):
+        if probe is not None:
+            yield Violation(f"{path}.{key}", "a module does not support probes", "remove the probe or the module")

@@ -1,0 +1,213 @@
+"""Validates a workload's volumes and its containers' mounts."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from cloudless.core.rules.file import (
+    file_volume_violations,
+    is_file_volume,
+    is_key,
+    mode_violations,
+    path_parts,
+    relative_path_problem,
+)
+from cloudless.core.spec import (
+    Container,
+    PersistentVolumeSource,
+    Volume,
+    VolumeMount,
+    WorkloadSpec,
+    all_containers,
+    containers_by_path,
+)
+from cloudless.core.syntax.labels import is_dns_label, is_dns_name, is_label_key, is_label_value
+from cloudless.core.syntax.quantity import format_bytes
+from cloudless.core.violations import Violation, printable
+
+VOLUMES_MAX: Final = 256
+MOUNT_PATH_LENGTH_MAX: Final = 1024
+SIZE_LIMIT_BYTES_MIN: Final = 2**20  # an empty file system needs some of it
+SIZE_LIMIT_BYTES_MAX: Final = 2**50
+
+# The kernel's own, and what every container has of them.
+_KERNEL: Final = ("/proc", "/sys", "/dev")
+_RESERVED: Final = "is reserved for the kernel"
+_KINDS: Final = {
+    "ephemeral": "ephemeral",
+    "persistent": "persistent",
+    "config": "config",
+    "configMap": "config_map",
+    "secret": "secret",
+    "projected": "projected",
+    "hostPath": "host_path",
+}
+
+
+def is_file_name(name: str) -> bool:
+    """Whether a file of a volume may have this name, or a secret this key."""
+    return is_key(name)
+
+
+def mount_target(path: str) -> str:
+    """An absolute mount path without repeated or trailing slashes and `.`."""
+    return "/" + "/".join(path_parts(path))
+
+
+def volume_mount_problem(path: str, *, is_host_path: bool = True) -> str:
+    """Why a manifest cannot mount a volume there; empty if it can. Unlike an image, it may mount within /dev, and a
+    host path also at /dev and in /sys."""
+    if not path.startswith("/"):
+        return "is not absolute"
+    target = mount_target(path)
+    problem = mount_path_problem(target)
+    allowed = target.startswith("/dev/") or (is_host_path and not target.startswith("/proc"))
+    return "" if problem == _RESERVED and allowed else problem
+
+
+def mount_path_problem(path: str) -> str:
+    """Why nothing can be mounted there; empty: it can."""
+    if not path.startswith("/"):
+        return "is not absolute"
+    if len(path) > MOUNT_PATH_LENGTH_MAX or "\0" in path:
+        return "is too long" if "\0" not in path else "contains a NUL character"
+    parts = path.split("/")[1:]
+    if path == "/":
+        return "is the root directory"
+    if any(part in ("", ".", "..") for part in parts):
+        return "is not normalized"
+    if any(path == own or path.startswith(own + "/") for own in _KERNEL):
+        return _RESERVED
+    return ""
+
+
+def volumes_violations(spec: WorkloadSpec, path: str) -> Iterator[Violation]:
+    """Rules of the volumes, at `path`.volumes, and of what the containers mount."""
+    here = f"{path}.volumes"
+    if len(spec.volumes) > VOLUMES_MAX:
+        yield Violation(here, f"{len(spec.volumes)} volumes are too many", f"use at most {VOLUMES_MAX}")
+    names: dict[str, int] = {}
+    by_name = {volume.name: volume for volume in spec.volumes}
+    containers = {container.name for container in all_containers(spec)}
+    for index, volume in enumerate(spec.volumes):
+        one = f"{here}[{index}]"
+        if not is_dns_label(volume.name):
+            what = f"{volume.name[:80]!r} is not a valid name" if volume.name else "a name is required"
+            yield Violation(
+                f"{one}.name", what, "use at most 63 of a-z, 0-9 and -, with a letter or digit at both ends"
+            )
+        elif volume.name in names:
+            first = f"{here}[{names[volume.name]}]"
+            yield Violation(f"{one}.name", f"the name {volume.name!r} is already used by {first}", "rename one")
+        names.setdefault(volume.name, index)
+        yield from _kind(volume, one)
+        yield from file_volume_violations(volume, one, containers=containers)
+        if volume.persistent is not None:
+            yield from _persistent(volume.persistent, spec, by_name, f"{one}.persistent")
+    yield from _size(spec.shm_size_bytes, f"{path}.shmSize")
+    if spec.shm_size_bytes and spec.security_context is not None and spec.security_context.host_ipc:
+        yield Violation(f"{path}.shmSize", "with hostIPC, /dev/shm is the node's", "remove one of the two")
+    for place, container in containers_by_path(spec):
+        for index, mount in enumerate(container.volume_mounts):
+            one = f"{path}{place.removeprefix('spec')}.volumeMounts[{index}]"
+            yield from _mounted(mount, by_name, one, volumes=here)
+            if (container.process or container.module) and mount.name in by_name:
+                yield from _without_image(container, mount, by_name[mount.name], one)
+
+
+def _without_image(container: Container, mount: VolumeMount, volume: Volume, path: str) -> Iterator[Violation]:
+    have = "a process" if container.process else "a module"
+    if volume.secret is None:
+        yield Violation(path, f"{have} can mount only secret volumes", "leave it out, or use only an image")
+    elif mount.sub_path or mount.sub_path_expr:
+        yield Violation(path, f"{have} cannot mount a subPath", "choose the files with the volume's items")
+    elif container.module and mount_target(mount.mount_path) == "/data":
+        yield Violation(f"{path}.mountPath", "/data is the module's own directory", "use another, such as /secrets")
+
+
+def _mounted(mount: VolumeMount, by_name: Mapping[str, Volume], path: str, *, volumes: str) -> Iterator[Violation]:
+    volume, target = by_name.get(mount.name), mount_target(mount.mount_path)
+    if volume is None:
+        if mount.name:
+            known = ", ".join(name for name in by_name if name)[:400] or "none"
+            what = f"the workload has no volume {mount.name[:80]!r}"
+            yield Violation(f"{path}.name", what, f"it has {known}; see {volumes}")
+    elif volume.host_path is None and volume_mount_problem(target, is_host_path=False) != volume_mount_problem(target):
+        what = f"{target[:80]!r} {_RESERVED}"
+        yield Violation(f"{path}.mountPath", what, "write a directory in the container, such as /data")
+    elif volume.ephemeral is not None and volume.ephemeral.from_image and (mount.sub_path or mount.sub_path_expr):
+        yield Violation(path, "a volume with fromImage cannot be mounted with a subPath", "remove one of the two")
+
+
+def _kind(volume: Volume, path: str) -> Iterator[Violation]:
+    kinds = [key for key, attribute in _KINDS.items() if getattr(volume, attribute) is not None]
+    if len(kinds) != 1:
+        what = f"a volume has one kind, not {' and '.join(kinds)}" if kinds else "a volume needs a kind"
+        yield Violation(path, what, f"write one of {', '.join(_KINDS)}, as in ephemeral: {{}}")
+    elif volume.ephemeral is not None:
+        yield from _size(volume.ephemeral.size_limit_bytes, f"{path}.ephemeral.sizeLimit")
+        yield from mode_violations(volume.ephemeral.mode, f"{path}.ephemeral.mode", highest=0o7777)
+        if volume.ephemeral.mode and volume.ephemeral.from_image:
+            what = "with fromImage, the mode is that of the image's directory"
+            yield Violation(f"{path}.ephemeral.mode", what, "remove one of the two")
+
+
+def _persistent(
+    source: PersistentVolumeSource, spec: WorkloadSpec, by_name: Mapping[str, Volume], path: str
+) -> Iterator[Violation]:
+    if bool(source.name) == (source.per_replica is not None):
+        yield Violation(path, "exactly one of name and perReplica is required", "write name: VOLUME, or perReplica: {}")
+    elif source.per_replica is not None:
+        if spec.ordinals is None:
+            yield Violation(
+                f"{path}.perReplica", "a volume for each replica needs ordinals", "add ordinals: {} to spec"
+            )
+        yield from _size(source.per_replica.size_bytes, f"{path}.perReplica.size")
+        for key, value in source.per_replica.labels.items():
+            if not is_label_key(key) or not is_label_value(value):
+                what = f"{key[:80]}={value[:80]} is not a label"
+                yield Violation(f"{path}.perReplica.labels", what, "write it like app: web")
+    elif not is_dns_name(source.name):
+        what = f"{source.name[:80]!r} is not a valid volume name"
+        yield Violation(f"{path}.name", what, "name a Volume of the workload's namespace")
+    if source.copy_from and not is_file_volume(by_name.get(source.copy_from, Volume())):
+        what = f"the workload has no file volume {source.copy_from[:80]!r}"
+        yield Violation(f"{path}.copyFrom", what, "name one of its config, configMap, secret or projected volumes")
+
+
+def mounts_violations(container: Container, path: str) -> Iterator[Violation]:
+    """Rules of one container's mounts by themselves."""
+    here = f"{path}.volumeMounts"
+    if len(container.volume_mounts) > VOLUMES_MAX:
+        yield Violation(here, f"{len(container.volume_mounts)} mounts are too many", f"use at most {VOLUMES_MAX}")
+    paths: dict[str, int] = {}
+    for index, mount in enumerate(container.volume_mounts):
+        one = f"{here}[{index}]"
+        if not mount.name:
+            yield Violation(f"{one}.name", "a name is required", "name one of the workload's volumes")
+        yield from printable(mount.mount_path, f"{one}.mountPath")
+        target = mount_target(mount.mount_path)
+        if problem := volume_mount_problem(mount.mount_path):
+            what = f"{mount.mount_path[:80]!r} {problem}" if mount.mount_path else "a path is required"
+            yield Violation(f"{one}.mountPath", what, "write a directory in the container, such as /data")
+        elif target in paths:
+            what = f"{mount.mount_path[:80]!r} is already used by {here}[{paths[target]}]"
+            yield Violation(f"{one}.mountPath", what, "use another directory")
+        paths.setdefault(target, index)
+        if mount.sub_path and mount.sub_path_expr:
+            yield Violation(one, "a mount has subPath or subPathExpr, not both", "remove one of the two")
+        for key, text in (("subPath", mount.sub_path), ("subPathExpr", mount.sub_path_expr)):
+            if problem := relative_path_problem(text):
+                yield Violation(f"{one}.{key}", f"{text[:80]!r} {problem}", "write a path within the volume")
+
+
+def _size(size_bytes: int, path: str) -> Iterator[Violation]:
+    if size_bytes < 0:
+        yield Violation(path, "an amount cannot be negative", "leave it out or raise it")
+    elif 0 < size_bytes < SIZE_LIMIT_BYTES_MIN:
+        yield Violation(
+            path, f"a size limit of {size_bytes} bytes is too low", f"use at least {format_bytes(SIZE_LIMIT_BYTES_MIN)}"
+        )
+    elif size_bytes > SIZE_LIMIT_BYTES_MAX:
+        yield Violation(path, "the amount is too large", f"use at most {format_bytes(SIZE_LIMIT_BYTES_MAX)}")

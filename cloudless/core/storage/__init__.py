@@ -1,0 +1,1 @@
+"""What coordinators and nodes agree on about buckets, chunks and the work on volumes."""

@@ -1,0 +1,106 @@
+"""Keeps the `VOLUME`s of a Compose service's image in persistent volumes, one for each path and replica.
+
+Only a node knows an image. Before it starts a container whose spec has the annotation `KEEP`, it reports the `VOLUME`s
+that nothing is mounted at. The coordinator adds volumes for them to the spec, and later specs inherit those.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import Final
+
+from cloudless.core.replacing import replace
+from cloudless.core.rules.file import path_parts
+from cloudless.core.spec import (
+    Container,
+    Metadata,
+    Ordinals,
+    PersistentVolumeSource,
+    Volume,
+    VolumeMount,
+    VolumeTemplate,
+    WorkloadSpec,
+    all_containers,
+)
+from cloudless.core.syntax.labels import COMPOSE_PROJECT, COMPOSE_SERVICE
+from cloudless.core.translated.compose_names import anonymous_volume_name
+
+SCHEMA: Final = 17  # of the coordinators and agents that do this
+# Annotations of replicas. `ADDED` lists the names of the volumes that the coordinator added.
+KEEP: Final = "compose.cloudless.dev/keep-image-volumes"
+ADDED: Final = "compose.cloudless.dev/image-volumes"
+REQUESTED: Final = "CreatingImageVolumes"  # the reason of a container that waits for them
+_GUEST: Final = "with-"  # begins the name of the container of a service that shares another's network
+
+
+def keeps(spec: WorkloadSpec) -> bool:
+    return KEEP in spec.replica_annotations
+
+
+def with_keeping(spec: WorkloadSpec, *, keep: bool) -> WorkloadSpec:
+    others = {key: text for key, text in spec.replica_annotations.items() if key != KEEP}
+    return replace(spec, replica_annotations=(others | {KEEP: "true"}) if keep else others)
+
+
+def added(spec: WorkloadSpec) -> list[str]:
+    return spec.replica_annotations.get(ADDED, "").split()
+
+
+def with_volumes(metadata: Metadata, spec: WorkloadSpec, paths: Mapping[str, Collection[str]]) -> WorkloadSpec:
+    """`spec` with a volume at each of `paths`, which are by container."""
+    project, service = metadata.labels.get(COMPOSE_PROJECT, ""), metadata.labels.get(COMPOSE_SERVICE, "")
+
+    def mount(container: str, path: str) -> VolumeMount:
+        owner = container.removeprefix(_GUEST) if container.startswith(_GUEST) else service
+        return VolumeMount(
+            anonymous_volume_name(project=project, service=owner, workload=metadata.name, path=path), path
+        )
+
+    return _with_mounts(spec, {name: [mount(name, path) for path in sorted(own)] for name, own in paths.items()})
+
+
+def inherited(spec: WorkloadSpec, earlier: WorkloadSpec) -> WorkloadSpec:
+    """`spec` with what the coordinator added to `earlier`, except where `spec` has mounts of its own."""
+    if keeps(earlier):
+        spec = with_keeping(spec, keep=True)
+    names = added(earlier)
+    if not names or spec.type is not earlier.type:
+        return spec
+    mounts = {each.name: [m for m in each.volume_mounts if m.name in names] for each in all_containers(earlier)}
+    return _with_mounts(spec, mounts)
+
+
+def _with_mounts(spec: WorkloadSpec, mounts: Mapping[str, list[VolumeMount]]) -> WorkloadSpec:
+    names = set(added(spec))
+    own = [volume for volume in spec.volumes if volume.name not in names]
+
+    def extended(container: Container) -> Container:
+        stated = [each for each in container.volume_mounts if each.name not in names]
+        more = {
+            each.mount_path: each
+            for each in (*mounts.get(container.name, ()), *container.volume_mounts)
+            if not any(_is_within(each.mount_path, other.mount_path) for other in stated)
+        }
+        return replace(container, volume_mounts=(*stated, *(more[path] for path in sorted(more))))
+
+    result = replace(
+        spec,
+        containers=tuple(map(extended, spec.containers)),
+        init_containers=tuple(map(extended, spec.init_containers)),
+    )
+    mounted = {mount.name for container in all_containers(result) for mount in container.volume_mounts}
+    new = sorted(mounted - {volume.name for volume in own})
+    if not new:
+        return result
+    source = PersistentVolumeSource(per_replica=VolumeTemplate())
+    return replace(
+        result,
+        volumes=(*own, *(Volume(name, persistent=source) for name in new)),
+        ordinals=spec.ordinals or Ordinals(parallel=True),
+        replica_annotations={**spec.replica_annotations, ADDED: " ".join(new)},
+    )
+
+
+def _is_within(path: str, directory: str) -> bool:
+    parts = path_parts(directory)
+    return path_parts(path)[: len(parts)] == parts

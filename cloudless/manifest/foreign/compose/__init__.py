@@ -1,0 +1,322 @@
+"""Converts Compose projects. Each service becomes a workload and a Service; see docs/compose-files.md."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from graphlib import TopologicalSorter
+from typing import Final
+
+from cloudless.core.syntax.labels import COMPOSE_SERVICE, COMPOSE_UNNAMED
+from cloudless.manifest.compose_files import is_compose
+from cloudless.manifest.foreign.compose import fields, sharing
+from cloudless.manifest.foreign.compose.binds import local_path
+from cloudless.manifest.foreign.compose.build import built
+from cloudless.manifest.foreign.compose.configs import granted
+from cloudless.manifest.foreign.compose.container import from_files, init_containers, program
+from cloudless.manifest.foreign.compose.dependencies import Need, check_needs, cycle_in, dependencies
+from cloudless.manifest.foreign.compose.deploying import deployed
+from cloudless.manifest.foreign.compose.files.loading import load_project
+from cloudless.manifest.foreign.compose.mounts import Mount, Mounter, mounts_of
+from cloudless.manifest.foreign.compose.networks import Attachment, Member, connected, isolate, networks_of, resolver
+from cloudless.manifest.foreign.compose.origins import At
+from cloudless.manifest.foreign.compose.ports import Ports, ports_of, service_of
+from cloudless.manifest.foreign.compose.project import Project, dns_label, label_value
+from cloudless.manifest.foreign.compose.routes import routed
+from cloudless.manifest.foreign.compose.security import privileges
+from cloudless.manifest.foreign.compose.traefik_routers import Labelled
+from cloudless.manifest.foreign.compose.values import (
+    annotate,
+    append,
+    as_list,
+    as_mapping,
+    document,
+    native,
+    pairs,
+    put,
+    set_entry,
+    strings,
+    written,
+)
+from cloudless.manifest.foreign.compose.volumes import mounted
+from cloudless.manifest.foreign.reading import Reader, Translation, Writer, word
+from cloudless.manifest.loader import Mapping, Node, Scalar
+
+ROUTED_PORT: Final = "route-"  # begins the name of a port that only a Traefik label states
+_SERVICE_NAME: Final = re.compile(r"[a-zA-Z0-9._-]+")
+_DNS_NAME: Final = re.compile(r"(?=.{1,253}$)[\w-]{1,63}(\.[\w-]{1,63})*", re.ASCII)
+_HASHES: Final = re.compile(r"traefik\..*\.basicauth\.users", re.IGNORECASE)  # viewers can read annotations
+_STRICTNESS: Final = ("Started", "Ready", "Completed")
+
+
+@dataclass(slots=True)
+class _Service:
+    """`label` is its name as a resource, and `aliases` are all its DNS names."""
+
+    name: str
+    label: str
+    source: Reader
+    workload: Writer
+    attachment: Attachment
+    ports: Ports
+    mounts: dict[str, Mount]
+    needs: dict[str, Need] = field(default_factory=dict)
+    aliases: dict[str, At] = field(default_factory=dict)
+    is_headless: bool = False
+    labels: dict[str, tuple[str, At]] = field(default_factory=dict)
+    routed: dict[int, At] = field(default_factory=dict)  # the ports that ingresses lead to
+
+
+def is_one(root: Node) -> bool:
+    return is_compose(root)
+
+
+def translate(translation: Translation, root: Mapping) -> list[Mapping]:
+    """The native documents of one Compose document, without access to files or variables."""
+    return documents_of(*load_project(translation, [(translation.file, root)], None))
+
+
+def documents_of(project: Project, tree: Node) -> list[Mapping]:
+    """The native documents of a loaded project. Its builds and uploads are added to `project`."""
+    if not project.is_loaded:  # the rest would give misleading problems
+        return []
+    root = Reader(project.translation, tree, "", fields.PROJECT)
+    root.take("name")
+    project.sections = {key: root.take(key) for key in ("volumes", "configs", "secrets")}
+    defined = root.inner("services")
+    enabled = dict(_enabled(defined, project))
+    used = {"default", *(name for each in enabled.values() for name in _networks(each))}
+    external: dict[str, str] = {}
+    networks = networks_of(Reader(root.translation, root.take("networks"), "networks"), used, external)
+    root.close()
+    services: dict[str, _Service] = {}
+    for name, label in _labels(list(enabled)).items():
+        source, ports = enabled[name], ports_of(enabled[name])
+        workload = document("Workload", label, source.at)
+        attachment = connected(source, workload, networks, ports, external)
+        mounts = {target: replace(mount, owner=name) for target, mount in mounts_of(source).items()}
+        services[name] = _Service(name, label, source, workload, attachment, ports, mounts)
+    if not _relate(project, services, defined):
+        return []
+    _check_aliases(project, services)
+    for service in services.values():
+        _workload(project, service)
+    hosts = {service.label: service for service in services.values() if not service.attachment.guest_of}
+    for service in services.values():
+        if service.attachment.guest_of:
+            host = hosts[project.workloads[service.name]]
+            sharing.join(project.translation, service.workload, host.workload, service.attachment.at)
+    _order(project, services, hosts)
+    _check_addresses(project, services)
+    members = {name: Member(each.name, each.workload, each.attachment, each.ports) for name, each in hosts.items()}
+    for name, numbers in _routes(project, services).items():
+        services[name].routed = numbers
+        members[project.workloads[name]].routed.update(numbers)
+    isolate(project, list(members.values()), external)
+    made = [each.workload.node for each in hosts.values()] + [_service(project, each) for each in services.values()]
+    return made + [each.node for each in project.documents.values()]
+
+
+def _routes(project: Project, services: dict[str, _Service]) -> dict[str, dict[int, At]]:
+    labelled = {
+        name: Labelled(each.labels, tuple(int(port) for port, protocol in each.ports.places if protocol == "TCP"))
+        for name, each in services.items()
+    }
+    return routed(project, labelled, {name: each.label for name, each in services.items()})
+
+
+def _enabled(defined: Reader, project: Project) -> Iterator[tuple[str, Reader]]:
+    """The services of the enabled profiles. The others' mounts still decide which directories hold data."""
+    profiles: set[str] = set()
+    is_empty = bool(defined.names())
+    for name in defined.names():
+        source = defined.inner(name, fields.SERVICE)
+        for mount in mounts_of(Reader(Translation(""), source.node, "")).values():
+            if mount.kind == "bind" and (path := local_path(mount, project)) is not None:
+                project.written |= set() if mount.read_only else {path}
+                project.from_home |= {path} if mount.source.startswith("~") else set()
+        own = set(strings(source, "profiles"))
+        profiles |= own
+        if not _SERVICE_NAME.fullmatch(name):
+            defined.refuse(name, f"{name[:60]!r} is not a service name", "use letters, digits, ., _ and -")
+        elif not own or own & project.profiles or "*" in project.profiles:
+            is_empty = False
+            yield name, source
+    if is_empty and profiles:
+        remedy = f"enable one with --profile: {', '.join(sorted(profiles))[:200]}"
+        project.translation.warn(defined.at, "services", "every service is in a profile that is not enabled", remedy)
+
+
+def _networks(source: Reader) -> list[str]:
+    listed = as_mapping(source.node.items.get("networks")) if source.node is not None else None
+    return list(listed.items) if isinstance(listed, Mapping) else []
+
+
+def _labels(names: list[str]) -> dict[str, str]:
+    """Resource names. A service whose name is valid keeps it."""
+    taken = {name for name in names if dns_label(name) == name}
+    labels = {}
+    for name in names:
+        label = dns_label(name)
+        labels[name] = dns_label(name, unique_by=name) if label != name and label in taken else label
+        taken.add(labels[name])
+    return labels
+
+
+def _relate(project: Project, services: dict[str, _Service], defined: Reader) -> bool:
+    """Resolves what services say of each other. Returns whether that was possible."""
+    lenders, before = {}, len(project.translation.problems)
+    containers = {
+        each.source.peek("container_name") or f"{project.name}-{name}-1": name for name, each in services.items()
+    }
+    for service in services.values():
+        for link, at in dependencies(service.source, service.needs):
+            name, _, alias = link.partition(":")
+            if alias and name in services:
+                services[name].aliases[alias] = at
+        lenders[service.name] = sharing.lenders(service.source, service.needs, containers)
+        joined = service.attachment
+        joined.guest_of = sharing.service_named(joined.guest_of, containers, project.translation, joined.at)
+        if joined.guest_of:
+            service.needs[joined.guest_of] = replace(service.needs.get(joined.guest_of, Need(joined.at)), required=True)
+    graph = {name: service.needs for name, service in services.items()}
+    check_needs(project.translation, graph, defined.node.items if defined.node is not None else {})
+    if len(project.translation.problems) > before:
+        return False
+    for name in TopologicalSorter(graph).static_order():
+        service = services[name]
+        project.workloads[name] = project.workloads.get(service.attachment.guest_of, service.label)
+        for lender, read_only, at in lenders[name]:
+            if lender in services:
+                project.translation.count(at, values=len(services[lender].mounts))
+                service.mounts = sharing.borrowed(services[lender].mounts, read_only=read_only) | service.mounts
+    return True
+
+
+def _check_aliases(project: Project, services: dict[str, _Service]) -> None:
+    """A name resolves to all its services in the whole namespace. In Docker a link's alias holds for one service, and
+    a network's for one network."""
+    owners = {name.lower(): service for name, service in services.items()}
+    for is_link in (False, True):
+        for service in services.values():
+            for alias, at in (service.aliases if is_link else service.attachment.aliases).items():
+                first = owners.setdefault(alias.lower(), service)
+                is_apart = is_link or first.attachment.networks.keys().isdisjoint(service.attachment.networks)
+                if first is not service and is_apart:
+                    what = f"{alias[:60]!r} is also a name of {first.name[:60]}, and names hold for all services here"
+                    project.translation.report(at, "", what, "choose another alias")
+
+
+def _workload(project: Project, service: _Service) -> None:
+    source, target, at = service.source, service.workload, service.source.at
+    container = Writer(at)
+    container.text("name", dns_label(f"with-{service.label}") if service.attachment.guest_of else "main", at)
+    built(source, service.name, container, project)
+    program(source, target, container, project)
+    privileges(source, target, container)
+    deploy = source.inner("deploy")
+    if deploy.peek("endpoint_mode") == "dnsrr":
+        service.is_headless = bool(deploy.word("endpoint_mode")) and not service.ports.published
+    labels = from_files(source, "label_file", project)
+    for reader, key in ((deploy, "labels"), (source, "labels"), (source, "annotations")):
+        labels |= {name: (value or "", place) for name, value, place in pairs(reader, key)}
+    _label(project, service, target)
+    service.labels = labels
+    annotate(target, {key: each for key, each in labels.items() if not _HASHES.fullmatch(key)})
+    if project.name and not project.is_named:
+        set_entry(target, "metadata.annotations", COMPOSE_UNNAMED, "true", at)
+    project.record_directory(target, at)
+    deployed(source, target, container, deploy)
+    _names(service)
+    resolver(source, target, service.attachment)
+    mounted(source, target, container, project, service.mounts.values())
+    granted(Mounter(source, target, container), project)
+    init_containers(source, target, container)
+    append(target, "spec.containers", container.node, at)
+    source.close()
+
+
+def _names(service: _Service) -> None:
+    """In Docker a container's own names give its own address, to which programs can bind."""
+    source = service.source
+    own = {service.name: source.at, **strings(source, "container_name"), **service.attachment.aliases}
+    own = {name: at for name, at in own.items() if name and (name != service.name or _DNS_NAME.fullmatch(name))}
+    if own and written(service.workload, "spec.securityContext.hostNetwork") is None:
+        row = {"ip": "self", "hostnames": [native(name, at) for name, at in own.items()]}
+        append(service.workload, "spec.hostAliases", row, source.at)
+    if _DNS_NAME.fullmatch(hostname := source.peek("hostname")) and hostname != "localhost":
+        own.setdefault(hostname, source.place("hostname"))
+    service.aliases = own | service.aliases
+
+
+def _label(project: Project, service: _Service, target: Writer) -> None:
+    project.label(target, service.source.at)
+    set_entry(target, "metadata.labels", COMPOSE_SERVICE, label_value(service.name), service.source.at)
+
+
+def _service(project: Project, service: _Service) -> Mapping:
+    at = service.source.at
+    target = Writer(at)
+    (target.node,) = service_of(service.source, service.label, service.ports, at, project.workloads[service.name])
+    for port, place in service.routed.items():
+        if (str(port), "TCP") not in service.ports.places:
+            append(target, "spec.ports", {"name": f"{ROUTED_PORT}{port}", "port": port}, place)
+    _label(project, service, target)
+    aliases = {name.lower(): place for name, place in service.aliases.items() if name.lower() != service.label}
+    put(target, "spec.aliases", [native(name, place) for name, place in aliases.items()], at)
+    if service.is_headless:
+        target.switch("spec.allPorts", on=False, at=at)
+        target.switch("spec.headless", on=True, at=at)
+    return target.node
+
+
+def _order(project: Project, services: dict[str, _Service], hosts: dict[str, _Service]) -> None:
+    """Writes `dependsOn`. The containers of one replica start together."""
+    graph: dict[str, dict[str, Need]] = {name: {} for name in hosts}
+    for service in sorted(services.values(), key=lambda each: bool(each.attachment.guest_of)):
+        own = project.workloads[service.name]
+        for name, need in service.needs.items():
+            other = project.workloads[name]
+            if word(written(hosts[other].workload, "spec") or hosts[other].workload.node, "replicas") == "0":
+                continue  # nothing would ever start
+            is_joined = service.attachment.guest_of or services[name].attachment.guest_of
+            project.translation.count(need.at, values=len(graph) if is_joined else 0)
+            if is_joined and cycle_in({**graph, own: {**graph[own], other: need}}):
+                if other != own or need.condition != "Started":
+                    what = "ignored: services that share a network start together, as one replica"
+                    project.translation.warn(need.at, "", what)
+                continue
+            both = (graph[own].get(other, need), need)
+            graph[own][other] = max(both, key=lambda each: _STRICTNESS.index(each.condition))
+    for name, needs in graph.items():
+        for other, need in needs.items():
+            row = {"workload": other, "condition": need.condition, "optional": not need.required or None}
+            append(hosts[name].workload, "spec.dependsOn", row, need.at)
+
+
+def _check_addresses(project: Project, services: dict[str, _Service]) -> None:
+    """A static address is harmless to ignore, unless the project relies on it."""
+    stated = {address: at for each in services.values() for address, at in each.attachment.addresses.items() if address}
+    if not stated:
+        return
+    used = {
+        address
+        for target in (*(each.workload for each in services.values()), *project.documents.values())
+        for text in _texts(written(target, "spec"))
+        for address in (*re.findall(r"[0-9.]{7,}", text), *re.findall(r"[0-9a-fA-F:]{3,}", text))
+    }
+    for address, at in stated.items():
+        if address in used:
+            what = "the fabric assigns the addresses, and other settings of the project rely on this one"
+            project.translation.report(at, "", what, "use the service's name in them, and remove the address")
+        else:
+            project.translation.warn(at, "", "ignored: the fabric assigns the address", "use the service's name")
+
+
+def _texts(node: Node | None) -> Iterator[str]:
+    if isinstance(node, Scalar):
+        yield node.text
+        return
+    for each in node.items.values() if isinstance(node, Mapping) else as_list(node):
+        yield from _texts(each)

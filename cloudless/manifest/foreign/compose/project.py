@@ -1,0 +1,103 @@
+"""The state that the services of a Compose project share while they are translated, and the names they get."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from cloudless.core.syntax.labels import COMPOSE_DIRECTORY, COMPOSE_PROJECT, is_label_value
+from cloudless.core.translated.compose_names import digest as digest
+from cloudless.core.translated.compose_names import dns_label as dns_label
+from cloudless.manifest.foreign.compose.origins import At, scope_of
+from cloudless.manifest.foreign.compose.values import document, set_entry
+from cloudless.manifest.foreign.field_table import Table
+from cloudless.manifest.foreign.reading import Reader, Translation, Writer
+from cloudless.manifest.loader import Mapping, Node
+from cloudless.manifest.local_work import ImageBuild, VolumeUpload
+from cloudless.manifest.workstation import Workstation
+
+
+def label_value(text: str) -> str:
+    return text if is_label_value(text) else dns_label(text, unique_by=text)
+
+
+@dataclass(slots=True)
+class Project:
+    """`name` is empty only without a workstation or a `name:`. `is_named` is false if it is the directory's."""
+
+    translation: Translation
+    workstation: Workstation | None = None
+    directory: Path = Path("/")
+    name: str = ""
+    is_named: bool = False
+    is_loaded: bool = True  # false if a file or variable was missing
+    profiles: frozenset[str] = frozenset()
+    sections: dict[str, Node | None] = field(default_factory=dict)  # volumes, configs and secrets
+    workloads: dict[str, str] = field(default_factory=dict)  # the workload of each enabled service
+    documents: dict[tuple[str, str], Writer] = field(default_factory=dict)  # other than workloads and services
+    volumes: dict[str, str] = field(default_factory=dict)  # Compose's name of each named Volume
+    written: set[Path] = field(default_factory=set)  # local paths that some service mounts writable
+    from_home: set[Path] = field(default_factory=set)  # local paths that are written with ~
+    builds: list[ImageBuild] = field(default_factory=list)
+    uploads: list[VolumeUpload] = field(default_factory=list)  # without their namespace
+
+    def scoped(self, name: str) -> str:
+        return f"{self.name}_{name}" if self.name else name
+
+    def declare(self, kind: str, name: str, at: At, *, shared: bool = False) -> Writer:
+        """The document of this kind and name, which is created if necessary. A shared one belongs to no project."""
+        if (kind, name) not in self.documents:
+            self.documents[kind, name] = target = document(kind, name, at)
+            if not shared:
+                self.label(target, at)
+            if kind == "Volume" and not shared:
+                self.record_directory(target, at)
+        return self.documents[kind, name]
+
+    def label(self, target: Writer, at: At) -> None:
+        if self.name:
+            self.translation.count(at, self.name)
+            set_entry(target, "metadata.labels", COMPOSE_PROJECT, label_value(self.name), at)
+
+    def record_directory(self, target: Writer, at: At) -> None:
+        """Tells a project that is named after its directory from one in another directory of the same name."""
+        if self.name and not self.is_named:
+            text = str(self.directory).encode(errors="replace").decode()
+            self.translation.count(at, text)
+            set_entry(target, "metadata.annotations", COMPOSE_DIRECTORY, text, at)
+
+    def definition(self, section: str, name: str, table: Table, at: At) -> Reader | None:
+        """An entry of a top-level section. None, and a problem at `at`, if it is missing."""
+        entries = self.sections.get(section)
+        if not isinstance(entries, Mapping) or name not in entries.items:
+            what = f"{name[:60]!r} is not defined"
+            self.translation.report(at, "", what, f"add it under the top-level key {section}")
+            return None
+        return Reader(self.translation, entries, section).inner(name, table)
+
+    def path(self, name: str, at: At) -> Path | None:
+        """A path that was written at `at`. None, and a problem, if there is no workstation."""
+        if self.workstation is None:
+            what = "this needs a local file, and no files are read here"
+            self.translation.report(at, "", what, "apply the project with `cloudlessctl apply`")
+            return None
+        return self.workstation.resolve(name, scope_of(at).directory)
+
+    def shown(self, path: Path) -> str:
+        return (self.workstation.shown(path) if self.workstation is not None else str(path))[:300]
+
+    def read(self, path: Path, at: At) -> bytes | None:
+        """None, and a problem, if the file cannot be read."""
+        assert self.workstation is not None
+        try:
+            return self.workstation.read(path)
+        except OSError as error:
+            self.unreadable(path, error, at)
+            return None
+
+    def unreadable(self, path: Path, error: OSError, at: At) -> None:
+        if isinstance(error, FileNotFoundError):
+            self.translation.report(at, "", f"{self.shown(path)} does not exist", "create it, or correct the path")
+        else:
+            what = f"cannot read {self.shown(Path(error.filename or path))}: {error.strerror}"
+            self.translation.report(at, "", what, "check the path and its permissions")

@@ -1,0 +1,133 @@
+"""Converts the volumes of a Compose service: named and anonymous ones, tmpfs, and the size of /dev/shm."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import Final
+
+from cloudless.core.rules.volume import SIZE_LIMIT_BYTES_MIN
+from cloudless.core.translated.compose_names import anonymous_volume_name
+from cloudless.manifest.foreign.compose import fields
+from cloudless.manifest.foreign.compose.binds import bind
+from cloudless.manifest.foreign.compose.mounts import Mount, Mounter, mounts_of, with_tmpfs_options
+from cloudless.manifest.foreign.compose.origins import At
+from cloudless.manifest.foreign.compose.project import Project, digest, dns_label
+from cloudless.manifest.foreign.compose.values import (
+    annotate,
+    external_name,
+    keyed,
+    octal,
+    pairs,
+    put,
+    size,
+    size_bytes,
+    written,
+)
+from cloudless.manifest.foreign.reading import Reader, Writer, word
+
+_SHM: Final = "/dev/shm"  # noqa: S108 (a path in the container)
+_HOST_SHM_BYTES: Final = 2 * 2**30
+
+
+def mounted(
+    source: Reader,
+    target: Writer,
+    container: Writer,
+    project: Project | None = None,
+    mounts: Iterable[Mount] | None = None,
+) -> None:
+    """Takes `shm_size` from a service, and `volumes` and `tmpfs` unless the caller has read its `mounts` already."""
+    project = project or Project(source.translation)
+    mounter = Mounter(source, target, container)
+    source.warn_of_zero("shm_size", outcome="the size is 64Mi")
+    if shm_bytes := size(source, "shm_size"):
+        put(target, "spec.shmSize", str(shm_bytes), source.place("shm_size"))
+    for mount in mounts_of(source).values() if mounts is None else mounts:
+        if mount.target == _SHM and (mount.kind == "tmpfs" or mount.source.rstrip("/") == _SHM):
+            put(target, "spec.shmSize", str(mount.size_bytes or shm_bytes or _HOST_SHM_BYTES), mount.at)
+            if mount.kind == "bind":
+                mounter.warn(mount.at, "the replica gets a large /dev/shm of its own, not the node's", "use shm_size")
+        elif mount.kind == "tmpfs":
+            _in_memory(mounter, mount)
+        elif mount.kind == "bind":
+            bind(mounter, mount, project)
+        elif mount.source:
+            _named(mounter, mount, project)
+        else:
+            _anonymous(mounter, mount, project)
+
+
+def _in_memory(mounter: Mounter, mount: Mount) -> None:
+    limit = str(max(mount.size_bytes, SIZE_LIMIT_BYTES_MIN)) if mount.size_bytes else None
+    kind = {"ephemeral": {"memory": True, "sizeLimit": limit, "mode": octal(mount.mode)}}
+    mounter.mount(mounter.volume(f"tmpfs-{digest(mount.target)}", kind, mount.at), mount)
+
+
+def _anonymous(mounter: Mounter, mount: Mount, project: Project) -> None:
+    """Compose hands an anonymous volume on to the container's replacement, so each replica has a Volume."""
+    own = word(written(mounter.target, "metadata") or mounter.target.node, "name")
+    workload = project.workloads.get(mount.owner, own)
+    name = anonymous_volume_name(project=project.name, service=mount.owner, workload=workload, path=mount.target)
+    persistent: dict[str, object] = {"startEmpty": mount.no_copy or None}
+    if workload != own:  # through volumes_from
+        name = f"{name}-{workload}-0"
+        mounter.volume(name, {"persistent": persistent | {"name": name}}, mount.at)
+    elif written(mounter.target, "spec.type") is not None:
+        mounter.warn(mount.at, "the volume of a global service is deleted with its replica", "bind a path of the node")
+        mounter.volume(name, {"ephemeral": {"fromImage": not mount.no_copy}}, mount.at)
+    else:
+        put(mounter.target, "spec.ordinals", {"parallel": True}, mount.at)
+        mounter.volume(name, {"persistent": persistent | {"perReplica": {}}}, mount.at)
+    mounter.mount(name, mount)
+
+
+def _named(mounter: Mounter, mount: Mount, project: Project) -> None:
+    definition = project.definition("volumes", mount.source, fields.VOLUME, mount.at)
+    if definition is None:
+        return
+    external, stated = external_name(definition, mount.source), definition.word("name")
+    options = keyed(definition, "driver_opts")
+    kind, flags, device = options.word("type"), options.word("o"), options.word("device")
+    real = external or stated or project.scoped(mount.source)
+    name = dns_label(real)
+    if device and {"bind", "rbind"}.intersection(flags.split(",")):
+        bind(mounter, replace(mount, source=posixpath.join(device, mount.sub_path), sub_path=""), project)
+    elif kind == "tmpfs":
+        mounter.warn(mount.at, "each replica gets a tmpfs of its own, which other services do not see")
+        _in_memory(mounter, with_tmpfs_options(options, "o", mount, flags))
+    elif kind or device:
+        what = "not supported: nodes do not mount network file systems or devices for a volume"
+        definition.refuse("driver_opts", what, "mount it on the node, and bind its path")
+    else:
+        if project.volumes.setdefault(name, real) != real:
+            what = f"it would be the Volume {name}, as {project.volumes[name][:60]!r} is"
+            definition.translation.report(definition.at, definition.path, what, "give one of the two another name")
+        if external:
+            what = f"the services that mount it wait until the Volume {name} exists"
+            definition.warn("external", what, f"if it does not: cloudlessctl volume create {name}")
+        else:
+            volume = project.declare("Volume", name, definition.at, shared=bool(stated))
+            _describe(volume, definition, options, flags)
+        source = {"persistent": {"name": name, "startEmpty": mount.no_copy or None}}
+        mounter.mount(mounter.volume(name, source, mount.at), mount)
+    for key in ("labels", "x-cloudless"):
+        definition.take(key)
+    if not kind:
+        options.close()
+    definition.close()
+
+
+def _describe(volume: Writer, definition: Reader, options: Reader, flags: str) -> None:
+    at: At = options.place("size")
+    stated = options.word("size") or flags.partition("size=")[2].partition(",")[0]
+    if flags and (not flags.startswith("size=") or "," in flags):
+        options.warn("o", "ignored, except for size: the node chooses the mount options")
+    put(volume, "spec", {}, definition.at)
+    put(volume, "spec.size", stated and str(size_bytes(options, "size", stated) or ""), at)
+    own = definition.inner("x-cloudless")
+    for key in ("size", "node"):
+        put(volume, f"spec.{key}", own.word(key), own.place(key))
+    own.close()
+    annotate(volume, {name: (value or "", place) for name, value, place in pairs(definition, "labels")})

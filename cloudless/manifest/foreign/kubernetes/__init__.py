@@ -1,0 +1,185 @@
+"""Converts Kubernetes objects by kind. `kubernetes_fields.KINDS` says what becomes of each kind."""
+
+from __future__ import annotations
+
+import difflib
+import json
+import unicodedata
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
+
+from cloudless.core.syntax.labels import NAME_LENGTH_MAX
+from cloudless.manifest import schema
+from cloudless.manifest.foreign.field_table import Treatment
+from cloudless.manifest.foreign.kubernetes import data as kubernetes_data
+from cloudless.manifest.foreign.kubernetes import ingress as kubernetes_ingress
+from cloudless.manifest.foreign.kubernetes import policies as kubernetes_policies
+from cloudless.manifest.foreign.kubernetes import quotas as kubernetes_quotas
+from cloudless.manifest.foreign.kubernetes import services as kubernetes_services
+from cloudless.manifest.foreign.kubernetes import workloads
+from cloudless.manifest.foreign.kubernetes.containers import ConfigMaps
+from cloudless.manifest.foreign.kubernetes.fields import KINDS, OTHER_KINDS
+from cloudless.manifest.foreign.kubernetes.workloads import Make, running
+from cloudless.manifest.foreign.kubernetes_values import (
+    below,
+    is_on,
+    native_name,
+    put_texts,
+    put_word,
+    suffix,
+    text_below,
+    text_map,
+)
+from cloudless.manifest.foreign.reading import Reader, Translation, Writer, word
+from cloudless.manifest.loader import Mapping as MappingNode
+from cloudless.manifest.loader import Node, Scalar
+from cloudless.manifest.loader import Sequence as SequenceNode
+
+_NOTES: Final = ("kubectl.kubernetes.io/", "deployment.kubernetes.io/")  # its own, among the annotations
+_KEEP_THEIR_NAMES: Final = ("ConfigMap", "Secret", "Namespace", "Service")
+_GROUPS: Final = ("", "apps", "batch", "extensions", "autoscaling", "policy", "networking.k8s.io", "discovery.k8s.io")
+_SUGGESTIONS_MAX: Final = 200
+
+
+def is_one(root: Node) -> bool:
+    return schema.is_kubernetes(word(root, "apiVersion"), word(root, "kind"))
+
+
+def documents(roots: Iterable[Node]) -> Iterator[Node]:
+    """The documents, with the items of a List, or of a typed list such as PodList, in its place."""
+    for root in roots:
+        kind, items = word(root, "kind"), below(root, "items")
+        is_list = is_one(root) and kind.endswith("List") and (kind == "List" or kind.removesuffix("List") in KINDS)
+        if is_list and isinstance(items, SequenceNode):
+            yield from documents(_typed(item, root) for item in items.items)
+        elif not (is_list and (items is None or (isinstance(items, Scalar) and items.kind == "null"))):
+            yield root
+
+
+def _typed(item: Node, root: Node) -> Node:
+    """The API leaves out the kind of the items of a typed list."""
+    kind, at = word(root, "kind").removesuffix("List"), (item.line, item.column)
+    if not kind or not isinstance(item, MappingNode):
+        return item
+    header: dict[str, Node] = {
+        "apiVersion": Scalar(*at, "str", word(root, "apiVersion")),
+        "kind": Scalar(*at, "str", kind),
+    }
+    return MappingNode(*at, header | item.items, dict.fromkeys(header, at) | item.keys, item.size)
+
+
+def config_maps(files: Iterable[tuple[str, Node]], namespace: str) -> ConfigMaps:
+    """Indexes the ConfigMaps and the other Kubernetes objects among these documents, each given with its file."""
+    found = ConfigMaps()
+    for file, root in files:
+        if is_one(root):
+            found.add(file, root, namespace)
+    return found
+
+
+def translate(translation: Translation, root: MappingNode, configs: ConfigMaps, namespace: str) -> list[MappingNode]:
+    """The native document for a Kubernetes object; none for one that is ignored or only contributes to others."""
+    kind, group = word(root, "kind"), word(root, "apiVersion").rpartition("/")[0]
+    field = KINDS.get(kind, OTHER_KINDS)
+    if field.of is not None and group not in _GROUPS:
+        field = OTHER_KINDS  # such as Calico's NetworkPolicy
+    source = Reader(translation, root, "", field.of)
+    source.take("apiVersion")
+    source.take("kind")
+    namespace = text_below(root, "metadata", "namespace") or namespace
+    if field.treatment is Treatment.IGNORED:
+        name = text_below(root, "metadata", "name")[:80]
+        source.warn("kind", f"the {kind} {name!r} is ignored: {field.text}", field.remedy)
+        return []
+    if field.treatment is Treatment.REFUSED:
+        may_be_typo = kind not in KINDS and group in _GROUPS and len(translation.problems) < _SUGGESTIONS_MAX
+        if not kind:
+            source.refuse("kind", "the kind is missing", "write one, such as kind: Deployment")
+        elif may_be_typo and (close := _similar(kind)):
+            source.refuse("kind", f"unknown kind {kind[:60]!r}", f"did you mean {close!r}?")
+        else:
+            source.refuse("kind", f"the kind {kind[:60]} is not supported: {field.text}", field.remedy)
+        return []
+    metadata = source.inner("metadata")
+    if owner := _controller(metadata, configs, namespace):
+        source.warn("kind", f"this {kind} is skipped, because it belongs to the {owner} in these files")
+        return []
+    written = Writer(source.at)
+    written.text("apiVersion", schema.API_VERSION, source.place("apiVersion"))
+    _metadata(metadata, written, root)
+    made = _KINDS[kind](source, written, configs, namespace)
+    source.close()
+    return [written.node] if made else []
+
+
+def _similar(kind: str) -> str:
+    by_lower = {name.lower(): name for name in KINDS}
+    close = difflib.get_close_matches(unicodedata.normalize("NFKC", kind[:60]).lower(), by_lower, n=1, cutoff=0.75)
+    return by_lower[close[0]] if close else ""
+
+
+def _controller(metadata: Reader, configs: ConfigMaps, namespace: str) -> str:
+    """`kubectl get all` lists a Deployment together with its ReplicaSets and Pods, which must not run twice."""
+    for owner in metadata.nodes("ownerReferences"):
+        kind, name = text_below(owner, "kind"), text_below(owner, "name")
+        if is_on(text_below(owner, "controller")) and kind in _KINDS and (kind, namespace, name) in configs.objects:
+            return f"{kind} {name[:80]!r}"
+    return ""
+
+
+def _metadata(source: Reader, target: Writer, root: Node) -> None:
+    target.put("metadata", Writer(source.at).node, source.at)
+    kind, name, prefix = word(root, "kind"), source.word("name"), source.word("generateName")
+    if prefix and not name:
+        name = prefix.replace(".", "-")[: NAME_LENGTH_MAX - len(suffix(""))] + suffix(json.dumps(_content(root)))
+        source.warn("generateName", f"it is named {name}; only a changed object gets a new name")
+    elif kind not in _KEEP_THEIR_NAMES and kind in _CREATED and native_name(name) != name:
+        name = native_name(name)
+        source.warn("name", f"it is named {name}, because names here have no dots and at most 63 characters")
+    target.text("metadata.name", name, source.place("name"))
+    put_word(target, "metadata.namespace", source, "namespace")
+    put_texts(target, "metadata.labels", text_map(source, "labels"), source.place("labels"))
+    annotations = {key: text for key, text in text_map(source, "annotations").items() if not key.startswith(_NOTES)}
+    put_texts(target, "metadata.annotations", annotations, source.place("annotations"))
+    source.close()
+
+
+def _content(node: Node) -> object:
+    """The values of a tree, without positions or the order of keys."""
+    if isinstance(node, MappingNode):
+        return [(key, _content(node.items[key])) for key in sorted(node.items) if key not in ("data", "stringData")]
+    return [_content(item) for item in node.items] if isinstance(node, SequenceNode) else node.text
+
+
+def _namespace(source: Reader, target: Writer, _configs: ConfigMaps, _name: str) -> bool:
+    target.text("kind", "Namespace", source.at)
+    return True
+
+
+_CREATED: Final[Mapping[str, Make]] = {
+    "Pod": workloads.bare_pod,
+    "Deployment": running("service", workloads.deployment),
+    "ReplicaSet": running("service", workloads.replica_set),
+    "ReplicationController": running("service", workloads.replica_set),
+    "StatefulSet": running("service", workloads.stateful_set),
+    "DaemonSet": running("system", workloads.daemon_set),
+    "Job": workloads.job,
+    "CronJob": workloads.cron_job,
+    "Service": kubernetes_services.service,
+    "Ingress": kubernetes_ingress.ingress,
+    "ConfigMap": kubernetes_data.config_map,
+    "Secret": kubernetes_data.secret,
+    "PersistentVolumeClaim": kubernetes_data.claim,
+    "NetworkPolicy": kubernetes_policies.network_policy,
+    "PodDisruptionBudget": kubernetes_policies.disruption_budget,
+    "HorizontalPodAutoscaler": kubernetes_policies.autoscaler,
+    "ResourceQuota": kubernetes_quotas.resource_quota,
+    "Namespace": _namespace,
+}
+_KINDS: Final[Mapping[str, Make]] = {
+    **_CREATED,
+    "Endpoints": kubernetes_services.endpoints,
+    "EndpointSlice": kubernetes_services.endpoints,
+    "PersistentVolume": kubernetes_data.persistent_volume,
+    "ServiceAccount": kubernetes_data.service_account,
+}

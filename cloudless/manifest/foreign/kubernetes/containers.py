@@ -1,0 +1,221 @@
+"""Converts a Kubernetes container: its ports, resources, mounts, probes, hooks and security context."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Mapping
+from typing import Final
+
+from cloudless.core.rules.container import CPU_LIMIT_MILLIS_MIN
+from cloudless.core.spec import Substitution
+from cloudless.core.syntax import quantity
+from cloudless.manifest.foreign.kubernetes.objects import ConfigMaps as ConfigMaps
+from cloudless.manifest.foreign.kubernetes.pod_environment import environment
+from cloudless.manifest.foreign.kubernetes_values import (
+    amount,
+    integer,
+    put_bytes,
+    put_number,
+    put_seconds,
+    put_switch,
+    put_texts,
+    put_word,
+    words,
+)
+from cloudless.manifest.foreign.reading import Reader, Writer
+from cloudless.manifest.loader import Node, Scalar
+
+_GPUS: Final = ("nvidia.com/gpu", "amd.com/gpu")  # also their CDI kinds
+_GPUS_MAX: Final = 16
+_LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
+
+
+def container(source: Reader, configs: ConfigMaps, namespace: str, known: Mapping[str, str] | None = None) -> Writer:
+    """Leaves `source` open for the fields that depend on the Pod. `known` has constant downward API fields."""
+    written = Writer(source.at)
+    written.move(source, "name", "image", "command", "args")
+    put_word(written, "imagePullPolicy", source, "imagePullPolicy")
+    written.text("workingDir", _absolute(source.word("workingDir")), source.place("workingDir"))
+    written.text("substitution", Substitution.KUBERNETES, source.at)
+    for key in ("stdin", "tty"):
+        put_switch(written, key, source, key)
+    environment(source, written, configs, namespace, known or {})
+    written.list("ports", [_port(port).node for port in source.items("ports")], source.place("ports"))
+    _resources(source.inner("resources"), written)
+    mounts = [_mount(mount).node for mount in source.items("volumeMounts")]
+    written.list("volumeMounts", mounts, source.place("volumeMounts"))
+    for key in ("startupProbe", "livenessProbe", "readinessProbe"):
+        if probe := source.inner(key):
+            written.put(key, _probe(probe).node, probe.at)
+    rights(source.inner("securityContext"), written)
+    return written
+
+
+def _absolute(path: str) -> str:
+    """The kubelet resolves a relative path from the root."""
+    return path if not path or path.startswith("/") else posixpath.normpath(f"/{path}")
+
+
+def _port(source: Reader) -> Writer:
+    written = Writer(source.at)
+    for key in ("name", "protocol"):
+        put_word(written, key, source, key)
+    for key in ("containerPort", "hostPort"):
+        put_number(written, key, source, key)
+    source.close()
+    return written
+
+
+def _resources(source: Reader, target: Writer) -> None:
+    target.switch("resources.unlimited", on=True, at=source.at)
+    gpus: dict[str, tuple[int, tuple[int, int]]] = {}
+    for side in ("requests", "limits"):
+        amounts = source.inner(side)
+        if side == "requests":
+            amounts.warn_of_zero("cpu", "memory", outcome="the limit is reserved, or else the default request")
+        if millis := amount(amounts, "cpu", per_unit=1000):
+            # Kubernetes, too, raises a limit to the smallest quota that the kernel accepts.
+            millis = max(millis, CPU_LIMIT_MILLIS_MIN) if side == "limits" else millis
+            target.text(f"resources.{side}.cpu", quantity.format_cpu(millis), amounts.place("cpu"))
+        for key, native in (("memory", "memory"), ("ephemeral-storage", "storage")):
+            put_bytes(target, f"resources.{side}.{native}", amount(amounts, key), amounts.place(key))
+        for key in amounts.names():
+            count = amount(amounts, key)
+            if count and key in _GPUS and count <= _GPUS_MAX:
+                gpus[key] = count, amounts.place(key)
+            elif count:
+                remedy = f"use cpu, memory, ephemeral-storage, or up to {_GPUS_MAX} of {' or '.join(_GPUS)}"
+                amounts.refuse(key, "not supported: nodes do not offer this resource", remedy)
+    devices: list[Node] = []
+    for kind, (count, at) in gpus.items():
+        message = "GPUs are not reserved, so replicas on one node share them"
+        source.translation.warn(at, source.path, message, "use podAntiAffinity to keep them apart")
+        devices += [cdi_device(f"{kind}={index}", at) for index in range(count)]
+    target.list("devices", devices, source.at)
+    source.close()
+
+
+def cdi_device(name: str, at: tuple[int, int]) -> Node:
+    written = Writer(at)
+    written.text("cdi", name, at)
+    return written.node
+
+
+def _mount(source: Reader) -> Writer:
+    written = Writer(source.at)
+    for key in ("name", "subPath", "subPathExpr"):
+        put_word(written, key, source, key)
+    written.text("mountPath", _absolute(source.word("mountPath")), source.place("mountPath"))
+    put_switch(written, "readOnly", source, "readOnly")
+    propagation = source.word("mountPropagation")
+    if propagation == "HostToContainer":
+        source.warn("mountPropagation", "ignored: what the node mounts there later stays invisible to the container")
+    elif propagation not in ("", "None"):
+        source.refuse("mountPropagation", "not supported: a container's mounts never reach the node")
+    source.close()
+    return written
+
+
+def _probe(source: Reader) -> Writer:
+    written = action(source)
+    if tcp := source.inner("tcpSocket"):
+        written.put("tcp", _destination(tcp).node, tcp.at)
+        tcp.close()
+    if grpc := source.inner("grpc"):
+        written.put("grpc.port", grpc.take("port"), grpc.place("port"))
+        put_word(written, "grpc.service", grpc, "service")
+        grpc.close()
+    source.warn_of_zero("periodSeconds", "timeoutSeconds", "successThreshold", "failureThreshold")
+    for key in ("initialDelay", "period", "timeout"):
+        put_seconds(written, key, source, f"{key}Seconds")
+    for key in ("successThreshold", "failureThreshold"):
+        put_number(written, key, source, key)
+    source.close()
+    return written
+
+
+def _destination(source: Reader) -> Writer:
+    written = Writer(source.at)
+    written.move(source, "port")
+    host = source.word("host")
+    if host in _LOOPBACK:
+        source.warn("host", "ignored: the connection goes to the replica's own address")
+    elif host:
+        source.refuse("host", "not supported: probes and hooks always connect to the replica", "use an exec command")
+    return written
+
+
+def hook(source: Reader) -> Writer | None:
+    """A postStart or preStop handler; None if it does nothing."""
+    written = action(source)
+    if pause := source.inner("sleep"):
+        put_seconds(written, "sleep", pause, "seconds")
+        pause.close()
+    source.close()
+    return written if written.node.items else None
+
+
+def action(source: Reader) -> Writer:
+    """What probes and hooks may both do: `exec` and `httpGet`."""
+    written = Writer(source.at)
+    if program := source.inner("exec"):
+        command = Writer(program.at)
+        command.move(program, "command")
+        written.put("exec", command.node, program.at)
+        program.close()
+    if http := source.inner("httpGet"):
+        written.put("http", _destination(http).node, http.at)
+        path = http.word("path").replace(" ", "%20")
+        written.text("http.path", path if not path or path.startswith("/") else f"/{path}", http.place("path"))
+        put_word(written, "http.scheme", http, "scheme")
+        values: dict[str, list[str]] = {}
+        for header in http.items("httpHeaders"):
+            values.setdefault(header.word("name"), []).append(header.word("value"))
+            header.close()
+        at = http.place("httpHeaders")
+        put_texts(written, "http.headers", {name: Scalar(*at, "str", ", ".join(values[name])) for name in values}, at)
+        http.close()
+    return written
+
+
+def rights(source: Reader, target: Writer) -> None:
+    """A securityContext, of a container or of a pod."""
+    written = Writer(source.at)
+    for key in ("runAsNonRoot", "readOnlyRootFilesystem", "privileged"):
+        put_switch(written, key, source, key)
+    for key in ("runAsUser", "runAsGroup"):
+        written.number(key, integer(source, key), source.place(key))
+    if capabilities := source.inner("capabilities"):
+        written.put("capabilities", Writer(capabilities.at).node, capabilities.at)
+        for key in ("add", "drop"):
+            written.list(f"capabilities.{key}", map(_capability, words(capabilities, key)), capabilities.place(key))
+        capabilities.close()
+    if label := source.inner("seLinuxOptions"):
+        written.put("seLinuxOptions", _fields(label, "user", "role", "type", "level"), label.at)
+    sysctls = [_fields(each, "name", "value") for each in source.items("sysctls")]
+    written.list("sysctls", sysctls, source.place("sysctls"))
+    for key in ("seccompProfile", "appArmorProfile"):
+        if profile := source.inner(key):
+            put_word(written, f"{key}.type", profile, "type")
+            put_word(written, f"{key}.path", profile, "localhostProfile")
+            profile.close()
+    if source.table is None or "fsGroup" in source.table.fields:
+        written.number("fsGroup", integer(source, "fsGroup"), source.place("fsGroup"))
+        written.list("supplementalGroups", words(source, "supplementalGroups"), source.place("supplementalGroups"))
+    if written.node.items:
+        target.put("securityContext", written.node, source.at)
+    source.close()
+
+
+def _capability(name: Node) -> Node:
+    """Container runtimes accept any case, with or without CAP_."""
+    assert isinstance(name, Scalar)
+    return Scalar(name.line, name.column, "str", name.text.upper().removeprefix("CAP_"))
+
+
+def _fields(source: Reader, *keys: str) -> Node:
+    written = Writer(source.at)
+    for key in keys:
+        put_word(written, key, source, key)
+    source.close()
+    return written.node

@@ -1,0 +1,103 @@
+"""Converts the Kubernetes kinds that hold data: ConfigMap, Secret, PersistentVolumeClaim and ServiceAccount."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Mapping
+from typing import Final
+
+from cloudless.manifest.foreign.kubernetes.objects import ConfigMaps
+from cloudless.manifest.foreign.kubernetes.pod_volumes import claim_size
+from cloudless.manifest.foreign.kubernetes_values import put_bytes, put_switch, put_texts, text_below, text_map
+from cloudless.manifest.foreign.reading import Reader, Writer
+from cloudless.manifest.loader import Mapping as MappingNode
+from cloudless.manifest.loader import Node, Scalar
+
+_REGISTRY: Final = "kubernetes.io/dockerconfigjson"
+_SECRET_TYPES: Final = ("", "Opaque", _REGISTRY, "kubernetes.io/tls", "kubernetes.io/ssh-auth")
+_BASIC_AUTH: Final = "kubernetes.io/basic-auth"
+_OLD_REGISTRY: Final = "kubernetes.io/dockercfg"
+_TOKEN: Final = "kubernetes.io/service-account-token"  # noqa: S105 (a type)
+
+
+def config_map(source: Reader, target: Writer, _configs: ConfigMaps, _namespace: str) -> bool:
+    target.text("kind", "ConfigMap", source.at)
+    target.put("spec", Writer(source.at).node, source.place("data"))
+    put_texts(target, "spec.data", text_map(source, "data"), source.place("data"))
+    wrapped = text_map(source, "binaryData")
+    binary = {key: Scalar(each.line, each.column, "str", "".join(each.text.split())) for key, each in wrapped.items()}
+    put_texts(target, "spec.binaryData", binary, source.place("binaryData"))
+    put_switch(target, "spec.immutable", source, "immutable")
+    return True
+
+
+def secret(source: Reader, target: Writer, _configs: ConfigMaps, _namespace: str) -> bool:
+    """The values are left to the native decoder, whose messages never quote them."""
+    target.text("kind", "Secret", source.at)
+    at, kind = source.place("type"), source.word("type")
+    values = {key: _with_empty_texts(source.take(key), source.place(key)) for key in ("data", "stringData")}
+    if kind == _OLD_REGISTRY and (wrapped := _docker_config(values)):
+        source.warn("type", f"it is stored as {_REGISTRY}, under the key .dockerconfigjson")
+        kind, values = _REGISTRY, {}
+        put_texts(target, "stringData", {".dockerconfigjson": Scalar(*at, "str", wrapped)}, at)
+    elif kind == _TOKEN:
+        source.warn("type", "there is no Kubernetes API, so no token is added and the secret is stored as Opaque")
+        kind = ""
+    elif kind not in _SECRET_TYPES and not (kind == _BASIC_AUTH and _has(values, "password")):
+        source.warn("type", "the secret is stored as Opaque, so its keys are not checked")
+        kind = ""
+    target.text("type", kind, at)
+    put_switch(target, "immutable", source, "immutable")
+    for key, node in values.items():
+        target.put(key, node, source.place(key))
+    return True
+
+
+def _with_empty_texts(node: Node | None, at: tuple[int, int]) -> Node:
+    if not isinstance(node, MappingNode):
+        return node or MappingNode(*at)
+    items = {
+        key: Scalar(value.line, value.column, "str", "")
+        if isinstance(value, Scalar) and value.kind == "null"
+        else value
+        for key, value in node.items.items()
+    }
+    return MappingNode(node.line, node.column, items, node.keys)
+
+
+def _has(values: Mapping[str, Node], key: str) -> bool:
+    return any(isinstance(node, MappingNode) and key in node.items for node in values.values())
+
+
+def _docker_config(values: Mapping[str, Node]) -> str:
+    """A .dockercfg is the `auths` of a config.json. Empty if it cannot be read."""
+    try:
+        text = text_below(values["stringData"], ".dockercfg")
+        text = text or base64.b64decode(text_below(values["data"], ".dockercfg")).decode()
+    except ValueError:
+        return ""
+    return f'{{"auths": {text}}}' if text else ""
+
+
+def claim(source: Reader, target: Writer, _configs: ConfigMaps, _namespace: str) -> bool:
+    target.text("kind", "Volume", source.at)
+    spec = source.inner("spec")
+    target.put("spec", Writer(spec.at).node, spec.at)
+    put_bytes(target, "spec.size", claim_size(spec), spec.place("resources"))
+    return True
+
+
+def persistent_volume(source: Reader, _target: Writer, _configs: ConfigMaps, _namespace: str) -> bool:
+    source.warn("kind", "nothing is created for a PersistentVolume, because each claim gets a volume of its own")
+    source.inner("spec").close()
+    return False
+
+
+def service_account(source: Reader, _target: Writer, _configs: ConfigMaps, _namespace: str) -> bool:
+    """The Pods that name it take its pull secrets."""
+    for each in source.items("imagePullSecrets"):
+        each.word("name")
+        each.close()
+    message = "there is no Kubernetes API, so a ServiceAccount has no token; only its imagePullSecrets apply"
+    source.warn("kind", f"{message}, to the Pods in these files")
+    return False

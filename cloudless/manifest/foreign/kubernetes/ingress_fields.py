@@ -1,0 +1,33 @@
+"""What becomes of the fields of a Kubernetes Ingress."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.manifest.foreign.field_table import honoured, refused
+from cloudless.manifest.foreign.kubernetes.pod_fields import table
+
+_SERVICE: Final = table(
+    "IngressServiceBackend", "name", port=honoured(of=table("ServiceBackendPort", "name", "number"))
+)
+_BACKEND: Final = honoured(
+    of=table(
+        "IngressBackend",
+        service=honoured(of=_SERVICE),
+        resource=refused("routes lead only to services", "name a service"),
+    )
+)
+_PATH: Final = table(
+    "HTTPIngressPath",
+    "path",
+    pathType=honoured("ImplementationSpecific matches a prefix of the text"),
+    backend=_BACKEND,
+)
+_RULE: Final = table("IngressRule", "host", http=honoured(of=table("HTTPIngressRuleValue", paths=honoured(of=_PATH))))
+INGRESS_SPEC: Final = table(
+    "IngressSpec",
+    ingressClassName=honoured("every class is served; one with a name such as internal or private is refused"),
+    defaultBackend=_BACKEND,
+    rules=honoured(of=_RULE),
+    tls=honoured(of=table("IngressTLS", "hosts", secretName=honoured("not used with cert-manager's annotations"))),
+)

@@ -1,0 +1,106 @@
+"""Converts the environment of a Kubernetes container: env, envFrom and the downward API."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from cloudless.core.translated.config_digest import VARIABLE
+from cloudless.manifest.foreign.kubernetes.objects import ConfigMaps
+from cloudless.manifest.foreign.kubernetes_values import items_below, put_switch, put_word, text_below
+from cloudless.manifest.foreign.reading import Reader, Writer
+from cloudless.manifest.loader import Node
+
+_VALUES_PER_VARIABLE: Final = 5  # as a manifest has it: a mapping, two keys and two values
+_SERVICE_LINK: Final = re.compile(r"\$\(([A-Z0-9_]{1,63}_SERVICE_(?:HOST|PORT))\)")
+
+
+def environment(source: Reader, target: Writer, configs: ConfigMaps, namespace: str, known: Mapping[str, str]) -> None:
+    """The node substitutes $(NAME). `known` has the downward API fields that are constant for this Pod."""
+    from_config: dict[str, str] = {}
+    sources = [_source(each, from_config, configs, namespace).node for each in source.items("envFrom")]
+    target.list("envFrom", sources, source.place("envFrom"))
+    rows = [_variable(each, from_config, configs, namespace, known).node for each in source.items("env")]
+    target.list("env", rows, source.place("env"))
+    container = text_below(source.node, "name")
+    configs.consumed.update({(VARIABLE, container, name): value for name, value in from_config.items()})
+    if not sources:
+        _warn_of_service_links(source, rows)
+
+
+def _source(source: Reader, from_config: dict[str, str], configs: ConfigMaps, namespace: str) -> Writer:
+    written, prefix = Writer(source.at), source.word("prefix")
+    written.text("prefix", prefix, source.place("prefix"))
+    for key in ("configMapRef", "secretRef"):
+        if reference := source.inner(key):
+            for name, value in configs.of(reference, namespace).items() if key == "configMapRef" else ():
+                source.translation.count(source.at, prefix, name, value.text, values=_VALUES_PER_VARIABLE)
+                from_config[prefix + name] = value.text
+            written.put(key, _reference(reference, "name").node, reference.at)
+    source.close()
+    return written
+
+
+def _variable(
+    source: Reader, from_config: dict[str, str], configs: ConfigMaps, namespace: str, known: Mapping[str, str]
+) -> Writer:
+    written, name = Writer(source.at), source.word("name")
+    written.text("name", name, source.place("name"))
+    written.move(source, "value")
+    origin = source.inner("valueFrom")
+    if reference := origin.inner("configMapKeyRef"):
+        if (value := configs.value(reference, reference, namespace)) is not None:
+            source.translation.count(source.at, value.text)
+            from_config[name] = value.text
+        written.put("valueFrom.configMapKeyRef", _reference(reference, "name", "key").node, reference.at)
+    else:
+        from_config.pop(name, None)
+    if reference := origin.inner("secretKeyRef"):
+        written.put("valueFrom.secretKeyRef", _reference(reference, "name", "key").node, reference.at)
+    if (path := text_below(origin.node, "fieldRef", "fieldPath")) in known:
+        downward(origin, Writer(origin.at), "")
+        written.text("value", known[path], origin.at)
+    else:
+        downward(origin, written, "valueFrom.")
+    origin.close()
+    source.close()
+    return written
+
+
+def _reference(source: Reader, *keys: str) -> Writer:
+    written = Writer(source.at)
+    for key in keys:
+        put_word(written, key, source, key)
+    put_switch(written, "optional", source, "optional")
+    source.close()
+    return written
+
+
+def downward(source: Reader, target: Writer, prefix: str) -> None:
+    """The fieldRef or resourceFieldRef of a variable or a file."""
+    if reference := source.inner("fieldRef"):
+        target.put(f"{prefix}fieldRef", Writer(reference.at).node, reference.at)
+        put_word(target, f"{prefix}fieldRef.fieldPath", reference, "fieldPath")
+        reference.passes("apiVersion", "v1")
+        reference.close()
+    if reference := source.inner("resourceFieldRef"):
+        written = Writer(reference.at)
+        resource = reference.word("resource").replace("ephemeral-storage", "storage")
+        written.text("resource", resource, reference.place("resource"))
+        put_word(written, "containerName", reference, "containerName")
+        if (divisor := reference.word("divisor")) != "0":  # kubectl writes "0" for none
+            written.text("divisor", divisor, reference.place("divisor"))
+        target.put(f"{prefix}resourceFieldRef", written.node, reference.at)
+        reference.close()
+
+
+def _warn_of_service_links(source: Reader, variables: Sequence[Node]) -> None:
+    defined = {text_below(each, "name") for each in variables}
+    texts = {"env": [text_below(each, "value") for each in variables]}
+    texts |= {key: [text_below(each) for each in items_below(source.node, key)] for key in ("command", "args")}
+    for key, values in texts.items():
+        missing = sorted({name for value in values for name in _SERVICE_LINK.findall(value)} - defined)
+        if missing:
+            message = f"$({missing[0]}) stays as it is, because services do not set variables"
+            source.translation.warn(source.place(key), source.below(key), message, "use the service's DNS name")

@@ -1,0 +1,195 @@
+"""Converts the volumes of a Kubernetes Pod, and the claims that they refer to."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.core.translated.config_digest import FILE
+from cloudless.manifest.foreign.kubernetes.objects import ConfigMaps
+from cloudless.manifest.foreign.kubernetes.pod_environment import downward
+from cloudless.manifest.foreign.kubernetes_values import (
+    amount,
+    integer,
+    items_below,
+    native_name,
+    put_bytes,
+    put_switch,
+    put_word,
+    switch,
+    text_below,
+    words,
+)
+from cloudless.manifest.foreign.reading import Reader, Writer
+from cloudless.manifest.loader import Mapping as MappingNode
+from cloudless.manifest.loader import Node
+
+FILE_MODE: Final = 0o644
+_CLAIM_BYTES_MIN: Final = 16 * 2**20
+_ROOT_CA: Final = "kube-root-ca.crt"  # Kubernetes puts this ConfigMap into every namespace
+
+
+def volumes(source: Reader, containers: list[Node], configs: ConfigMaps, namespace: str) -> list[Node]:
+    """The Pod's volumes. Makes the mounts of read-only claims in the converted `containers` read-only."""
+    read_only: set[str] = set()
+    rows: list[Node] = [_volume(each, configs, namespace, read_only).node for each in source.items("volumes")]
+    for container in containers:
+        for mount in items_below(container, "volumeMounts"):
+            if isinstance(mount, MappingNode) and text_below(mount, "name") in read_only:
+                flag = Writer(source.at)
+                flag.switch("readOnly", on=True, at=source.at)
+                mount.items |= flag.node.items
+                mount.keys |= flag.node.keys
+    return rows
+
+
+def _volume(source: Reader, configs: ConfigMaps, namespace: str, read_only: set[str]) -> Writer:
+    written, name = Writer(source.at), source.word("name")
+    written.text("name", name, source.place("name"))
+    if config := source.inner("configMap"):
+        written.put("configMap", _with_mode(config, _config_files(config, name, configs, namespace)), config.at)
+    if secret := source.inner("secret"):
+        written.put("secret", _with_mode(secret, _files(secret, "secretName")), secret.at)
+    if facts := source.inner("downwardAPI"):
+        files = Writer(facts.at)
+        files.list("downward", _downward_files(facts), facts.place("items"))
+        written.put("projected", _with_mode(facts, files), facts.at)
+    if projected := source.inner("projected"):
+        written.put("projected", _with_mode(projected, _projected(projected, name, configs, namespace)), projected.at)
+    if claim := source.inner("persistentVolumeClaim"):
+        written.put("persistent", Writer(claim.at).node, claim.at)
+        written.text("persistent.name", native_name(claim.word("claimName")), claim.place("claimName"))
+        if switch(claim, "readOnly"):
+            read_only.add(name)
+        claim.close()
+    if host := source.inner("hostPath"):
+        written.put("hostPath", Writer(host.at).node, host.at)
+        written.text("hostPath.path", _without_last_slash(host.word("path")), host.place("path"))
+        put_word(written, "hostPath.type", host, "type")
+        host.close()
+    if generic := source.inner("ephemeral"):
+        template = generic.inner("volumeClaimTemplate")
+        written.text("ephemeral.mode", "0777", generic.at)
+        put_bytes(written, "ephemeral.sizeLimit", claim_size(template.inner("spec")), template.at)
+        template.close()
+        generic.close()
+    # A volume without a source is an emptyDir. One whose source is refused gets no second message this way.
+    directory = source.inner("emptyDir")
+    if directory or written.node.items.keys() <= {"name"}:
+        written.put("ephemeral", _empty_dir(directory).node, directory.at)
+    source.close()
+    return written
+
+
+def _without_last_slash(path: str) -> str:
+    return path.rstrip("/") or path[:1]
+
+
+def _empty_dir(source: Reader) -> Writer:
+    written, medium = Writer(source.at), source.word("medium")
+    if medium == "Memory":
+        written.switch("memory", on=True, at=source.place("medium"))
+    elif medium:
+        source.refuse("medium", f"not supported: nodes do not offer the medium {medium[:40]}", "use Memory, or none")
+    put_bytes(written, "sizeLimit", amount(source, "sizeLimit"), source.place("sizeLimit"))
+    _put_mode(written, source, "mode", 0o1777 if medium == "Memory" else 0o777)
+    source.close()
+    return written
+
+
+def _put_mode(target: Writer, source: Reader, key: str, default: int | None = None) -> None:
+    mode = integer(source, key)
+    if mode == 0:
+        source.refuse(key, "not supported: the mode 0 cannot be set", "use 0400")
+    elif mode is not None and not 0 < mode <= (0o1777 if default and default > FILE_MODE else 0o777):
+        source.refuse(key, f"{mode} is not a file mode", "write it in octal with a leading zero, such as 0644")
+    elif mode or default:
+        target.text(key, f"0{mode or default:o}", source.place(key))
+
+
+def _with_mode(source: Reader, written: Writer) -> Node:
+    _put_mode(written, source, "defaultMode", FILE_MODE)
+    source.close()
+    return written.node
+
+
+def _files(source: Reader, name_key: str) -> Writer:
+    """A ConfigMap or Secret as files. Leaves `source` open."""
+    written = Writer(source.at)
+    put_word(written, "name", source, name_key)
+    put_switch(written, "optional", source, "optional")
+    rows: list[Node] = []
+    for item in source.items("items"):
+        row = Writer(item.at)
+        key = item.word("key")
+        row.text("key", key, item.place("key"))
+        row.text("path", item.word("path") or key, item.place("path"))
+        _put_mode(row, item, "mode")
+        item.close()
+        rows.append(row.node)
+    written.list("items", rows, source.place("items"))
+    return written
+
+
+def _config_files(source: Reader, volume: str, configs: ConfigMaps, namespace: str) -> Writer:
+    items = items_below(source.node, "items")
+    files = {} if items else dict(configs.of(source, namespace))
+    for index, item in enumerate(items):
+        if isinstance(item, MappingNode) and (
+            value := configs.value(source, source.item("items", index, item), namespace)
+        ):
+            files[text_below(item, "path") or text_below(item, "key")] = value
+    for path, value in files.items():
+        source.translation.count(source.at, path, value.text, values=2)
+        configs.consumed[FILE, volume, path] = value.text
+    written = _files(source, "name")
+    if text_below(source.node, "name") == _ROOT_CA and (namespace, _ROOT_CA) not in configs.data:
+        source.warn("name", "there is no Kubernetes API, so the volume lacks its CA certificate")
+        written.switch("optional", on=True, at=source.at)
+    return written
+
+
+def _downward_files(source: Reader) -> list[Node]:
+    rows: list[Node] = []
+    for item in source.items("items"):
+        row = Writer(item.at)
+        put_word(row, "path", item, "path")
+        downward(item, row, "")
+        _put_mode(row, item, "mode")
+        item.close()
+        rows.append(row.node)
+    return rows
+
+
+def _projected(source: Reader, volume: str, configs: ConfigMaps, namespace: str) -> Writer:
+    rows: dict[str, list[Node]] = {"configMaps": [], "secrets": [], "downward": []}
+    for each in source.items("sources"):
+        if config := each.inner("configMap"):
+            rows["configMaps"].append(_config_files(config, volume, configs, namespace).node)
+        if secret := each.inner("secret"):
+            rows["secrets"].append(_files(secret, "name").node)
+        facts = each.inner("downwardAPI")
+        rows["downward"] += _downward_files(facts)
+        for reader in (config, secret, facts, each):
+            reader.close()
+    written = Writer(source.at)
+    for key, nodes in rows.items():
+        written.list(key, nodes, source.place("sources"))
+    return written
+
+
+def claim_size(spec: Reader) -> int:
+    """The size that the spec of a PersistentVolumeClaim asks for, in bytes; 0 if it states none. Closes `spec`."""
+    modes = {text_below(mode) for mode in words(spec, "accessModes")}
+    if unknown := sorted(modes - {"ReadWriteOnce", "ReadWriteOncePod", "ReadWriteMany", "ReadOnlyMany"}):
+        spec.refuse("accessModes", f"{unknown[0][:40]!r} is not an access mode", "use ReadWriteOnce")
+    elif modes & {"ReadWriteMany", "ReadOnlyMany"}:
+        spec.warn("accessModes", "the volume is on one node, so all replicas that mount it run on that node")
+    elif "ReadWriteOncePod" in modes:
+        spec.warn("accessModes", "several replicas on the volume's node can mount it", "run only one")
+    resources = spec.inner("resources")
+    requests = resources.inner("requests")
+    size_bytes = amount(requests, "storage")
+    requests.hints(dict.fromkeys(requests.names(), "a claim requests only storage"))
+    for reader in (requests, resources, spec):
+        reader.close()
+    return max(size_bytes, _CLAIM_BYTES_MIN) if size_bytes else 0

@@ -1,0 +1,188 @@
+"""Converts the Kubernetes kinds that govern workloads: NetworkPolicy, PodDisruptionBudget and autoscalers."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.core.syntax import quantity
+from cloudless.core.syntax.label_matching import selects
+from cloudless.manifest.foreign.kubernetes.objects import NAMESPACE_NAME_LABEL, ConfigMaps
+from cloudless.manifest.foreign.kubernetes.services import ALLOW_FROM
+from cloudless.manifest.foreign.kubernetes_values import (
+    amount,
+    as_selector,
+    integer,
+    label_selector,
+    native_name,
+    put_bytes,
+    put_number,
+    put_seconds,
+    put_word,
+    text_below,
+    words,
+)
+from cloudless.manifest.foreign.reading import Reader, Writer, texts
+from cloudless.manifest.loader import Node
+
+_SCALABLE: Final = ("Deployment", "StatefulSet", "ReplicaSet", "ReplicationController")
+
+
+def network_policy(source: Reader, target: Writer, configs: ConfigMaps, _namespace: str) -> bool:
+    target.text("kind", "NetworkPolicy", source.at)
+    spec = source.inner("spec")
+    target.put("spec.selector", label_selector(spec.inner("podSelector")).node, spec.place("podSelector"))
+    stated = {text_below(each) for each in words(spec, "policyTypes")}
+    if unknown := sorted(stated - {"Ingress", "Egress"}):
+        spec.refuse("policyTypes", f"{unknown[0][:40]!r} is not a policy type", "use Ingress, Egress or both")
+    for key, peers in (("ingress", "from"), ("egress", "to")):
+        rules = [_rule(rule, peers, configs) for rule in spec.items(key)]
+        if key.capitalize() in stated if stated else key == "ingress" or rules:
+            target.put(f"spec.{key}", Writer(spec.at).node, spec.place(key))
+            target.list(f"spec.{key}.allow", rules, spec.place(key))
+    spec.close()
+    return True
+
+
+def _rule(source: Reader, peers: str, configs: ConfigMaps) -> Node:
+    written = Writer(source.at)
+    rows = [_peer(each, configs, incoming=peers == "from") for each in source.items(peers)]
+    written.list("peers", rows, source.place(peers))
+    ports: list[Node] = []
+    for port in source.items("ports"):
+        row = Writer(port.at)
+        row.move(port, "port")
+        put_word(row, "protocol", port, "protocol")
+        put_number(row, "endPort", port, "endPort")
+        port.close()
+        ports.append(row.node)
+    written.list("ports", ports, source.place("ports"))
+    source.close()
+    return written.node
+
+
+def _peer(source: Reader, configs: ConfigMaps, *, incoming: bool) -> Node:
+    written = Writer(source.at)
+    if pods := source.inner("podSelector"):
+        written.put("replicas", label_selector(pods).node, pods.at)
+    if namespaces := source.inner("namespaceSelector"):
+        written.put("namespaces", _namespaces(namespaces, configs), namespaces.at)
+        if incoming:
+            message = "other namespaces stay isolated unless the Service allows them too"
+            source.warn("namespaceSelector", message, f"give it the annotation {ALLOW_FROM}: NAMESPACE")
+    if block := source.inner("ipBlock"):
+        written.move(block, "cidr", exceptCidrs="except")
+        block.close()
+    if not written.node.items:
+        message, remedy = "a peer is empty", "give it a podSelector, a namespaceSelector or an ipBlock"
+        source.translation.report(source.at, source.path, message, remedy)
+    source.close()
+    return written.node
+
+
+def _namespaces(source: Reader, configs: ConfigMaps) -> Node:
+    """The fabric stores no labels of namespaces, so a selector of such labels becomes a list of names."""
+    written = label_selector(source)
+    selector = as_selector(written.node)
+    keys = {*selector.match_labels, *(each.key for each in selector.match_expressions)}
+    if keys <= {NAMESPACE_NAME_LABEL}:
+        return written.node
+    source.translation.count(source.at, values=len(configs.namespace_labels) * (source.node.size if source.node else 1))
+    names = [name for name, labels in configs.namespace_labels.items() if selects(selector, labels)]
+    matched = ", ".join(names)[:200] or "none"
+    message = f"labels of namespaces are known only from the Namespaces in these files, of which it matches {matched}"
+    source.translation.warn(source.at, source.path, message, f"select by the label {NAMESPACE_NAME_LABEL}")
+    row, by_name = Writer(source.at), Writer(source.at)
+    row.text("key", NAMESPACE_NAME_LABEL, source.at)
+    row.text("operator", "In" if names else "DoesNotExist", source.at)
+    row.list("values", texts(names, source.at), source.at)
+    by_name.list("matchExpressions", [row.node], source.at)
+    return by_name.node
+
+
+def disruption_budget(source: Reader, target: Writer, _configs: ConfigMaps, _namespace: str) -> bool:
+    target.text("kind", "DisruptionBudget", source.at)
+    spec = source.inner("spec")
+    selector = spec.inner("selector")
+    target.put("spec.selector", label_selector(selector).node, selector.at)
+    bounds = {key: spec.word(key) for key in ("minAvailable", "maxUnavailable")}
+    for key, bound in bounds.items():
+        target.text(f"spec.{key}", bound, spec.place(key))
+    if not any(bounds.values()):
+        target.text("spec.minAvailable", "0", spec.at)
+    if not selector:
+        spec.warn("selector", "without a selector the budget covers no Pods, so it is not created")
+    spec.close()
+    return bool(selector)
+
+
+def autoscaler(source: Reader, target: Writer, _configs: ConfigMaps, _namespace: str) -> bool:
+    """Versions v1 and v2, which have no conflicting fields."""
+    target.text("kind", "Autoscaler", source.at)
+    spec = source.inner("spec")
+    target.put("spec", Writer(spec.at).node, spec.at)
+    scaled = spec.inner("scaleTargetRef")
+    target.text("spec.workload", native_name(scaled.word("name")), scaled.place("name"))
+    if (kind := scaled.word("kind")) not in _SCALABLE and scaled:
+        scaled.refuse(
+            "kind", f"the kind {kind[:60] or '(none)'} cannot be scaled", f"use one of {', '.join(_SCALABLE)}"
+        )
+    scaled.close()
+    if spec.peek("minReplicas") == "0":
+        spec.refuse("minReplicas", "without replicas there is no CPU or memory use to scale up on", "use 1 or more")
+    for key in ("minReplicas", "maxReplicas"):
+        put_number(target, f"spec.{key}", spec, key)
+    metrics = [row for each in spec.items("metrics") if (row := _metric(each)) is not None]
+    if "targetCPUUtilizationPercentage" in spec:
+        cpu = Writer(spec.place("targetCPUUtilizationPercentage"))
+        cpu.text("resource", "cpu", spec.at)
+        put_number(cpu, "utilization", spec, "targetCPUUtilizationPercentage")
+        metrics.append(cpu.node)
+    target.list("spec.metrics", metrics, spec.place("metrics"))
+    behavior = spec.inner("behavior")
+    for key in ("scaleUp", "scaleDown"):
+        if rules := behavior.inner(key):
+            target.put(f"spec.{key}", _scaling_rules(rules), rules.at)
+    behavior.close()
+    spec.close()
+    return True
+
+
+def _metric(source: Reader) -> Node | None:
+    written = Writer(source.at)
+    kind = source.word("type")
+    measured = source.inner("containerResource" if kind == "ContainerResource" else "resource")
+    if not measured and not source.names():
+        source.refuse("type", "the metric has no source", "add resource: with a name and a target")
+    resource = measured.word("name")
+    written.text("resource", resource, measured.place("name"))
+    put_word(written, "container", measured, "container")
+    goal = measured.inner("target")
+    goal.word("type")  # the field beside it says the same
+    put_number(written, "utilization", goal, "averageUtilization")
+    at = goal.place("averageValue")
+    if resource != "cpu":
+        put_bytes(written, "average", amount(goal, "averageValue"), at)
+    elif millis := amount(goal, "averageValue", per_unit=1000):
+        written.text("average", quantity.format_cpu(millis), at)
+    for reader in (goal, measured, source):
+        reader.close()
+    return written.node if measured else None
+
+
+def _scaling_rules(source: Reader) -> Node:
+    written = Writer(source.at)
+    at = source.place("stabilizationWindowSeconds")
+    written.number("stabilizationSeconds", integer(source, "stabilizationWindowSeconds"), at)
+    put_word(written, "select", source, "selectPolicy")
+    rows: list[Node] = []
+    for policy in source.items("policies"):
+        row, kind = Writer(policy.at), policy.word("type")
+        if kind not in ("Pods", "Percent"):
+            policy.refuse("type", f"{kind[:40]!r} is not a type of policy", "use Pods or Percent")
+        put_number(row, "percent" if kind == "Percent" else "replicas", policy, "value")
+        put_seconds(row, "period", policy, "periodSeconds")
+        policy.close()
+        rows.append(row.node)
+    written.list("policies", rows, source.place("policies"))
+    source.close()
+    return written.node

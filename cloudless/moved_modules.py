@@ -1,0 +1,161 @@
+"""Keeps the import paths of released modules working after a move: an old name gives the same module object."""
+
+from __future__ import annotations
+
+import sys
+
+TYPE_CHECKING = False  # every program imports this module first, and `typing` takes milliseconds to load
+if TYPE_CHECKING:
+    from importlib.machinery import ModuleSpec
+    from types import ModuleType
+
+# Old and new names below `cloudless`. The entry of a package covers those of its modules that have none.
+MOVED: dict[str, str] = {
+    "backup": "backups.file_format",
+    "clock": "aio.clock",
+    "core.annotation_rules": "core.rules.annotation",
+    "core.audit": "core.access.audit",
+    "core.authority": "core.access.authority",
+    "core.bucket_access": "core.storage.bucket_access",
+    "core.certificate": "core.access.certificate",
+    "core.chunk_digest": "core.storage.chunk_digest",
+    "core.chunk_placement": "core.storage.chunk_placement",
+    "core.compose_upgrade": "core.translated.compose_upgrade",
+    "core.config_digest": "core.translated.config_digest",
+    "core.container_rules": "core.rules.container",
+    "core.cron": "core.syntax.cron",
+    "core.defaults": "core.rules.defaults",
+    "core.dependency_rules": "core.rules.dependency",
+    "core.egress_rules": "core.rules.egress",
+    "core.env_rules": "core.rules.env",
+    "core.expressions": "workflow.expressions",
+    "core.file_rules": "core.rules.file",
+    "core.host_access_rules": "core.rules.host_access",
+    "core.host_name_rules": "core.rules.host_name",
+    "core.host_names": "core.syntax.host_names",
+    "core.hours": "core.syntax.hours",
+    "core.image_rules": "core.rules.image",
+    "core.job_rules": "core.rules.job",
+    "core.kubernetes_upgrade": "core.translated.kubernetes_upgrade",
+    "core.label_matching": "core.syntax.label_matching",
+    "core.labels": "core.syntax.labels",
+    "core.lease_rules": "core.rules.lease",
+    "core.lifecycle_rules": "core.rules.lifecycle",
+    "core.master_key": "core.access.master_key",
+    "core.placement_rules": "core.rules.placement",
+    "core.policy_rules": "core.rules.policy",
+    "core.quantity": "core.syntax.quantity",
+    "core.registry_credentials": "core.syntax.registry_credentials",
+    "core.rollout_rules": "core.rules.rollout",
+    "core.secret_rules": "core.rules.secret",
+    "core.security_rules": "core.rules.security",
+    "core.selectors": "core.syntax.selectors",
+    "core.service_rules": "core.rules.service",
+    "core.signal_names": "core.syntax.signal_names",
+    "core.signatures": "core.access.signatures",
+    "core.stateful_rules": "core.rules.stateful",
+    "core.step_jobs": "workflow.step_jobs",
+    "core.storage_node": "core.storage.storage_node",
+    "core.termination_rules": "core.rules.termination",
+    "core.validation": "core.rules.validation",
+    "core.volume_rules": "core.rules.volume",
+    "core.volume_tasks": "core.storage.volume_tasks",
+    "core.workflow": "workflow.engine",
+    "core.workflow.budget": "workflow.engine.values.budget",
+    "core.workflow.context": "workflow.engine.values.context",
+    "core.workflow.json_values": "workflow.engine.values.json_values",
+    "core.workflow.schema_validator": "workflow.engine.values.schema_validator",
+    "core.workflow.schemas": "workflow.engine.values.schemas",
+    "core.workflow.templates": "workflow.engine.values.templates",
+    "datagrams": "aio.datagrams",
+    "deferred_imports": "host.deferred_imports",
+    "disk_room": "host.disk_room",
+    "extras": "host.extras",
+    "file_errors": "host.file_errors",
+    "flow": "aio.flow",
+    "interrupts": "aio.interrupts",
+    "join_line": "identity.join_line",
+    "kinds": "config.kinds",
+    "linux": "host.linux",
+    "manifest.foreign.compose_binds": "manifest.foreign.compose.binds",
+    "manifest.foreign.compose_build": "manifest.foreign.compose.build",
+    "manifest.foreign.compose_configs": "manifest.foreign.compose.configs",
+    "manifest.foreign.compose_container": "manifest.foreign.compose.container",
+    "manifest.foreign.compose_dependencies": "manifest.foreign.compose.dependencies",
+    "manifest.foreign.compose_dotenv": "manifest.foreign.compose.files.dotenv",
+    "manifest.foreign.compose_fields": "manifest.foreign.compose.fields",
+    "manifest.foreign.compose_interpolation": "manifest.foreign.compose.files.interpolation",
+    "manifest.foreign.compose_loading": "manifest.foreign.compose.files.loading",
+    "manifest.foreign.compose_merging": "manifest.foreign.compose.files.merging",
+    "manifest.foreign.compose_mounts": "manifest.foreign.compose.mounts",
+    "manifest.foreign.compose_networks": "manifest.foreign.compose.networks",
+    "manifest.foreign.compose_origins": "manifest.foreign.compose.origins",
+    "manifest.foreign.compose_ports": "manifest.foreign.compose.ports",
+    "manifest.foreign.compose_project": "manifest.foreign.compose.project",
+    "manifest.foreign.compose_routes": "manifest.foreign.compose.routes",
+    "manifest.foreign.compose_security": "manifest.foreign.compose.security",
+    "manifest.foreign.compose_sharing": "manifest.foreign.compose.sharing",
+    "manifest.foreign.compose_uploads": "manifest.foreign.compose.uploads",
+    "manifest.foreign.compose_values": "manifest.foreign.compose.values",
+    "manifest.foreign.compose_variables": "manifest.foreign.compose.files.variables",
+    "manifest.foreign.compose_volumes": "manifest.foreign.compose.volumes",
+    "manifest.foreign.compose_words": "manifest.foreign.compose.words",
+    "manifest.foreign.containers": "manifest.foreign.kubernetes.containers",
+    "manifest.foreign.deploying": "manifest.foreign.compose.deploying",
+    "manifest.foreign.ingress_fields": "manifest.foreign.kubernetes.ingress_fields",
+    "manifest.foreign.kubernetes_data": "manifest.foreign.kubernetes.data",
+    "manifest.foreign.kubernetes_fields": "manifest.foreign.kubernetes.fields",
+    "manifest.foreign.kubernetes_ingress": "manifest.foreign.kubernetes.ingress",
+    "manifest.foreign.kubernetes_objects": "manifest.foreign.kubernetes.objects",
+    "manifest.foreign.kubernetes_policies": "manifest.foreign.kubernetes.policies",
+    "manifest.foreign.kubernetes_quotas": "manifest.foreign.kubernetes.quotas",
+    "manifest.foreign.kubernetes_services": "manifest.foreign.kubernetes.services",
+    "manifest.foreign.pod_environment": "manifest.foreign.kubernetes.pod_environment",
+    "manifest.foreign.pod_fields": "manifest.foreign.kubernetes.pod_fields",
+    "manifest.foreign.pod_placement": "manifest.foreign.kubernetes.pod_placement",
+    "manifest.foreign.pod_volumes": "manifest.foreign.kubernetes.pod_volumes",
+    "manifest.foreign.pods": "manifest.foreign.kubernetes.pods",
+    "manifest.foreign.traefik_middlewares": "manifest.foreign.compose.traefik_middlewares",
+    "manifest.foreign.traefik_routers": "manifest.foreign.compose.traefik_routers",
+    "manifest.foreign.workloads": "manifest.foreign.kubernetes.workloads",
+    "recovery": "backups.recovery",
+    "remote_backup": "backups.remote",
+    "s3_endpoint": "s3.endpoint",
+    "streams": "aio.streams",
+    "waiting": "aio.waiting",
+}
+
+
+def new_name(name: str) -> str | None:
+    root, _, old = name.partition(".")
+    prefix = old if root == __package__ else ""
+    while prefix and prefix not in MOVED:
+        prefix = prefix.rpartition(".")[0]
+    return f"{root}.{MOVED[prefix]}{old[len(prefix) :]}" if prefix else None
+
+
+class _Finder:
+    """The finder and the loader of old names."""
+
+    def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
+        if (new := new_name(name)) is None:
+            return None
+        from importlib import util
+
+        if util.find_spec(new) is None:
+            raise ModuleNotFoundError(f"No module named {name!r}", name=name)
+        return util.spec_from_loader(name, self)  # type: ignore[arg-type]
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        return None
+
+    def exec_module(self, module: ModuleType) -> None:
+        from importlib import import_module
+
+        # The import system returns what it finds here afterwards, not the placeholder that it made.
+        sys.modules[module.__name__] = import_module(str(new_name(module.__name__)))
+
+
+def install() -> None:
+    # First, or the modules of a moved package would be found in its new directory and run a second time.
+    sys.meta_path.insert(0, _Finder())

@@ -1,0 +1,1 @@
+"""The JSON values of a run: their canonical text, templates and schemas."""

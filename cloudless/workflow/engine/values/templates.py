@@ -1,0 +1,128 @@
+"""Templates: JSON whose strings hold `${{ CEL }}`. Keys are never templates, and a value is never read as one.
+
+A string that is one expression keeps the type of its value. Within other text, a value that is no string appears as
+JSON. `$${{` is a literal `${{`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from functools import lru_cache
+from typing import Any, Final
+
+from cloudless.workflow.expressions.cel import functions
+from cloudless.workflow.expressions.cel.interpreter import Interpreter
+from cloudless.workflow.expressions.cel.values import to_json
+from cloudless.workflow.expressions.context import ExpressionError
+from cloudless.workflow.expressions.meter import Meter
+
+OPEN: Final = "${{"
+_LITERAL: Final = "$" + OPEN
+_OPENING: Final = re.compile(r"\$?\$\{\{")
+_MARK: Final = re.compile(r"""[{}]|[rR]?(?:\"\"\"|'''|"|')|//""")
+_ORIGIN: Final = re.compile(r"https?://[^/?#\\]+[/?#]", re.IGNORECASE)
+_CACHED_CHARS_MAX: Final = 4096
+
+
+def has_expression(text: str) -> bool:
+    return any(found[0] == OPEN for found in _OPENING.finditer(text))
+
+
+def escape(text: str) -> str:
+    """The template that gives exactly this text."""
+    return text.replace(OPEN, _LITERAL)
+
+
+def split(text: str) -> tuple[str, ...]:
+    """Literal text and expressions in turn; first and last are literal. Raises ExpressionError."""
+    return _split_cached(text) if len(text) <= _CACHED_CHARS_MAX else _split(text)
+
+
+def _split(text: str) -> tuple[str, ...]:
+    parts: list[str] = []
+    literal: list[str] = []
+    at = 0
+    while found := _OPENING.search(text, at):
+        literal.append(text[at : found.start()])
+        at = found.end()
+        if found[0] == _LITERAL:
+            literal.append(OPEN)
+            continue
+        end = _end(text, at)
+        parts += ["".join(literal), text[at:end].strip()]
+        literal, at = [], end + 2
+    return (*parts, "".join(literal) + text[at:])
+
+
+_split_cached: Final = lru_cache(2048)(_split)
+
+
+def _end(text: str, at: int) -> int:
+    """Where the `}}` is that closes an expression; those of its maps, strings and comments do not."""
+    depth = 0
+    while found := _MARK.search(text, at):
+        mark, at = found[0], found.end()
+        if mark == "{":
+            depth += 1
+        elif mark == "}":
+            if depth <= 0 and text.startswith("}", at):
+                return found.start()
+            depth -= 1
+        elif mark == "//":
+            at = text.find("\n", at) + 1 or len(text)
+        else:
+            at = _string_end(text, at, mark)
+    raise ExpressionError("${{ has no closing }}; write $${{ for the characters themselves")
+
+
+def _string_end(text: str, at: int, opening: str) -> int:
+    quote = opening.lstrip("rR")
+    while at < len(text) and not text.startswith(quote, at):
+        at += 2 if text[at] == "\\" and quote == opening else 1
+    return at + len(quote)
+
+
+def url(text: str) -> str:
+    """The template for a URL: its values are percent-encoded, and cannot choose the server. A URL that is one
+    expression is left as it is. Raises ExpressionError."""
+    parts = split(text)
+    if len(parts) == 1 or _is_one(parts):
+        return text
+    if not _ORIGIN.match(parts[0]):
+        raise ExpressionError(
+            "an expression cannot be a part of the scheme, host or port; put it after the first /,"
+            " or make the whole URL one expression"
+        )
+    return "".join(f"{OPEN} urlEncode({part}\n) }}}}" if at % 2 else escape(part) for at, part in enumerate(parts))
+
+
+def _is_one(parts: tuple[str, ...]) -> bool:
+    return len(parts) == 3 and not parts[0] and not parts[2]
+
+
+def strings(template: Any) -> Iterator[str]:
+    """Those that are not the same as their value."""
+    todo = [template]
+    while todo:
+        each = todo.pop()
+        if isinstance(each, str) and OPEN in each:
+            yield each
+        elif isinstance(each, dict | list | tuple):
+            todo += reversed(each.values() if isinstance(each, dict) else each)
+
+
+def fill(template: Any, interpreter: Interpreter, meter: Meter, depth: int = 0) -> Any:
+    """Raises ExpressionError."""
+    meter.spend(1)
+    if isinstance(template, dict):
+        return {key: fill(each, interpreter, meter, meter.descend(depth)) for key, each in template.items()}
+    if isinstance(template, list):
+        return [fill(each, interpreter, meter, meter.descend(depth)) for each in template]
+    if not isinstance(template, str) or OPEN not in template:
+        return template
+    meter.text(len(template))
+    parts = split(template)
+    if _is_one(parts):
+        return meter.json(interpreter.run(parts[1]), to_json)
+    return "".join(functions.as_text(meter, interpreter.run(p)) if at % 2 else p for at, p in enumerate(parts))

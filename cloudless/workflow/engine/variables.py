@@ -1,0 +1,223 @@
+"""Scoped variables: what a token's expressions see, and where its assignments go."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final
+
+from cloudless.errors import InvalidArgument
+from cloudless.workflow.engine import evaluation, limits
+from cloudless.workflow.engine.draft import Blocked, Draft
+from cloudless.workflow.engine.graph import Assignment, Node, Value
+from cloudless.workflow.engine.run import (
+    INPUT,
+    ITEMS,
+    OUTPUT,
+    PREVIOUS,
+    ROOT_TOKEN,
+    STEP_ERROR,
+    STEP_OUTPUT,
+    STEP_STATE,
+    VARIABLE,
+    Origin,
+    Role,
+    Token,
+    ancestry,
+    step_key,
+)
+from cloudless.workflow.engine.values import json_values
+from cloudless.workflow.engine.values.context import ExpressionError
+
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_BYTES_PER_COST: Final = 64
+_EVALUATION_COST: Final = 10
+
+
+class Scope:
+    """The `Context` of a token. `extra` hides its variables, and `facts` its facts."""
+
+    def __init__(self, draft: Draft, token: Token, **facts: Any) -> None:
+        self.now_ms = draft.now_ms
+        self.extra: dict[str, Any] = {}
+        self._draft, self._token, self._facts = draft, token, facts
+        self._chain = list(ancestry(draft.tokens, token.id))
+
+    def charge(self, cost: int) -> None:
+        self._draft.cost += cost
+
+    def _decode(self, text: str | None) -> Any:
+        if text is None:
+            return None
+        self.charge(len(text) // _BYTES_PER_COST)
+        return json_values.decode(text)
+
+    def variable(self, name: str) -> Any:
+        if name in self.extra:
+            return self.extra[name]
+        for owner in self._chain:
+            if (text := self._draft.values(owner).get(VARIABLE + name)) is not None:
+                return self._decode(text)
+        raise KeyError(name)
+
+    def variable_names(self) -> list[str]:
+        names = (name for owner in self._chain for name in self._draft.values(owner) if name.startswith(VARIABLE))
+        return sorted({name.removeprefix(VARIABLE) for name in names} | set(self.extra))
+
+    def _steps(self) -> Iterator[tuple[int, Node]]:
+        draft = self._draft
+        for owner in self._chain:
+            scope = draft.tokens[owner]
+            if scope.role is not Role.BODY and draft.node(scope).keeps_steps:
+                members = draft.graph.members.get(scope.node, ())
+                self.charge(len(members) // 16)
+                yield from ((owner, node) for node in members)
+
+    def step(self, name: str) -> dict[str, Any]:
+        for owner, node in self._steps():
+            if node.name == name:
+                values = self._draft.values(owner)
+                return {
+                    "state": values.get(STEP_STATE + node.id, "pending"),
+                    "output": self._decode(values.get(STEP_OUTPUT + node.id)),
+                    "error": self._decode(values.get(STEP_ERROR + node.id)),
+                }
+        raise KeyError(name)
+
+    def step_names(self) -> list[str]:
+        return sorted({node.name for _, node in self._steps() if node.name})
+
+    def fact(self, name: str) -> Any:
+        draft, token = self._draft, self._token
+        if name in self._facts:
+            return self._facts[name]
+        if name == "input":
+            return self._decode(draft.values(ROOT_TOKEN).get(INPUT))
+        if name == "output":
+            return self._decode(draft.values(token.id).get(OUTPUT))
+        if name == "previous":
+            return self._decode(draft.values(ROOT_TOKEN).get(PREVIOUS + token.node))
+        if name == "step":
+            return {"name": draft.node(token).name, "key": step_key(draft.origin, token), "attempt": token.attempt}
+        if name == "run":
+            return run_facts(draft.origin)
+        return self._of_item(name)
+
+    def _of_item(self, name: str) -> Any:
+        draft = self._draft
+        for item in (draft.tokens[owner] for owner in self._chain if draft.tokens[owner].role is Role.ITEM):
+            if name == "index":
+                return item.index
+            if name == "item" and draft.node(item).each is not None:
+                return json_values.decode(draft.values(item.parent)[ITEMS])[item.index]
+        raise KeyError(name)
+
+    # Evaluation. Each method raises Blocked, naming `what`.
+
+    def _begin(self, what: str) -> None:
+        self.charge(_EVALUATION_COST)
+        if self._draft.cost > limits.COST_MAX:
+            message = f"{what}: the step's expressions need more than {limits.COST_MAX:,} operations together"
+            raise Blocked("TooMuchWork", f"{message}; do this work in a job or a worker", incident=True)
+
+    def value(self, value: Value, what: str) -> Any:
+        self._begin(what)
+        try:
+            return evaluation.evaluate(value, self)
+        except ExpressionError as error:
+            raise Blocked("ExpressionFailed", f"{what}: {error}") from None
+
+    def holds(self, value: Value, what: str) -> bool:
+        self._begin(what)
+        try:
+            return evaluation.holds(value, self)
+        except ExpressionError as error:
+            raise Blocked("ExpressionFailed", f"{what}: {error}") from None
+
+    def json(self, value: Value | None, what: str) -> str:
+        text = json_values.NULL if value is None else stored(self.value(value, what), what)
+        self.charge(len(text) // _BYTES_PER_COST)
+        return text
+
+    def name(self, value: Value | None, what: str) -> str:
+        """Short text, such as a task type or a correlation key. A whole number counts as its digits."""
+        return "" if value is None else as_name(self.value(value, what), what)
+
+    def assignments(self, assignments: Sequence[Assignment], *, fresh: bool = False) -> dict[str, Any]:
+        """The variables that they give. Each sees those before it. One that sets a field keeps the other fields of the
+        variable, unless `fresh`, as in the input mappings of Camunda 8."""
+        found: dict[str, Any] = {}
+        for assignment in assignments:
+            target = assignment.target
+            value = self.value(assignment.value, f"variable {'.'.join(target)}" if target else "variables")
+            own = {target[0]: _with_field(found.get(target[0]), target[1:], value)} if fresh and target else None
+            if target:
+                value = {target[0]: _with_field(self._or_none(target[0]) if target[1:] else None, target[1:], value)}
+            elif not isinstance(value, dict):
+                raise Blocked("ExpressionFailed", "variables: the value is not an object")
+            for name, each in value.items():
+                text = stored(each, f"variable {name[:60]}")  # before a later assignment can double it
+                self.charge(len(text) // _BYTES_PER_COST)
+            found |= own or value
+            self.extra |= value
+        return found
+
+    def _or_none(self, name: str) -> Any:
+        try:
+            return self.variable(name)
+        except KeyError:
+            return None
+
+
+def _with_field(base: Any, path: Sequence[str], value: Any) -> Any:
+    if not path:
+        return value
+    base = base if isinstance(base, dict) else {}
+    return {**base, path[0]: _with_field(base.get(path[0]), path[1:], value)}
+
+
+def run_facts(origin: Origin) -> dict[str, Any]:
+    """The value of `run` in expressions."""
+    date, time = timestamp(origin.date_ms + origin.utc_offset_ms)[:10], timestamp(origin.date_ms)
+    same = {name: getattr(origin, name) for name in ("uid", "namespace", "workflow", "actor", "cause", "key")}
+    return {"id": str(origin.id), "version": origin.generation, "date": date, "time": time, **same}
+
+
+def timestamp(time_ms: int) -> str:
+    return (_EPOCH + timedelta(milliseconds=time_ms)).isoformat(timespec="seconds").replace("+00:00", "Z")
+
+
+def as_name(value: Any, what: str) -> str:
+    if isinstance(value, float) and value.is_integer():
+        value = int(value)
+    if isinstance(value, bool) or not isinstance(value, str | int):
+        raise Blocked("ExpressionFailed", f"{what}: the value is neither text nor a whole number")
+    if len(text := str(value)) > limits.NAME_CHARS_MAX or not text.isprintable():
+        raise Blocked("ExpressionFailed", f"{what}: use at most {limits.NAME_CHARS_MAX} printable characters")
+    return text
+
+
+def stored(value: Any, what: str) -> str:
+    try:
+        return json_values.checked(value, what)
+    except InvalidArgument as error:
+        raise Blocked(error.reason, error.message, incident=error.reason != "InvalidJson") from None
+
+
+def assign(draft: Draft, token_id: int, variables: Mapping[str, Any], *, local: bool, other_bytes: int = 0) -> None:
+    """Sets all or none: on the token if `local`, else on the nearest token that has the variable, or on the root."""
+    chain = [token_id] if local else list(ancestry(draft.tokens, token_id))
+    writes = []
+    for name, value in variables.items():
+        key = VARIABLE + as_name(name, "a variable's name")
+        owner = next((each for each in chain if key in draft.values(each)), chain[-1])
+        writes.append((owner, key, stored(value, f"variable {name[:60]}")))
+    draft.require_room(writes, other_bytes=other_bytes)
+    draft.cost += 5 * len(writes)
+    for write in writes:
+        draft.put(*write)
+
+
+def fields_of(text: str | None) -> Mapping[str, Any]:
+    """The fields of a JSON object; nothing for another value."""
+    return json_values.decode(text) if text and text[0] == "{" else {}

@@ -1,0 +1,70 @@
+"""What coordinators and agents agree on about the jobs that run the steps of workflows."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from cloudless.core.leases import LEASE_MS_MIN
+from cloudless.core.quick import replace
+from cloudless.core.rules import defaults
+from cloudless.core.spec import NO_RETRIES, RestartPolicy, RestartPolicyKind, StepAttempt, WorkloadSpec, WorkloadType
+from cloudless.errors import InvalidArgument
+from cloudless.workflow.engine.limits import VALUE_BYTES_MAX
+from cloudless.workflow.engine.values import json_values
+
+VOLUME: Final = "cloudless-step"  # holds a container's input, output and files
+VARIABLES: Final = frozenset(
+    f"CLOUDLESS_{name}" for name in ("INPUT", "OUTPUT", "FILES", "FILES_URL", "STEP_KEY", "RUN_ID", "ATTEMPT")
+)
+LOG_TAIL_BYTES: Final = 64 * 2**10  # of one container's log, which the coordinators keep
+LOG_TAILS_BYTES_MAX: Final = 256 * 2**10  # of all containers of an attempt
+OUTPUT_FILE_BYTES_MAX: Final = 8 * VALUE_BYTES_MAX  # leaves room for indentation and escapes
+INVALID_OUTPUT: Final = "InvalidOutput"
+OUTPUT_TOO_LARGE: Final = "OutputTooLarge"
+
+
+def job_of(spec: WorkloadSpec, timeout_ms: int = 0) -> WorkloadSpec:
+    """A step's `job` as it is submitted, with its defaults. It never restarts, because the step's retries would
+    multiply, and a node that is cut off stops it by the step's timeout."""
+    never = RestartPolicy(RestartPolicyKind.NEVER, NO_RETRIES)
+    job = defaults.spec_of(replace(spec, type=WorkloadType.JOB, restart_policy=never, completion=None))
+    if not timeout_ms:
+        return job
+    lease_ms = min(job.disruption.lease_duration_ms, max(timeout_ms, LEASE_MS_MIN))
+    return replace(job, disruption=replace(job.disruption, lease_duration_ms=lease_ms))
+
+
+def files_prefix(step: StepAttempt) -> str:
+    """The same for all attempts, so that later steps can name the files."""
+    return f"{step.prefix}files/"
+
+
+def log_key(step: StepAttempt, container: str) -> str:
+    return f"{step.prefix}logs/{step.attempt}/{container}.log"
+
+
+def logged_containers(spec: WorkloadSpec) -> list[str]:
+    """The first is the default."""
+    return [each.name for each in (*spec.containers, *spec.init_containers)]
+
+
+def tail_bytes(containers: int) -> int:
+    return min(LOG_TAIL_BYTES, LOG_TAILS_BYTES_MAX // containers)
+
+
+def canonical_output(text: str | bytes) -> str:
+    """Raises InvalidArgument (InvalidOutput, OutputTooLarge)."""
+    try:
+        return json_values.canonical(text, "the output in CLOUDLESS_OUTPUT")
+    except InvalidArgument as error:
+        if error.reason == "ValueTooLarge":
+            raise output_too_large(len(text)) from None
+        raise InvalidArgument(error.message, reason=INVALID_OUTPUT) from None
+
+
+def output_too_large(size_bytes: int) -> InvalidArgument:
+    return InvalidArgument(
+        f"the output in CLOUDLESS_OUTPUT has {size_bytes:,} bytes, and the limit is {VALUE_BYTES_MAX // 1024} KiB; "
+        "put large data into CLOUDLESS_FILES or a bucket, and output its key",
+        reason=OUTPUT_TOO_LARGE,
+    )
