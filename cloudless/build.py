@@ -42,7 +42,9 @@ def _recorded() -> list[str]:
 def _lines() -> Iterator[str]:
     """The same, from the files themselves."""
     above = len(f"{_PACKAGE.parent}/")
-    for folder, _, names in os.walk(str(_PACKAGE), followlinks=True):
+    for folder, folders, names in os.walk(str(_PACKAGE), followlinks=True):
+        if folder == str(_PACKAGE) and "testing" in folders:  # a wheel does not have it
+            folders.remove("testing")
         for name in names:
             if name.endswith(".py"):
                 with open(f"{folder}/{name}", "rb", buffering=0) as file:

@@ -21,7 +21,7 @@ from console_load import NODES, REPLICAS, WORKLOADS
 from playwright.sync_api import CDPSession, Page
 
 from cloudless.dev.bench import Report, sample
-from cloudless.testing.console_browser import Logins, Visits, chromium
+from cloudless.testing.browser.console_browser import Logins, Visits, chromium
 
 LISTS = {"workloads": WORKLOADS, "nodes": NODES, "replicas": REPLICAS}
 FILTERS = {"nodes": ("n0012", "laptop", "z3"), "replicas": ("app-12", "app-4", "r0007")}

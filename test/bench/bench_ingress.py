@@ -28,9 +28,9 @@ from cloudless.dev.bench import Report, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.resources.ingress.model import INGRESS_LABEL
 from cloudless.testing.addresses import free_port
-from cloudless.testing.echo_server import http_echo
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.fixtures.underlay import Underlay
+from cloudless.testing.network.echo_server import http_echo
 
 ROUTES = 1_000
 TURNS = 7

@@ -27,9 +27,9 @@ from cloudless.aio.datagrams import UdpSocket
 from cloudless.core.overlay.routing import Peer
 from cloudless.dev.bench import Report, cpu_s, sample
 from cloudless.identity.csr import read_certificate
-from cloudless.testing.fastpath import device_pair
 from cloudless.testing.identity import Fabric
-from cloudless.testing.mesh import packet
+from cloudless.testing.network.fastpath import device_pair
+from cloudless.testing.network.mesh import packet
 
 HUB = "10.160.0.9"
 AT_ONCE = 32  # that a session is begun with: here, one program answers for all

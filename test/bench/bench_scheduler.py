@@ -49,7 +49,7 @@ from cloudless.core.spec import (
 )
 from cloudless.dev.bench import Report, Sample, sample
 from cloudless.testing.fakes.fabric_model import MIB, START_MS, device, service
-from cloudless.testing.plain_scheduler import PlainBoard
+from cloudless.testing.scheduler.plain_scheduler import PlainBoard
 
 SIZES = (100, 1_000, 5_000, 20_000, 100_000)
 FILLS = (0, 50, 95)

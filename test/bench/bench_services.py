@@ -21,7 +21,7 @@ from cloudless.agent.network.dns.upstream import Upstream
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.core.spec import Protocol
 from cloudless.dev.bench import Report, sample, timed_ms
-from cloudless.testing.dns import ask
+from cloudless.testing.network.dns import ask
 
 SERVICES = 1_000
 QUESTIONS = 5_000

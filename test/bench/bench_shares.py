@@ -40,12 +40,12 @@ from cloudless.dev.bench import Report, Sample, sample
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
 from cloudless.resources.ingress.model import INGRESS_LABEL
-from cloudless.testing import bpmn
 from cloudless.testing.addresses import free_port
 from cloudless.testing.console_client import console_client
 from cloudless.testing.fabric import running_fabric
-from cloudless.testing.pebble import Pebble, running_pebble
-from cloudless.testing.storage_fabric import REGION, AccessKey, StorageFabric
+from cloudless.testing.network.pebble import Pebble, running_pebble
+from cloudless.testing.storage.storage_fabric import REGION, AccessKey, StorageFabric
+from cloudless.testing.workflow import bpmn
 
 READ_S = float(os.environ.get("READ_S", "20"))
 RATIO_MAX = 3

@@ -30,7 +30,7 @@ from botocore.credentials import Credentials
 from cloudless.dev.bench import Report, sample
 from cloudless.dev.peers import conda_program
 from cloudless.testing.addresses import free_port
-from cloudless.testing.storage_fabric import REGION, storage_fabric
+from cloudless.testing.storage.storage_fabric import REGION, storage_fabric
 
 BUCKET = "bench"
 ROUNDS = int(os.environ.get("ROUNDS", "5"))

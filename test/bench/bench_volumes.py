@@ -23,8 +23,8 @@ from cloudless.errors import CloudlessError
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.fixtures.docker import Docker, running_docker
 from cloudless.testing.fixtures.docker import program as docker_program
-from cloudless.testing.postgres_image import DATA, build_postgres_image
-from cloudless.testing.postgres_image import program as postgres_program
+from cloudless.testing.images.postgres_image import DATA, build_postgres_image
+from cloudless.testing.images.postgres_image import program as postgres_program
 
 IMAGE = "cloudless.local/postgres:bench"
 SCALE = 10

@@ -13,8 +13,8 @@ import pytest
 from playwright.sync_api import Browser, Page
 
 from cloudless.dev.fabric import LocalFabric
-from cloudless.testing.console_browser import Logins, Visits, chromium
-from cloudless.testing.console_fabric import console_fabric, context_file, kept_fabric
+from cloudless.testing.browser.console_browser import Logins, Visits, chromium
+from cloudless.testing.browser.console_fabric import console_fabric, context_file, kept_fabric
 
 
 @pytest.fixture(scope="package")

@@ -12,8 +12,8 @@ from playwright.sync_api import Locator, Page, Route, WebSocketRoute, expect
 
 from cloudless.dev.fabric import LocalFabric
 from cloudless.errors import FailedPrecondition
-from cloudless.testing.console_browser import SIZES, TIMEOUT_MS, axe_violations, overflows
-from cloudless.testing.console_fabric import IMAGE
+from cloudless.testing.browser.console_browser import SIZES, TIMEOUT_MS, axe_violations, overflows
+from cloudless.testing.browser.console_fabric import IMAGE
 
 Visit = Callable[..., Page]
 MOVABLE = ("pi", "laptop")

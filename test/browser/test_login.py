@@ -11,7 +11,7 @@ from playwright.sync_api import expect
 from cloudless.ctl.commands.console import redirect_file
 from cloudless.errors import CloudlessError
 from cloudless.testing.addresses import free_port
-from cloudless.testing.console_browser import axe_violations, local_console, origin_of
+from cloudless.testing.browser.console_browser import axe_violations, local_console, origin_of
 from cloudless.testing.fabric import running_fabric
 from cloudless.testing.fixtures.oidc import running_oidc_provider
 

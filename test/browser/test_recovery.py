@@ -9,7 +9,7 @@ from playwright.sync_api import Page, expect
 
 from cloudless.dev.fabric import LocalFabric
 from cloudless.errors import FailedPrecondition
-from cloudless.testing.console_fabric import IMAGE
+from cloudless.testing.browser.console_fabric import IMAGE
 
 COUNTING = "i=0; while :; do i=$((i+1)); echo line-$i.; sleep 0.2; done"
 COUNTER = {

@@ -15,9 +15,9 @@ from playwright.sync_api import Locator, Page, expect
 
 from cloudless.dev.fabric import LocalFabric
 from cloudless.errors import FailedPrecondition
-from cloudless.testing.console_browser import axe_violations
-from cloudless.testing.console_fabric import IMAGE, context_file
-from cloudless.testing.console_workflows import SHIPPING
+from cloudless.testing.browser.console_browser import axe_violations
+from cloudless.testing.browser.console_fabric import IMAGE, context_file
+from cloudless.testing.browser.console_workflows import SHIPPING
 
 MARKUP = "<img/src=x/onerror=alert(1)/data-injected><script/data-injected>alert(2)</script>"
 

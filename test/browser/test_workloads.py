@@ -12,8 +12,8 @@ from playwright.sync_api import Locator, Page, expect
 
 from cloudless.dev.fabric import LocalFabric
 from cloudless.errors import FailedPrecondition
-from cloudless.testing.console_browser import axe_violations, overflows
-from cloudless.testing.console_fabric import IMAGE
+from cloudless.testing.browser.console_browser import axe_violations, overflows
+from cloudless.testing.browser.console_fabric import IMAGE
 
 Visit = Callable[..., Page]
 MARKUP = "<img src=x onerror=alert(1)><script>alert(2)</script>"

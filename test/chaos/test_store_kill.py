@@ -16,14 +16,14 @@ import pytest
 from cloudless.coordinator.wal.files import OsFilesystem
 from cloudless.coordinator.wal.inspect import main as inspect_main
 from cloudless.coordinator.wal.segment import read_segment
-from cloudless.testing.kill import Output, check_store, run_until_killed
-from cloudless.testing.store_writer import TRUST_DOMAIN
+from cloudless.testing.durability.kill import Output, check_store, run_until_killed
+from cloudless.testing.durability.store_writer import TRUST_DOMAIN
 
 ROUNDS = int(os.environ.get("CHAOS_ROUNDS", "10"))
 
 
 def writer(directory: Path, *options: object) -> list[str]:
-    return [sys.executable, "-m", "cloudless.testing.store_writer", str(directory), *map(str, options)]
+    return [sys.executable, "-m", "cloudless.testing.durability.store_writer", str(directory), *map(str, options)]
 
 
 def run_to_its_end(directory: Path, *options: object) -> Output:

@@ -16,7 +16,7 @@ from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
 from cloudless.errors import CloudlessError
 from cloudless.testing.fabric import BOX, require_containerd, running_fabric
-from cloudless.testing.web_server import Reply, web_server
+from cloudless.testing.network.web_server import Reply, web_server
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("workflow-survives"), pytest.mark.timeout(1200)]
 

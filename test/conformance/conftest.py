@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
+from cloudless.testing.containers.runtime_provider import CAPABILITIES
 from cloudless.testing.missing import missing
-from cloudless.testing.runtime_provider import CAPABILITIES
 
 NAMES = ("fake", "process", "containerd")
 

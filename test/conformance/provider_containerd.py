@@ -11,7 +11,7 @@ from cloudless.agent.runtime.containerd import ContainerdRuntime
 from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container
 from cloudless.dev import containerd
-from cloudless.testing import runtime_provider as programs
+from cloudless.testing.containers import runtime_provider as programs
 from cloudless.testing.fixtures.containerd import BOX, ContainerdMachine
 
 

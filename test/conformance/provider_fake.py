@@ -6,7 +6,7 @@ from cloudless.agent.runtime_api import ExecRequest
 from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container
 from cloudless.errors import InvalidArgument
-from cloudless.testing import runtime_provider as programs
+from cloudless.testing.containers import runtime_provider as programs
 from cloudless.testing.fakes.runtime import Behaviour, FakeDevice, FakeExec, FakeRuntime
 
 

@@ -11,7 +11,7 @@ from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
 from cloudless.aio.clock import SystemClock
 from cloudless.core.spec import Container
-from cloudless.testing import runtime_provider as programs
+from cloudless.testing.containers import runtime_provider as programs
 
 
 class Device(programs.ShellDevice):

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from cloudless.testing.expressions import DATA, FEEL, evaluated, generate
 from cloudless.testing.missing import missing
+from cloudless.testing.workflow.expressions import DATA, FEEL, evaluated, generate
 from cloudless.workflow.engine.graph import Language
 
 ROOT = Path(__file__).parents[2]

@@ -15,9 +15,9 @@ import grpc.aio
 import pytest
 
 from cloudless.coordinator.rpc.http2.connection import Limits
-from cloudless.testing import http2_client as client
-from cloudless.testing.grpc_servers import KINDS, bound
-from cloudless.testing.http2_raw_client import RawClient
+from cloudless.testing.network import http2_client as client
+from cloudless.testing.network.grpc_servers import KINDS, bound
+from cloudless.testing.network.http2_raw_client import RawClient
 from cloudless.testing.soak import repetitions
 
 MIB = 2**20

@@ -12,7 +12,7 @@ from cloudless.agent.runtime_api import Sandbox
 from cloudless.agent.supervisor.probes import NetworkProber
 from cloudless.core.model import Assignment
 from cloudless.core.spec import ContainerPort, EnvVar, ExecProbe, HttpProbe, Probe, Protocol, TcpProbe, WorkloadSpec
-from cloudless.testing.runtime_provider import IgnoreSigterm, Print, RunForever, ServeHttp, Spin
+from cloudless.testing.containers.runtime_provider import IgnoreSigterm, Print, RunForever, ServeHttp, Spin
 
 GRACE_MS = 500  # of programs that are sure to be killed, or to end at once
 

@@ -128,8 +128,8 @@ def test_declarations(subject: Subject) -> None:
         assert subject.methods[subject.rpc(verb).name][1].consistency is consistency, verb
     has_watch = f"Watch{subject.kind.plural_name}" in subject.methods
     assert has_watch is (subject.kind.name not in WITHOUT_WATCH_RPC)
-    logs = (subject.kind.plural, *MORE_GOLDEN_LOGS.get(subject.kind.name, ()))
-    golden = [each for log in logs for each in importlib.import_module(f"cloudless.testing.golden_{log}").commands()]
+    logs = (f"kinds.{subject.kind.plural}", *MORE_GOLDEN_LOGS.get(subject.kind.name, ()))
+    golden = [each for log in logs for each in importlib.import_module(f"cloudless.testing.golden.{log}").commands()]
     assert {type(command) for _, command in golden} >= {declared.cls for declared in subject.declared.COMMANDS}
 
 

@@ -19,7 +19,7 @@ TESTS = ("test/conformance/test_kinds.py",)
 
 def test_a_registered_kind_gets_storage_api_http_and_cli(tmp_path: Path) -> None:
     tree = tmp_path / "tree"
-    for name in ("cloudless", "agent", "coordinator", "ctl", "proto"):
+    for name in ("cloudless", "agent", "coordinator", "ctl", "proto", "test/support"):
         shutil.copytree(ROOT / name, tree / name, symlinks=True)
     for name in ("pyproject.toml", *TESTS):
         (tree / name).parent.mkdir(parents=True, exist_ok=True)

@@ -1,5 +1,5 @@
 """The contract of `agent/runtime_api.py`, for every runtime. A container's behaviour is a program of
-`cloudless.testing.runtime_provider`; what is real about it is the provider's matter."""
+`cloudless.testing.containers.runtime_provider`; what is real about it is the provider's matter."""
 
 import asyncio
 import contextlib
@@ -22,8 +22,8 @@ from cloudless.agent.runtime_api import (
 from cloudless.core.model import SignatureDemand
 from cloudless.core.spec import ContainerPort, EnvVar, ImagePullPolicy, Protocol, ResourceAmounts, WorkloadSpec
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
-from cloudless.testing.processor import favour
-from cloudless.testing.runtime_provider import (
+from cloudless.testing.containers.processor import favour
+from cloudless.testing.containers.runtime_provider import (
     Allocate,
     EchoStdin,
     IgnoreSigterm,
@@ -38,7 +38,7 @@ from cloudless.testing.runtime_provider import (
     Spin,
     TerminalSize,
 )
-from cloudless.testing.signing import ImageSigner
+from cloudless.testing.images.signing import ImageSigner
 
 MIB = 2**20
 GRACE_MS = 5_000

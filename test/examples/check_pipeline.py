@@ -14,11 +14,11 @@ from cloudless.client import Client
 from cloudless.core.storage.bucket_access import GATEWAY_LABEL
 from cloudless.dev.fabric import AgentPlan
 from cloudless.testing.fabric import require_containerd, running_fabric
-from cloudless.testing.layered_image import Member, directory, symlink, write_image
-from cloudless.testing.openlineage import check_run_event
-from cloudless.testing.postgres_image import build_postgres_image
-from cloudless.testing.python_image import interpreter, libraries
-from cloudless.testing.web_server import web_server
+from cloudless.testing.images.layered_image import Member, directory, symlink, write_image
+from cloudless.testing.images.postgres_image import build_postgres_image
+from cloudless.testing.images.python_image import interpreter, libraries
+from cloudless.testing.network.web_server import web_server
+from cloudless.testing.workflow.openlineage import check_run_event
 
 pytestmark = [pytest.mark.containerd, pytest.mark.timeout(1800)]
 

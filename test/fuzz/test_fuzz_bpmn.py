@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from cloudless.errors import CloudlessError
 from cloudless.manifest import Source, parse
 from cloudless.resources.workflow.compiler import compile_workflow
-from cloudless.testing import bpmn
-from cloudless.testing.workflows import Runs
+from cloudless.testing.workflow import bpmn
+from cloudless.testing.workflow.workflows import Runs
 from cloudless.workflow.engine import graph
 from cloudless.workflow.engine.run import Status
 

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from cloudless.api.v1 import by_field, convert, log_pb2
 from cloudless.coordinator.fsm import log_entry
 from cloudless.coordinator.fsm.registry import COMMANDS
-from cloudless.testing import golden_log
+from cloudless.testing.golden import logs as golden_log
 from cloudless.testing.missing import missing
 from cloudless.testing.strategies import instances
 

@@ -12,7 +12,7 @@ from cloudless.agent.core import dns
 from cloudless.agent.core.service_dns import Client, Names
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.core.spec import Protocol
-from cloudless.testing.dns import ask, read_answer
+from cloudless.testing.network.dns import ask, read_answer
 
 PORT = ServicePort("http", 80, "80", Protocol.TCP)
 ENDPOINTS = tuple(ServiceEndpoint(f"r{n}", "n1", "", f"10.160.0.{n + 2}", (80,)) for n in range(40))

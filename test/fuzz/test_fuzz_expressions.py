@@ -8,7 +8,7 @@ from typing import Any
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from cloudless.testing.expressions import CEL, FEEL, evaluated, generate
+from cloudless.testing.workflow.expressions import CEL, FEEL, evaluated, generate
 from cloudless.workflow.engine import timers
 from cloudless.workflow.engine.graph import Language, Timer
 from cloudless.workflow.engine.values import json_values, schemas

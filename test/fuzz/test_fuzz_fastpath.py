@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cloudless.testing.fastpath import IPV6, OFFLOAD_BYTES, Side
-from cloudless.testing.mesh import packet, packet_ipv6
+from cloudless.testing.network.fastpath import IPV6, OFFLOAD_BYTES, Side
+from cloudless.testing.network.mesh import packet, packet_ipv6
 
 ONE, TWO = "10.160.0.9", "10.160.1.9"
 

@@ -12,9 +12,9 @@ from hypothesis import strategies as st
 from cloudless.coordinator.rpc.http2 import session as http2
 from cloudless.coordinator.rpc.http2.connection import Connection, Limits
 from cloudless.coordinator.rpc.http2.session import Broken
-from cloudless.testing import http2_client as client
-from cloudless.testing.http2_client import PREFACE, Socket, frame, message, request
 from cloudless.testing.missing import missing
+from cloudless.testing.network import http2_client as client
+from cloudless.testing.network.http2_client import PREFACE, Socket, frame, message, request
 
 FUZZ = settings(max_examples=300, deadline=None)
 MESSAGE_MAX = 1000

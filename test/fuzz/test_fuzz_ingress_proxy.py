@@ -22,8 +22,8 @@ from cloudless.api.v1.ingress_table_pb2 import (
     IngressUserList,
 )
 from cloudless.resources.ingress import matching
-from cloudless.testing.certificates import self_signed
-from cloudless.testing.ingress_node import require_haproxy, route
+from cloudless.testing.network.certificates import self_signed
+from cloudless.testing.network.ingress_node import require_haproxy, route
 
 MARK = "MARK"  # no directive or escape has it
 SIGNS = [*" \t\r\n\0\"'\\#$%{}[](),;!*@&<=?é", "${HOME}", "%[src]", "\n.if 0\n", "\nglobal\n", "\\x", "%C3", MARK]

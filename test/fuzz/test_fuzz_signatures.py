@@ -19,7 +19,7 @@ from cloudless.agent.images.simplesigning import (
     why_not,
 )
 from cloudless.core.access.signatures import BadKey, public_key
-from cloudless.testing.signing import ImageSigner, payload
+from cloudless.testing.images.signing import ImageSigner, payload
 
 FUZZ = settings(max_examples=150, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 DIGEST = "sha256:" + "a" * 64

@@ -16,7 +16,7 @@ from cloudless.errors import CloudlessError
 from cloudless.manifest import Source, parse, schema
 from cloudless.resources.workflow.compiler import compile_workflow
 from cloudless.resources.workflow.model import WorkflowSpec
-from cloudless.testing.workflows import Runs
+from cloudless.testing.workflow.workflows import Runs
 
 SEED = """apiVersion: cloudless.dev/v1
 kind: Workflow

@@ -12,7 +12,7 @@ from cloudless.agent.volumes import filesystems
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
 from cloudless.testing.fabric import require_containerd, running_fabric
-from cloudless.testing.layered_image import directory, write_image
+from cloudless.testing.images.layered_image import directory, write_image
 from cloudless.testing.missing import missing
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("application-control"), pytest.mark.timeout(400)]

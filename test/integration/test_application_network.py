@@ -18,9 +18,9 @@ from cloudless.agent.network import namespaces
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_image
 from cloudless.errors import DeadlineExceeded
-from cloudless.testing.dns import ask, read_answer
 from cloudless.testing.fabric import BOX, require_containerd, running_fabric
 from cloudless.testing.fixtures.underlay import Underlay
+from cloudless.testing.network.dns import ask, read_answer
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("application-network"), pytest.mark.timeout(400)]
 

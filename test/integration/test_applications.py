@@ -12,7 +12,7 @@ from cloudless.dev.fabric import AgentPlan
 from cloudless.dev.image import BUSYBOX, build_image
 from cloudless.testing.fabric import BOX, require_containerd, running_fabric
 from cloudless.testing.fixtures.docker import program, running_docker
-from cloudless.testing.postgres_image import build_postgres_image
+from cloudless.testing.images.postgres_image import build_postgres_image
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("applications"), pytest.mark.timeout(600)]
 

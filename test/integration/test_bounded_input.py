@@ -21,9 +21,9 @@ from cloudless.api.v1 import control_pb2, control_pb2_grpc
 from cloudless.dev.fabric import LocalFabric
 from cloudless.identity.channel import error_from_rpc, open_channel
 from cloudless.identity.tls import MutualTls
-from cloudless.testing import http2_client as client
 from cloudless.testing.fabric import running_fabric
-from cloudless.testing.http2_raw_client import RawClient
+from cloudless.testing.network import http2_client as client
+from cloudless.testing.network.http2_raw_client import RawClient
 
 pytestmark = pytest.mark.xdist_group("bounded-input")
 

@@ -29,8 +29,8 @@ from cloudless.core.spec import ResourceAmounts
 from cloudless.errors import CloudlessError
 from cloudless.identity.credentials import Credentials
 from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator
-from cloudless.testing.web_server import Reply, WebServer, web_server
-from cloudless.testing.workflow_api import workflow_api
+from cloudless.testing.network.web_server import Reply, WebServer, web_server
+from cloudless.testing.workflow.workflow_api import workflow_api
 from cloudless.workflow.engine import builtin
 
 MOCK_STEP = {"name": "ask", "ai": {"provider": "mock", "prompt": "hello"}}

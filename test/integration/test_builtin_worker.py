@@ -13,8 +13,8 @@ from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.dev.image import build_web_image
 from cloudless.errors import CloudlessError
 from cloudless.testing.fabric import WEB, require_containerd, running_fabric
-from cloudless.testing.openlineage import check_run_event
-from cloudless.testing.web_server import Reply, completion, web_server
+from cloudless.testing.network.web_server import Reply, completion, web_server
+from cloudless.testing.workflow.openlineage import check_run_event
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("builtin-worker"), pytest.mark.timeout(600)]
 

@@ -17,7 +17,7 @@ from cloudless.coordinator.rpc.interceptors import failure_limit
 from cloudless.coordinator.workflows.compat.camunda.routes import API
 from cloudless.core.model import Role
 from cloudless.testing.coordinator import running_coordinator
-from cloudless.testing.workflow_api import without_certificate, workflow_api
+from cloudless.testing.workflow.workflow_api import without_certificate, workflow_api
 
 BASE = "/camunda/shop/v2"
 STEPS = ("start", "charge", "paid", "check", "ship", "end")

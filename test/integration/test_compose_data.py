@@ -21,7 +21,7 @@ from cloudless.agent.volumes import filesystems
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
 from cloudless.testing.fabric import require_containerd, running_fabric
-from cloudless.testing.layered_image import directory, write_image
+from cloudless.testing.images.layered_image import directory, write_image
 from cloudless.testing.missing import missing
 from cloudless.testing.soak import chaos_seed, repetitions
 

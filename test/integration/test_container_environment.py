@@ -21,10 +21,10 @@ from cloudless.core.spec import (
 )
 from cloudless.dev import mounts
 from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.testing.containers.replicas import running_replicas
 from cloudless.testing.fabric import require_containerd
 from cloudless.testing.fixtures.containerd import ContainerdMachine, enterable_directory
-from cloudless.testing.layered_image import Member, directory, symlink, write_image
-from cloudless.testing.replicas import running_replicas
+from cloudless.testing.images.layered_image import Member, directory, symlink, write_image
 
 pytestmark = [
     pytest.mark.containerd,

@@ -30,9 +30,9 @@ from cloudless.core.spec import (
 )
 from cloudless.dev.image import build_image
 from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.testing.containers.processor import favour
 from cloudless.testing.fabric import require_containerd
 from cloudless.testing.fixtures.containerd import BOX, ContainerdMachine, enterable_directory
-from cloudless.testing.processor import favour
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-isolation")]
 

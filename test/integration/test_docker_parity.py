@@ -15,11 +15,11 @@ import pytest_asyncio
 
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.spec import Container, EnvVar, ResourceAmounts, Resources, SecurityContext, WorkloadSpec
+from cloudless.testing.containers.replicas import running_replicas
 from cloudless.testing.fabric import require_containerd
 from cloudless.testing.fixtures.containerd import ContainerdMachine, enterable_directory
 from cloudless.testing.fixtures.docker import ROOT, running_docker
-from cloudless.testing.layered_image import Member, directory, symlink, write_image
-from cloudless.testing.replicas import running_replicas
+from cloudless.testing.images.layered_image import Member, directory, symlink, write_image
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("docker-parity")]
 

@@ -17,7 +17,7 @@ import pytest
 from cloudless.dev.fabric import AgentPlan
 from cloudless.dev.image import build_web_image
 from cloudless.testing.fabric import require_containerd, running_fabric
-from cloudless.testing.postgres_image import build_postgres_image
+from cloudless.testing.images.postgres_image import build_postgres_image
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("docs"), pytest.mark.timeout(600)]
 

@@ -14,10 +14,10 @@ import pytest
 from cloudless.agent.network import namespaces
 from cloudless.dev.fabric import AgentPlan
 from cloudless.dev.image import build_image
-from cloudless.testing.dns import ask, read_answer
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fixtures import firewalls
 from cloudless.testing.fixtures.underlay import Underlay
+from cloudless.testing.network.dns import ask, read_answer
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("mesh"), pytest.mark.timeout(400)]
 

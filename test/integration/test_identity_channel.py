@@ -27,9 +27,9 @@ from cloudless.identity.channel import (
 from cloudless.identity.csr import read_certificate
 from cloudless.identity.renewal import Renewer
 from cloudless.identity.tls import MutualTls
-from cloudless.testing.grpc_servers import KINDS, bound
-from cloudless.testing.http2_client import PREFACE, SETTINGS, frame
 from cloudless.testing.identity import Fabric
+from cloudless.testing.network.grpc_servers import KINDS, bound
+from cloudless.testing.network.http2_client import PREFACE, SETTINGS, frame
 
 METHOD = "/test.Echo/Call"
 

@@ -13,7 +13,7 @@ from cloudless.dev.fabric import AgentPlan
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fixtures import registry as registries
 from cloudless.testing.fixtures.registry import DebianRegistry, make_image, make_layer, running
-from cloudless.testing.signing import ImageSigner, signature_tag, signatures_image
+from cloudless.testing.images.signing import ImageSigner, signature_tag, signatures_image
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("image-fabric"), pytest.mark.timeout(240)]
 

@@ -26,7 +26,7 @@ from cloudless.testing.fixtures.registry import (
     make_layer,
     running,
 )
-from cloudless.testing.signing import ImageSigner, signature_tag, signatures_image
+from cloudless.testing.images.signing import ImageSigner, signature_tag, signatures_image
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("image-pulls")]
 

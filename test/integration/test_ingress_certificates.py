@@ -16,8 +16,8 @@ from cloudless.dev.fabric import AgentPlan
 from cloudless.resources.ingress.model import INGRESS_LABEL
 from cloudless.testing.addresses import free_port
 from cloudless.testing.fabric import running_fabric
-from cloudless.testing.ingress_node import require_haproxy
-from cloudless.testing.pebble import running_pebble
+from cloudless.testing.network.ingress_node import require_haproxy
+from cloudless.testing.network.pebble import running_pebble
 
 pytestmark = [pytest.mark.xdist_group("ingress-certificates"), pytest.mark.timeout(600)]
 

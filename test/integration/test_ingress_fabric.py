@@ -21,13 +21,14 @@ from cloudless.agent.runtime.process import memory
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
 from cloudless.resources.ingress.model import INGRESS_LABEL
-from cloudless.testing import echo_server, python_image
 from cloudless.testing.coordinator import eventually
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fixtures.routers import SYMMETRIC, Routers
 from cloudless.testing.fixtures.traversal import way
 from cloudless.testing.fixtures.underlay import Underlay
-from cloudless.testing.ingress_node import ask, output, require_haproxy
+from cloudless.testing.images import python_image
+from cloudless.testing.network import echo_server
+from cloudless.testing.network.ingress_node import ask, output, require_haproxy
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("ingress"), pytest.mark.timeout(600)]
 

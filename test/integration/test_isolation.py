@@ -1,7 +1,7 @@
 """What a container may not do, tried in real ones: refused where it shall be, and allowed where somebody allowed it.
 
-Few containers, many attempts in each (`cloudless/testing/intruder.py`). The rows are those of the table in
-`docs/security.md`: `cloudless/testing/isolation_table.py`.
+Few containers, many attempts in each (`test/support/containers/intruder.py`). The rows are those of the table in
+`docs/security.md`: `test/support/containers/isolation_table.py`.
 """
 
 import asyncio
@@ -32,11 +32,11 @@ from cloudless.core.spec import (
     VolumeMount,
     WorkloadSpec,
 )
-from cloudless.testing import isolation_table as expected
-from cloudless.testing import python_image
+from cloudless.testing.containers import isolation_table as expected
+from cloudless.testing.containers.processor import favour
 from cloudless.testing.fabric import require_containerd
 from cloudless.testing.fixtures.containerd import ContainerdMachine, enterable_directory
-from cloudless.testing.processor import favour
+from cloudless.testing.images import python_image
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("isolation-table")]
 

@@ -26,7 +26,7 @@ from cloudless.testing.fixtures.registry import (
     make_module,
     running,
 )
-from cloudless.testing.signing import ImageSigner, signature_tag, signatures_image
+from cloudless.testing.images.signing import ImageSigner, signature_tag, signatures_image
 
 pytestmark = pytest.mark.xdist_group("module-pulls")
 

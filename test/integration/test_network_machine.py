@@ -32,8 +32,8 @@ from cloudless.dev import mounts
 from cloudless.errors import Internal
 from cloudless.testing.fabric import require_containerd
 from cloudless.testing.identity import Fabric
-from cloudless.testing.mesh import MeshNode, know, packet
 from cloudless.testing.missing import missing
+from cloudless.testing.network.mesh import MeshNode, know, packet
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("replica-networks")]
 

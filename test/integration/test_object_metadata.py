@@ -19,7 +19,7 @@ from cloudless.identity.channel import REQUEST_ID_METADATA
 from cloudless.resources.bucket.model import BucketSpec
 from cloudless.testing.buckets import KEY_ID
 from cloudless.testing.coordinator import failure_of, running_coordinator, running_coordinators
-from cloudless.testing.object_store import BUCKET, MIB, ObjectClient, etag_of
+from cloudless.testing.storage.object_store import BUCKET, MIB, ObjectClient, etag_of
 
 
 async def _contents(client: ObjectClient) -> tuple[object, ...]:

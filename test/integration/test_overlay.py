@@ -84,7 +84,7 @@ else:
 """
 ASK_BY_NAME = """
 import socket, sys, urllib.request
-from cloudless.testing.dns import ask, read_answer
+from cloudless.testing.network.dns import ask, read_answer
 resolver = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
 resolver.settimeout(20)
 resolver.connect((sys.argv[1], 53))

@@ -23,7 +23,7 @@ from cloudless.dev import mounts
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
 from cloudless.testing.fabric import require_containerd, running_fabric
-from cloudless.testing.layered_image import Member, directory, write_image
+from cloudless.testing.images.layered_image import Member, directory, write_image
 from cloudless.testing.missing import missing
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("persistent-volumes"), pytest.mark.timeout(300)]

@@ -24,7 +24,7 @@ from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 
 from cloudless.testing.missing import missing
-from cloudless.testing.storage_fabric import storage_fabric
+from cloudless.testing.storage.storage_fabric import storage_fabric
 
 pytestmark = pytest.mark.xdist_group("s3")
 

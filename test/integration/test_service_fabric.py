@@ -21,8 +21,8 @@ from cloudless.agent.network import namespaces
 from cloudless.api.v1 import discovery_pb2, discovery_pb2_grpc
 from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.identity.channel import open_sync_channel
-from cloudless.testing.dns import ask, read_answer
 from cloudless.testing.fabric import BOX, CONTAINER_NODES
+from cloudless.testing.network.dns import ask, read_answer
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("containerd-fabric"), pytest.mark.timeout(300)]
 

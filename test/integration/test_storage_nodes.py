@@ -14,7 +14,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from cloudless.dev.processes import ProcessId
 from cloudless.errors import CloudlessError
 from cloudless.identity import credentials
-from cloudless.testing.storage_fabric import storage_fabric
+from cloudless.testing.storage.storage_fabric import storage_fabric
 
 pytestmark = pytest.mark.xdist_group("storage-nodes")
 

@@ -15,7 +15,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from cloudless.dev.storage_dashboard import STORAGE
 from cloudless.testing.fixtures.prometheus import running_prometheus
-from cloudless.testing.storage_fabric import storage_fabric
+from cloudless.testing.storage.storage_fabric import storage_fabric
 
 pytestmark = [pytest.mark.xdist_group("storage-repair"), pytest.mark.timeout(600)]
 

@@ -21,8 +21,8 @@ from cloudless.dev.fabric import AgentPlan, LocalFabric
 from cloudless.errors import CloudlessError
 from cloudless.testing.fabric import require_containerd, running_fabric
 from cloudless.testing.fakes import s3
+from cloudless.testing.images.postgres_image import DATA, build_postgres_image, program
 from cloudless.testing.missing import missing
-from cloudless.testing.postgres_image import DATA, build_postgres_image, program
 
 pytestmark = [pytest.mark.containerd, pytest.mark.xdist_group("volume-moves"), pytest.mark.timeout(900)]
 

@@ -18,7 +18,7 @@ from cloudless.coordinator.workflows.runs import engine as engines
 from cloudless.coordinator.workflows.runs import tables
 from cloudless.core.model import Role, RoleBinding
 from cloudless.testing.coordinator import eventually, running_coordinator
-from cloudless.testing.workflow_api import manifest, workflow_api
+from cloudless.testing.workflow.workflow_api import manifest, workflow_api
 from cloudless.workflow.engine import limits, masking
 
 CHAIN = """

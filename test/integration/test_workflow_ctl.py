@@ -27,7 +27,7 @@ from cloudless.ctl.resources.run import drawing, progress, resource
 from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.testing.coordinator import RunningCoordinator, eventually, running_coordinator, running_coordinators
 from cloudless.testing.ctl import Outcome, in_thread
-from cloudless.testing.workflows import dag, task
+from cloudless.testing.workflow.workflows import dag, task
 from cloudless.workflow.engine.graph import Graph
 
 HEAD = "apiVersion: cloudless.dev/v1\nkind: Workflow\nmetadata: {name: w}\nspec:\n"

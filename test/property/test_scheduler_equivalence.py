@@ -7,8 +7,8 @@ from hypothesis import strategies as st
 
 from cloudless.coordinator.workloads.core.scheduler import Weights
 from cloudless.coordinator.workloads.core.scheduler.plan import Board
-from cloudless.testing.plain_scheduler import PlainBoard
-from cloudless.testing.random_clusters import HOUR_MS, NAMES, NOW_MS, changed, cluster, usage
+from cloudless.testing.scheduler.plain_scheduler import PlainBoard
+from cloudless.testing.scheduler.random_clusters import HOUR_MS, NAMES, NOW_MS, changed, cluster, usage
 
 SEEDS = st.integers(0, 2**32)
 

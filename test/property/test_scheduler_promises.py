@@ -15,7 +15,7 @@ from cloudless.core.model import Node, NodeState, Replica, ReplicaPhase, Replica
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata, Placement, Rollout, SpreadConstraint
 from cloudless.testing.fakes.fabric_model import device, service
-from cloudless.testing.random_clusters import NAMES, NOW_MS, cluster
+from cloudless.testing.scheduler.random_clusters import NAMES, NOW_MS, cluster
 
 SEEDS = st.integers(0, 2**32)
 COMMON = {"weights": Weights(), "usage": {}, "now_ms": NOW_MS}

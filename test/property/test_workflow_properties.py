@@ -6,11 +6,11 @@ from contextlib import suppress
 import pytest
 
 from cloudless.errors import CloudlessError
-from cloudless.testing import bpmn
 from cloudless.testing.checkers.run_history import check_history
-from cloudless.testing.random_workflows import BUSINESS_ERROR, TECHNICAL_ERROR, compiled, random_spec
 from cloudless.testing.soak import repetitions
-from cloudless.testing.workflows import Runs
+from cloudless.testing.workflow import bpmn
+from cloudless.testing.workflow.random_workflows import BUSINESS_ERROR, TECHNICAL_ERROR, compiled, random_spec
+from cloudless.testing.workflow.workflows import Runs
 from cloudless.workflow.engine import events
 from cloudless.workflow.engine import run as runs
 from cloudless.workflow.engine.run import Failure, Role, Status

@@ -5,7 +5,7 @@ ranks the rest by the formula of REQ-021, and `rejections` and `explain` produce
 replica.
 
 All nodes are evaluated at once, on the columns of a `table` that is derived incrementally from an earlier state's.
-`cloudless.testing.plain_scheduler` is the node-by-node reference that tests compare this package with.
+`cloudless.testing.scheduler.plain_scheduler` is the node-by-node reference that tests compare this package with.
 
 May import: `policy`, `workloads`, `state` and the other top-level modules of `core`; never `reconcile`.
 """

@@ -14,7 +14,7 @@ from cloudless.agent.runtime.containerd.sandbox.sandbox_files import own_configu
 from cloudless.core.overlay.embedded import Embedding
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.core.spec import Protocol
-from cloudless.testing.dns import Answer, ask, read_answer
+from cloudless.testing.network.dns import Answer, ask, read_answer
 
 NETWORK = IPv4Network("10.192.0.0/16")
 HTTP = ServicePort("http", 80, "8080", Protocol.TCP)

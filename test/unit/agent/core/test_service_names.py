@@ -16,7 +16,7 @@ from cloudless.agent.network.isolation import Resident
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.core.spec import Protocol
 from cloudless.errors import CloudlessError
-from cloudless.testing.dns import ask, read_answer
+from cloudless.testing.network.dns import ask, read_answer
 
 SQL = (ServicePort("sql", 5432, "5432", Protocol.TCP),)
 MEMBERS = tuple(ServiceEndpoint(f"db-x{n}", "n1", "", f"10.160.0.{n + 5}", (5432,), hostname=f"db-{n}") for n in (0, 1))

@@ -30,7 +30,7 @@ from cloudless.core.model import SignatureDemand
 from cloudless.core.policy import PolicyEffect, PolicyMatch, PolicyRule, PolicySpec, SignatureCondition
 from cloudless.core.spec import Metadata
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
-from cloudless.testing.signing import ImageSigner, payload, signatures_image
+from cloudless.testing.images.signing import ImageSigner, payload, signatures_image
 
 DIGEST, OTHER = "sha256:" + "1" * 64, "sha256:" + "2" * 64
 NAME = "registry.lan/team/app"

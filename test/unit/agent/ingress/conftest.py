@@ -7,9 +7,9 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from cloudless.testing.echo_server import http_echo
-from cloudless.testing.ingress_cases import SERVICES
-from cloudless.testing.ingress_node import LocalIngress, local_ingress
+from cloudless.testing.network.echo_server import http_echo
+from cloudless.testing.network.ingress_cases import SERVICES
+from cloudless.testing.network.ingress_node import LocalIngress, local_ingress
 
 
 @pytest.fixture

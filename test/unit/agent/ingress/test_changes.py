@@ -22,10 +22,10 @@ from cloudless.api.v1.ingress_table_pb2 import IngressCertificate, IngressTable,
 from cloudless.core.service import CatalogueNode, CatalogueReplica, ServiceEndpoint
 from cloudless.core.spec import Metadata
 from cloudless.resources.networkpolicy.model import NetworkPolicy, NetworkPolicyRules, NetworkPolicySpec
-from cloudless.testing.certificates import self_signed
-from cloudless.testing.echo_server import grpc_echo, http_echo
-from cloudless.testing.ingress_node import NAMESPACE, LocalIngress, ask, local_ingress, require_haproxy, route
 from cloudless.testing.missing import missing
+from cloudless.testing.network.certificates import self_signed
+from cloudless.testing.network.echo_server import grpc_echo, http_echo
+from cloudless.testing.network.ingress_node import NAMESPACE, LocalIngress, ask, local_ingress, require_haproxy, route
 
 HOST = {"Host": "x.test"}
 SHA1 = "{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ="

@@ -13,9 +13,9 @@ import grpc
 import pytest
 
 from cloudless.api.v1.ingress_table_pb2 import IngressCertificate
-from cloudless.testing.certificates import self_signed
-from cloudless.testing.echo_server import grpc_echo
-from cloudless.testing.ingress_node import LocalIngress, local_ingress, output, require_haproxy, route
+from cloudless.testing.network.certificates import self_signed
+from cloudless.testing.network.echo_server import grpc_echo
+from cloudless.testing.network.ingress_node import LocalIngress, local_ingress, output, require_haproxy, route
 
 CHUNKED = b"Transfer-Encoding: chunked\r\n\r\n"
 FRAMINGS = {  # the first half of a response, and the second

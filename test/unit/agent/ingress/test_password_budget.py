@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from cloudless.agent.ingress.routes import checked
 from cloudless.api.v1.ingress_table_pb2 import IngressTable, IngressUser, IngressUserList
-from cloudless.testing.ingress_node import route
+from cloudless.testing.network.ingress_node import route
 
 COSTLY = "$2y$12$" + "a" * 53
 

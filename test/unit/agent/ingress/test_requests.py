@@ -17,10 +17,18 @@ from cloudless.api.v1.ingress_table_pb2 import IngressCertificate, IngressChalle
 from cloudless.coordinator.network.ingress.table import routes_message
 from cloudless.core.service import SessionAffinity
 from cloudless.resources.ingress.model import IngressRule, IngressSpec
-from cloudless.testing.certificates import self_signed
-from cloudless.testing.echo_server import grpc_echo
-from cloudless.testing.ingress_cases import CASES, SPECS
-from cloudless.testing.ingress_node import NAMESPACE, LocalIngress, ask, local_ingress, output, require_haproxy, route
+from cloudless.testing.network.certificates import self_signed
+from cloudless.testing.network.echo_server import grpc_echo
+from cloudless.testing.network.ingress_cases import CASES, SPECS
+from cloudless.testing.network.ingress_node import (
+    NAMESPACE,
+    LocalIngress,
+    ask,
+    local_ingress,
+    output,
+    require_haproxy,
+    route,
+)
 
 # By `openssl passwd` and libxcrypt. The password is "secret", unless `LONG` is the user.
 LONG = "a-password-of-more-than-sixteen-bytes"

@@ -18,7 +18,7 @@ from cloudless.agent.network.dns.resolver import Resolver
 from cloudless.agent.network.dns.upstream import Upstream, nameservers
 from cloudless.core.service import CatalogueService, ServicePort
 from cloudless.errors import FailedPrecondition
-from cloudless.testing.dns import Answer, ask, read_answer
+from cloudless.testing.network.dns import Answer, ask, read_answer
 
 LOOPBACK = IPv4Network("127.0.0.0/8")
 WEB = CatalogueService("a", "web", "10.192.0.1", (ServicePort("", 80),))

@@ -4,9 +4,9 @@ import pytest
 
 from cloudless.agent.overlay import fastpath, metrics, quic
 from cloudless.core.overlay.paths import Path
-from cloudless.testing.fastpath import OFFLOAD_BYTES, Side
 from cloudless.testing.identity import Fabric
-from cloudless.testing.mesh import MeshNode, know, packet, packet_ipv6
+from cloudless.testing.network.fastpath import OFFLOAD_BYTES, Side
+from cloudless.testing.network.mesh import MeshNode, know, packet, packet_ipv6
 
 
 @pytest.fixture(scope="module")

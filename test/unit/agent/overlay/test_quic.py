@@ -19,7 +19,7 @@ from cloudless.core.overlay.routing import Peer
 from cloudless.errors import InvalidArgument, NotFound, Unavailable
 from cloudless.identity.csr import read_certificate
 from cloudless.testing.identity import Fabric
-from cloudless.testing.mesh import BadLine, MeshNode, know, packet
+from cloudless.testing.network.mesh import BadLine, MeshNode, know, packet
 
 
 class MemoryStream:

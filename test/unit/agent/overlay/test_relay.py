@@ -14,7 +14,7 @@ from cloudless.core.overlay.relay import Relay
 from cloudless.core.overlay.stun import Message
 from cloudless.identity.csr import read_certificate
 from cloudless.testing.identity import Fabric
-from cloudless.testing.mesh import MeshNode
+from cloudless.testing.network.mesh import MeshNode
 
 # RFC 5769, 2.2 and 2.3
 ANSWER_V4 = bytes.fromhex(

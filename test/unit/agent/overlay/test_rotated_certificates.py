@@ -7,7 +7,7 @@ import pytest
 from cloudless.core.access.authority import ISSUING, Authority
 from cloudless.identity import ca_files
 from cloudless.testing.identity import Fabric
-from cloudless.testing.mesh import MeshNode, know
+from cloudless.testing.network.mesh import MeshNode, know
 
 
 @pytest.mark.parametrize("steps", ["old moved", "moved old", "moved finished", "older-agent finished"])

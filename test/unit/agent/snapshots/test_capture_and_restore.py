@@ -24,8 +24,8 @@ from cloudless.agent.volumes import filesystems
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.errors import Corrupt, FailedPrecondition, Unavailable
 from cloudless.testing.missing import missing
-from cloudless.testing.snapshot_volumes import MIB, Snapshots, described, new_volume, volume_store
 from cloudless.testing.soak import repetitions
+from cloudless.testing.storage.snapshot_volumes import MIB, Snapshots, described, new_volume, volume_store
 
 pytestmark = pytest.mark.timeout(300)
 

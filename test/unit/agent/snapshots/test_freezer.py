@@ -15,7 +15,7 @@ import pytest
 from cloudless.agent.snapshots import freezer
 from cloudless.agent.snapshots.freezer import Freezer
 from cloudless.errors import FailedPrecondition
-from cloudless.testing.snapshot_volumes import new_volume, volume_store
+from cloudless.testing.storage.snapshot_volumes import new_volume, volume_store
 
 pytestmark = pytest.mark.timeout(300)
 

@@ -28,7 +28,7 @@ from cloudless.core.storage.volume_tasks import CaptureTask, RestoreTask, Snapsh
 from cloudless.errors import FailedPrecondition, Unavailable
 from cloudless.s3.endpoint import S3Location
 from cloudless.testing.fakes import s3
-from cloudless.testing.snapshot_volumes import KEY, MIB, new_volume, volume_store
+from cloudless.testing.storage.snapshot_volumes import KEY, MIB, new_volume, volume_store
 
 pytestmark = pytest.mark.timeout(300)
 

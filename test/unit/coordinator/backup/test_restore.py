@@ -383,7 +383,7 @@ async def test_a_restore_killed_at_any_step_is_completed_by_the_next_start(
         [
             sys.executable,
             "-m",
-            "cloudless.testing.restore_crashes",
+            "cloudless.testing.durability.restore_crashes",
             str(good if source == "backup" else lost),
             str(tmp_path / "crashes"),
         ],

@@ -20,7 +20,7 @@ from cloudless.core.policy import (
 )
 from cloudless.core.spec import Metadata
 from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, service
-from cloudless.testing.signing import ImageSigner
+from cloudless.testing.images.signing import ImageSigner
 
 KEY, OTHER_KEY = ImageSigner().public_pem, ImageSigner().public_pem
 

@@ -8,7 +8,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.fsm.registry import COMMANDS
 from cloudless.coordinator.fsm.snapshot import state_hash
-from cloudless.testing import golden_log
+from cloudless.testing.golden import logs as golden_log
 
 GOLDEN = Path(__file__).parents[3] / "golden" / "core"
 LOGS = {

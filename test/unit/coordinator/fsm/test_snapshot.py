@@ -8,8 +8,8 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine, snapshot
 from cloudless.core.spec import Metadata
 from cloudless.errors import Corrupt
-from cloudless.testing import golden_log
 from cloudless.testing.fakes.fabric_model import Fabric, service
+from cloudless.testing.golden import logs as golden_log
 
 
 def test_a_state_survives_its_snapshot_at_every_step_of_the_golden_log():

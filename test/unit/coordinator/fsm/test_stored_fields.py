@@ -17,7 +17,7 @@ from cloudless.coordinator.fsm.registry import COMMANDS
 from cloudless.core.quick import quick_frozen
 from cloudless.core.since import LAST_BY_FUNCTION, Since, declared_fields
 from cloudless.core.spec_schema import SPEC_SCHEMA
-from cloudless.testing import stored_fields
+from cloudless.testing.golden import stored_fields
 
 RELEASED = stored_fields.read_released(Path(__file__).parents[3] / "golden" / "stored-fields.txt")
 FIRST_RELEASE = 12

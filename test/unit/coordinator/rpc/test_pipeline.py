@@ -27,7 +27,7 @@ from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.errors import BY_CODE, Conflict, InvalidArgument, Unavailable
 from cloudless.identity.channel import error_from_rpc
 from cloudless.observe import tracing
-from cloudless.testing.grpc_servers import KINDS, bound
+from cloudless.testing.network.grpc_servers import KINDS, bound
 
 
 class Server:

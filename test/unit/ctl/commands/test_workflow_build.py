@@ -20,7 +20,7 @@ from cloudless.ctl.commands.workflow.building.archive import write_archive
 from cloudless.ctl.commands.workflow.building.base import python_of, read_base
 from cloudless.dev.image import build_image
 from cloudless.errors import InvalidArgument
-from cloudless.testing.layered_image import Member, write_image
+from cloudless.testing.images.layered_image import Member, write_image
 from cloudless.testing.soak import repetitions
 
 PYTHON = "usr/lib/python3.12/os.py"

@@ -31,9 +31,9 @@ from cloudless.identity.keys import key_pem, new_private_key
 from cloudless.identity.tls import load_pem
 from cloudless.resources.ingress.model import INGRESS_LABEL, IngressRule, IngressSpec, IngressTls
 from cloudless.testing.addresses import free_port
-from cloudless.testing.certificates import self_signed
 from cloudless.testing.coordinator import eventually, running_coordinator, running_coordinators
-from cloudless.testing.pebble import running_pebble
+from cloudless.testing.network.certificates import self_signed
+from cloudless.testing.network.pebble import running_pebble
 
 PATIENT = {"session__heartbeat_interval_ms": 600_000}  # the nodes send no heartbeats
 

@@ -8,7 +8,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from cloudless.coordinator.network.ingress.issuance.key_pairs import validate
 from cloudless.errors import InvalidArgument
-from cloudless.testing.certificates import self_signed
+from cloudless.testing.network.certificates import self_signed
 
 HOST = "a.example.org"
 GOOD = self_signed(HOST)

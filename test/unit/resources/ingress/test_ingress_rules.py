@@ -27,8 +27,8 @@ from cloudless.resources.ingress.model import (
     IngressTls,
 )
 from cloudless.resources.ingress.validation import validate_ingress
-from cloudless.testing.ingress_cases import CASES, SPECS
 from cloudless.testing.missing import missing
+from cloudless.testing.network.ingress_cases import CASES, SPECS
 
 BCRYPT = "$2y$05$" + "a" * 53
 

@@ -12,8 +12,8 @@ from cloudless.api.v1.bucket_pb2 import BucketTag
 from cloudless.coordinator.storage.objects.cleanup import TRASH_S, Cleanup
 from cloudless.errors import CloudlessError
 from cloudless.resources.bucket.model import BucketSpec
-from cloudless.testing.object_store import MIB, chunk_name, etag_of, on_virtual_time
 from cloudless.testing.soak import repetitions
+from cloudless.testing.storage.object_store import MIB, chunk_name, etag_of, on_virtual_time
 
 # In UTF-8, U+FF5E sorts before U+1F600; in UTF-16 it does not.
 KEYS = ["a", "a/", "a/b", "a/b/c", "a//d", "a0", "a\0", "b/é", "b/\uff5e", "b/\U0001f600"]

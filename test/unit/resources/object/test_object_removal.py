@@ -14,7 +14,7 @@ from cloudless.core.model import Node, NodeState
 from cloudless.errors import NotFound
 from cloudless.resources.bucket.model import BucketSpec, BucketTag, ExpiryRule
 from cloudless.resources.bucket.usage import BucketUsage
-from cloudless.testing.object_store import MIB, ObjectClient, etag_of, on_virtual_time
+from cloudless.testing.storage.object_store import MIB, ObjectClient, etag_of, on_virtual_time
 
 DAY_S, DAY_MS = 86_400, 86_400_000
 

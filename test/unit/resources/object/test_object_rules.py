@@ -24,7 +24,7 @@ from cloudless.errors import CloudlessError
 from cloudless.identity.channel import MAX_MESSAGE_BYTES
 from cloudless.resources.bucket.model import BucketSpec
 from cloudless.resources.quota.model import QuotaSpec
-from cloudless.testing.object_store import MIB, NODES, ObjectClient, etag_of, on_virtual_time
+from cloudless.testing.storage.object_store import MIB, NODES, ObjectClient, etag_of, on_virtual_time
 
 VERSIONED = BucketSpec(versioning="enabled")
 

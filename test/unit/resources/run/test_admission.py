@@ -13,8 +13,8 @@ from cloudless.coordinator.workflows.triggers import backfills, loop
 from cloudless.core.spec import Metadata
 from cloudless.errors import ResourceExhausted
 from cloudless.resources.quota.model import QuotaSpec
-from cloudless.testing.triggers import triggered
-from cloudless.testing.workflows import NAMESPACE, cel, const, dag, drive, task
+from cloudless.testing.workflow.triggers import triggered
+from cloudless.testing.workflow.workflows import NAMESPACE, cel, const, dag, drive, task
 from cloudless.workflow.engine import events, limits
 from cloudless.workflow.engine.graph import Each, Executor, Schedule, Work
 from cloudless.workflow.engine.run import Phase, Status

@@ -12,8 +12,8 @@ from cloudless.aio import work_pool
 from cloudless.coordinator.workflows.runs.starts import StartRequest
 from cloudless.core import allowance
 from cloudless.errors import InvalidArgument
-from cloudless.testing.triggers import Triggered, triggered
-from cloudless.testing.workflows import NAMESPACE, cel, flow, step, task
+from cloudless.testing.workflow.triggers import Triggered, triggered
+from cloudless.testing.workflow.workflows import NAMESPACE, cel, flow, step, task
 from cloudless.workflow.engine import events
 from cloudless.workflow.engine.graph import Assignment, Kind, Language, Value
 from cloudless.workflow.engine.run import Status, visible_variables

@@ -4,8 +4,8 @@ import json
 
 from cloudless.coordinator.core.disk_table import PutRow
 from cloudless.coordinator.fsm import machine, snapshot
-from cloudless.testing import golden_log
-from cloudless.testing.golden_workflow_runs import GRAPH, PARTS
+from cloudless.testing.golden import logs as golden_log
+from cloudless.testing.golden.workflow_runs import GRAPH, PARTS
 from cloudless.workflow.engine import events, graph
 from cloudless.workflow.engine import run as runs
 from cloudless.workflow.engine.advance import advance

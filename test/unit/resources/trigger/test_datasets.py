@@ -10,8 +10,8 @@ from prometheus_client import REGISTRY
 from cloudless.coordinator.workflows.runs import previous
 from cloudless.coordinator.workflows.triggers import loop
 from cloudless.coordinator.workflows.triggers.lineage import Lineage
-from cloudless.testing.triggers import Triggered, triggered
-from cloudless.testing.workflows import NAMESPACE, cel, dag, task
+from cloudless.testing.workflow.triggers import Triggered, triggered
+from cloudless.testing.workflow.workflows import NAMESPACE, cel, dag, task
 from cloudless.workflow.engine.graph import Check
 from cloudless.workflow.engine.run import PREVIOUS, ROOT_TOKEN
 

@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from cloudless.coordinator.workflows.triggers import loop, messages
 from cloudless.coordinator.workflows.triggers.messages import Message
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
-from cloudless.testing.triggers import Triggered, triggered
-from cloudless.testing.workflows import NAMESPACE, cel, const, dag, flow, step, task
+from cloudless.testing.workflow.triggers import Triggered, triggered
+from cloudless.testing.workflow.workflows import NAMESPACE, cel, const, dag, flow, step, task
 from cloudless.workflow.engine import events, limits
 from cloudless.workflow.engine.graph import Kind, Node, Publish, StartEvent, Wait
 from cloudless.workflow.engine.run import INPUT, ROOT_TOKEN, STEP_OUTPUT

@@ -15,8 +15,8 @@ from cloudless.core.spec import Metadata
 from cloudless.errors import InvalidArgument
 from cloudless.resources.workflow.compiler import compile_workflow
 from cloudless.resources.workflow.model import WorkflowSchedule, WorkflowSpec, WorkflowStep
-from cloudless.testing.triggers import Triggered, triggered
-from cloudless.testing.workflows import NAMESPACE, const, dag, flow, step, task
+from cloudless.testing.workflow.triggers import Triggered, triggered
+from cloudless.testing.workflow.workflows import NAMESPACE, const, dag, flow, step, task
 from cloudless.workflow.engine.graph import Definition, Kind, Schedule, StartEvent, Timer, Wait
 from cloudless.workflow.engine.variables import timestamp
 

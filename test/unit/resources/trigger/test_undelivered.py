@@ -7,8 +7,8 @@ import pytest
 from cloudless.coordinator.workflows.api import telemetry, views
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.ctl.resources.run import status
-from cloudless.testing.triggers import Triggered, triggered
-from cloudless.testing.workflows import NAMESPACE, cel, const, dag, task
+from cloudless.testing.workflow.triggers import Triggered, triggered
+from cloudless.testing.workflow.workflows import NAMESPACE, cel, const, dag, task
 from cloudless.workflow.engine.graph import Executor, Hook, Retry, Work
 
 

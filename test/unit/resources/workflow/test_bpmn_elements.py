@@ -8,8 +8,8 @@ from dataclasses import dataclass
 import pytest
 
 from cloudless.errors import FailedPrecondition
-from cloudless.testing.bpmn import compiled, definitions, element, flow, flows, service, text, timer
-from cloudless.testing.workflows import DrivenRun, drive
+from cloudless.testing.workflow.bpmn import compiled, definitions, element, flow, flows, service, text, timer
+from cloudless.testing.workflow.workflows import DrivenRun, drive
 from cloudless.workflow.engine import events
 from cloudless.workflow.engine.graph import Timer
 from cloudless.workflow.engine.run import Phase

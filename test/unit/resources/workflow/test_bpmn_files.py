@@ -11,7 +11,7 @@ from cloudless.manifest import Source, parse
 from cloudless.resources.workflow.bpmn import files, migration
 from cloudless.resources.workflow.bpmn.names import workflow_name
 from cloudless.resources.workflow.bpmn.process import compile_process
-from cloudless.testing.bpmn import compiled, definitions, element, flow, service, text, timer
+from cloudless.testing.workflow.bpmn import compiled, definitions, element, flow, service, text, timer
 
 START = element("startEvent", "start", name="Größe")
 PLAIN = definitions(START, service("x"), flow("start", "x"))

@@ -10,9 +10,9 @@ from SpiffWorkflow.bpmn import BpmnWorkflow
 from SpiffWorkflow.bpmn.parser import BpmnParser
 from SpiffWorkflow.util.task import TaskState
 
-from cloudless.testing import bpmn
 from cloudless.testing.soak import repetitions
-from cloudless.testing.workflows import drive
+from cloudless.testing.workflow import bpmn
+from cloudless.testing.workflow.workflows import drive
 from cloudless.workflow.engine.graph import Kind
 from cloudless.workflow.engine.history import Type
 from cloudless.workflow.engine.run import Phase

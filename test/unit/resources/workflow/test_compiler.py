@@ -14,7 +14,7 @@ from cloudless.resources.workflow import job_steps
 from cloudless.resources.workflow.compiler import compile_workflow
 from cloudless.resources.workflow.manifest import WorkflowManifest
 from cloudless.resources.workflow.model import WorkflowSpec
-from cloudless.testing.workflows import drive
+from cloudless.testing.workflow.workflows import drive
 from cloudless.workflow.engine.graph import Definition
 from cloudless.workflow.engine.run import Phase
 

@@ -10,8 +10,8 @@ from cloudless.core.spec import Metadata
 from cloudless.resources.workflow.compiler import Compiled, compile_workflow
 from cloudless.resources.workflow.model import StepCheck, SwitchCase, WorkerStep, WorkflowBpmn, WorkflowSpec
 from cloudless.resources.workflow.model import WorkflowStep as Step
-from cloudless.testing.bpmn import compiled, definitions, element, service
-from cloudless.testing.workflows import drive
+from cloudless.testing.workflow.bpmn import compiled, definitions, element, service
+from cloudless.testing.workflow.workflows import drive
 from cloudless.workflow.engine import limits
 from cloudless.workflow.engine.values import budget
 from cloudless.workflow.expressions.feel.parser import parse

@@ -10,9 +10,9 @@ from types import SimpleNamespace
 from structlog.testing import capture_logs
 
 from cloudless.api.v1 import workflow_pb2, workflow_pb2_grpc
-from cloudless.testing import bpmn
 from cloudless.testing.coordinator import failure_of, running_coordinator
 from cloudless.testing.ctl import here
+from cloudless.testing.workflow import bpmn
 
 HEADER = "apiVersion: cloudless.dev/v1\nkind: Workflow\n"
 POLICY = """apiVersion: cloudless.dev/v1

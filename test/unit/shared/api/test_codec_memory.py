@@ -12,7 +12,8 @@ from cloudless.coordinator.raft.core.messages import AppendEntries, AppendRespon
 from cloudless.coordinator.raft.network import wire
 from cloudless.coordinator.wal.record import LogEntry
 from cloudless.core.spec import Container, Metadata, WorkloadSpec
-from cloudless.testing import golden_log, sanitized
+from cloudless.testing import sanitized
+from cloudless.testing.golden import logs as golden_log
 from cloudless.testing.missing import missing
 
 SOURCES = sorted((Path(__file__).parents[4] / "cloudless" / "api" / "v1").glob("codec*.c"))

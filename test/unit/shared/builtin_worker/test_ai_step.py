@@ -11,7 +11,7 @@ import pytest
 from cloudless.builtin_worker.exchange import Outside
 from cloudless.builtin_worker.task import Failed, Task
 from cloudless.builtin_worker.worker import outcome
-from cloudless.testing.web_server import Reply, completion, web_server
+from cloudless.testing.network.web_server import Reply, completion, web_server
 from cloudless.workflow.engine import inference, mock_ai
 
 SCHEMA = {"type": "object", "required": ["n"], "properties": {"n": {"type": "integer"}}}

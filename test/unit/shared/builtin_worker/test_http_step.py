@@ -15,7 +15,7 @@ import pytest
 from cloudless.builtin_worker.exchange import Outside, retry_after_ms
 from cloudless.builtin_worker.task import Failed, Task
 from cloudless.builtin_worker.worker import outcome
-from cloudless.testing.web_server import Reply, WebServer, web_server
+from cloudless.testing.network.web_server import Reply, WebServer, web_server
 
 SECRET = "s3cr3t/+value"
 

@@ -11,8 +11,8 @@ from cloudless import manifest
 from cloudless.builtin_worker.lineage import run_event
 from cloudless.resources.workflow.compiler import compile_workflow
 from cloudless.resources.workflow.manifest import WorkflowManifest
-from cloudless.testing.openlineage import check_run_event
-from cloudless.testing.workflows import drive
+from cloudless.testing.workflow.openlineage import check_run_event
+from cloudless.testing.workflow.workflows import drive
 from cloudless.workflow.engine import events
 
 WORKFLOW = b"""

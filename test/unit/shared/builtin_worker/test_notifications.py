@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cloudless.builtin_worker.exchange import Outside
 from cloudless.builtin_worker.task import Failed, Task
 from cloudless.builtin_worker.worker import outcome
-from cloudless.testing.web_server import Reply, web_server
+from cloudless.testing.network.web_server import Reply, web_server
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning:aiosmtpd")
 

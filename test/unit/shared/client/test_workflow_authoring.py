@@ -13,7 +13,7 @@ import yaml
 from cloudless.client import BusinessError, Expression, TaskError, WorkflowBuilder, WorkflowTest
 from cloudless.client._authoring import scenario, trial
 from cloudless.errors import InvalidArgument
-from cloudless.testing import bpmn
+from cloudless.testing.workflow import bpmn
 
 HOUR_MS = 3_600_000
 SUMMARY = {"type": "object", "required": ["text"], "properties": {"text": {"type": "string"}}}

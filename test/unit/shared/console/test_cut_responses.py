@@ -8,7 +8,7 @@ from aiohttp.test_utils import RawTestServer
 
 from cloudless.console.server import Console
 from cloudless.errors import Unavailable
-from cloudless.testing.ingress_node import output
+from cloudless.testing.network.ingress_node import output
 
 
 @pytest.mark.parametrize("error", [Unavailable("gone"), RuntimeError("bug")])

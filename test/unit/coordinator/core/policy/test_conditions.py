@@ -54,7 +54,7 @@ from cloudless.core.spec import (
     VolumeMount,
     WorkloadSpec,
 )
-from cloudless.testing.signing import ImageSigner
+from cloudless.testing.images.signing import ImageSigner
 
 DENY, ALLOW, AUDIT = PolicyEffect.DENY, PolicyEffect.ALLOW, PolicyEffect.AUDIT
 DIGEST = "sha256:" + "a" * 64

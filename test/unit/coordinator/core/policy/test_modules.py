@@ -10,7 +10,7 @@ import pytest
 
 from cloudless.agent.runtime.containerd import host
 from cloudless.agent.runtime.containerd.oci import apparmor, spec
-from cloudless.testing import intruder, isolation_table
+from cloudless.testing.containers import intruder, isolation_table
 
 PROFILES = Path(str(files("cloudless"))) / "profiles"
 APP_ARMOR = PROFILES / "apparmor" / spec.APP_ARMOR_PROFILE
@@ -75,7 +75,7 @@ def test_loaded_profiles_are_read_as_the_kernel_lists_them(monkeypatch, tmp_path
 
 def test_the_table_of_attempts_in_the_documentation_is_current():
     document = isolation_table.DOCUMENT.read_text()
-    assert document == isolation_table.written(document), "run python -m cloudless.testing.isolation_table"
+    assert document == isolation_table.written(document), "run python -m cloudless.testing.containers.isolation_table"
 
 
 def test_the_table_names_every_attempt_and_every_container():

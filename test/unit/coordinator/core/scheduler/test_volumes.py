@@ -14,7 +14,7 @@ from cloudless.core.model import DeviceClass, Feature, OwnerTerms, WorkloadRecor
 from cloudless.core.spec import Metadata, PersistentVolumeSource, Placement, Volume, VolumeTemplate
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeStatus
 from cloudless.testing.fakes.fabric_model import NAMESPACE, START_MS, Fabric, device, service
-from cloudless.testing.plain_scheduler import PlainBoard
+from cloudless.testing.scheduler.plain_scheduler import PlainBoard
 
 GIB = 2**30
 COMMON = {"weights": Weights(), "usage": {}, "now_ms": START_MS}

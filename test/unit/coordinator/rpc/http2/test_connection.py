@@ -11,9 +11,9 @@ import pytest
 
 from cloudless.coordinator.rpc.http2 import session as http2
 from cloudless.coordinator.rpc.http2.connection import CHECK_S, Connection, Limits
-from cloudless.testing import http2_client as client
-from cloudless.testing.http2_client import Socket, Windows, frame, frames, message, request
 from cloudless.testing.missing import missing
+from cloudless.testing.network import http2_client as client
+from cloudless.testing.network.http2_client import Socket, Windows, frame, frames, message, request
 
 CANCEL = bytes([0, 0, 0, 8])
 

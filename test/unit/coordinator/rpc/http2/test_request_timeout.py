@@ -15,9 +15,9 @@ from hypothesis import strategies as st
 from cloudless.coordinator.rpc.http2 import session
 from cloudless.coordinator.rpc.http2.connection import CHECK_S, Connection, Limits
 from cloudless.coordinator.rpc.http2.partial import PartialMessages
-from cloudless.testing import http2_client as client
-from cloudless.testing.http2_client import DATA, Socket, frame, message, request
 from cloudless.testing.missing import missing
+from cloudless.testing.network import http2_client as client
+from cloudless.testing.network.http2_client import DATA, Socket, frame, message, request
 
 MIB = 2**20
 

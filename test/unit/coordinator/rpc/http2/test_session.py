@@ -13,9 +13,9 @@ import pytest
 
 from cloudless.coordinator.rpc.http2 import session as http2
 from cloudless.coordinator.rpc.http2.session import Broken, Session
-from cloudless.testing import http2_client as client
-from cloudless.testing.http2_client import Windows, frame, frames, message, request
 from cloudless.testing.missing import missing
+from cloudless.testing.network import http2_client as client
+from cloudless.testing.network.http2_client import Windows, frame, frames, message, request
 
 MESSAGE_MAX = 2**20
 CANCEL = struct.pack("!I", 8)

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from cloudless.testing.expressions import CEL, DATA, FixedContext, evaluated, generate
+from cloudless.testing.workflow.expressions import CEL, DATA, FixedContext, evaluated, generate
 from cloudless.workflow.engine import evaluation
 from cloudless.workflow.engine.graph import Language, Value
 from cloudless.workflow.engine.values import templates

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from cloudless.testing.expressions import evaluated
+from cloudless.testing.workflow.expressions import evaluated
 from cloudless.workflow.engine.graph import Language
 from cloudless.workflow.expressions.context import ExpressionError
 from cloudless.workflow.expressions.meter import LimitExceeded

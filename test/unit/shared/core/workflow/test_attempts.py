@@ -3,7 +3,7 @@
 import pytest
 
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
-from cloudless.testing.workflows import cel, const, dag, drive, flow, step, task
+from cloudless.testing.workflow.workflows import cel, const, dag, drive, flow, step, task
 from cloudless.workflow.engine import events, limits
 from cloudless.workflow.engine.graph import Catch, Check, Executor, Hook, Kind, OnError, Retry, Timer, Wait, Work
 from cloudless.workflow.engine.history import Type

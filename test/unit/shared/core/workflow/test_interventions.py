@@ -3,7 +3,7 @@
 import pytest
 
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
-from cloudless.testing.workflows import cel, const, dag, drive, flow, step, task
+from cloudless.testing.workflow.workflows import cel, const, dag, drive, flow, step, task
 from cloudless.workflow.engine import events
 from cloudless.workflow.engine.graph import Assignment, Executor, Kind, OnError, Timer, Wait, Work
 from cloudless.workflow.engine.run import Phase

@@ -4,7 +4,7 @@ import pytest
 
 from cloudless.coordinator.etcd.layout import ENTRY_BYTES_MAX
 from cloudless.errors import InvalidArgument, ResourceExhausted
-from cloudless.testing.workflows import Runs, cel, const, dag, drive, flow, step, task
+from cloudless.testing.workflow.workflows import Runs, cel, const, dag, drive, flow, step, task
 from cloudless.workflow.engine import events, limits
 from cloudless.workflow.engine.graph import Assignment, Each, Executor, Hook, Kind, Loop, Publish, Timer, Wait, Work
 from cloudless.workflow.engine.history import Type

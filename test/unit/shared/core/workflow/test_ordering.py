@@ -5,7 +5,7 @@ import itertools
 import pytest
 
 from cloudless.errors import FailedPrecondition, NotFound
-from cloudless.testing.workflows import cel, const, dag, drive, flow, step, task
+from cloudless.testing.workflow.workflows import cel, const, dag, drive, flow, step, task
 from cloudless.workflow.engine import events
 from cloudless.workflow.engine.graph import (
     Assignment,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cloudless.testing.workflows import cel, const, dag, drive, flow, step, task
+from cloudless.testing.workflow.workflows import cel, const, dag, drive, flow, step, task
 from cloudless.workflow.engine import events, limits
 from cloudless.workflow.engine.graph import Catch, Each, Executor, Hook, Kind, Loop, OnError, Retry, Work
 from cloudless.workflow.engine.run import Phase, Role

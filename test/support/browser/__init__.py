@@ -1,0 +1,1 @@
+"""Drives the web console in Chromium, on a fabric with sample data."""

@@ -1,0 +1,1 @@
+"""Sources of the golden files, which fix the bytes and the effect of released log entries."""

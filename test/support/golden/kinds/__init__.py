@@ -1,0 +1,1 @@
+"""One golden log for each resource kind, named by its plural."""

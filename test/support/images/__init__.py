@@ -1,0 +1,1 @@
+"""Builds and signs container images without a registry."""

@@ -1,0 +1,327 @@
+"""A simulated agent process on its device. The device and its containers outlive the process."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, cast
+
+from cloudless.agent.core import model as m
+from cloudless.agent.core import owner
+from cloudless.agent.owner.enforcer import OwnerRules
+from cloudless.agent.owner.watcher import OwnerWatch
+from cloudless.agent.runtime_api import ContainerState, ContainerView, Sandbox
+from cloudless.agent.session.client import Session
+from cloudless.agent.session.stream import LinkServices, Stream
+from cloudless.agent.state.journal import Journal
+from cloudless.agent.state.signed_assignments import Granted, Renewal
+from cloudless.agent.supervisor.leases import Tenure
+from cloudless.agent.supervisor.supervisor import Supervisor
+from cloudless.core.model import Assignment, DeviceClass, DeviceInfo, Feature, NodeUsage, ReplicaPhase, RuntimeInfo
+from cloudless.core.replacing import replace
+from cloudless.core.spec import Container, ResourceAmounts
+from cloudless.core.spec_schema import SPEC_SCHEMA
+from cloudless.core.storage.volume_tasks import FEATURE as SNAPSHOTS
+from cloudless.testing.fakes.runtime import Behaviour, FakeDevice, FakeRuntime
+from cloudless.testing.sim import authority, workloads
+from cloudless.testing.sim.hosts import Host
+from cloudless.testing.sim.networks import NetworkRuntime, NodeNetwork
+from cloudless.testing.sim.persistent.transfers import TransferChecks
+from cloudless.testing.sim.persistent.volume_tasks import SimTasks
+from cloudless.testing.sim.persistent.volumes import Disk
+from cloudless.testing.sim_raft.processes import outside
+
+if TYPE_CHECKING:
+    from cloudless.testing.sim.world import World
+
+ROOMY: Final = ResourceAmounts(cpu_millis=64_000, memory_bytes=64 * 2**30, storage_bytes=100 * 2**30)
+MAINS_PERCENT: Final = 100
+_TERMS: Final = owner.Terms(battery_floor_percent=20, battery_resume_percent=40)
+_OVER: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED, ReplicaPhase.STOPPING)
+
+
+class _Device(FakeDevice):
+    """Shows what the agent makes its runtime do; its containers behave as their arguments say."""
+
+    def __init__(self, agent: SimAgent, directory: Path) -> None:
+        super().__init__(agent.clock, directory, behave=_behave, context=outside)
+        self._agent = agent
+        self.volume_disk = Disk(agent)
+
+    def enter(self, call: str, replica_id: str = "") -> None:
+        super().enter(call, replica_id)
+        if call == "stop_container" and self._has_only_a_sidecar_left(replica_id):
+            return
+        if call in ("stop_container", "remove_sandbox"):
+            self._agent.world.ledger.stops(self._agent, replica_id, call)
+        elif call == "start_container":
+            self._agent.world.ledger.starts(self._agent, replica_id)
+
+    def _has_only_a_sidecar_left(self, replica_id: str) -> bool:
+        """Of a run that has ended."""
+        held = self.sandboxes[replica_id].containers if replica_id in self.sandboxes else {}
+        running = [name for name, each in held.items() if each.view.state is ContainerState.RUNNING]
+        return running == [workloads.SIDECAR] and "main" in held
+
+
+def _behave(_: Sandbox, container: Container, attempt: int) -> Behaviour:
+    return workloads.behaviour_of(container.args, attempt)
+
+
+class _VolumeRuntime(FakeRuntime):
+    """Shows the moment from which a container runs."""
+
+    def __init__(self, agent: SimAgent) -> None:
+        super().__init__(agent.device, name="containerd")
+        self._agent = agent
+
+    async def start_container(self, sandbox: Sandbox, container: Container, *, attempt: int) -> ContainerView:
+        view = await super().start_container(sandbox, container, attempt=attempt)
+        self._agent.world.volumes.started(self._agent, sandbox.replica_id)
+        return view
+
+
+class _Supervisor(Supervisor):
+    """Shows what the agent is told."""
+
+    agent: SimAgent
+
+    async def assign(self, revision: int, assignments: Sequence[Assignment], granted: Granted | None = None) -> bool:
+        accepted = await super().assign(revision, assignments, granted)
+        if accepted:
+            self.agent.world.ledger.assigned(self.agent, revision, assignments)
+            self.agent.world.tenures.heard(self.agent, granted.lease if granted else None)
+        return accepted
+
+    async def renew(self, renewal: Renewal) -> bool:
+        accepted = await super().renew(renewal)
+        if accepted:
+            self.agent.world.tenures.heard(self.agent, renewal.lease)
+        return accepted
+
+
+class _Owner:
+    """What the device's owner allows; as `OwnerWatch`, from the battery alone."""
+
+    def __init__(self) -> None:
+        self.terms: owner.Terms | None = _TERMS
+        self.verdict = owner.Verdict()
+        self.told = owner.told(self.terms, self.verdict)
+
+    def look(self, percent: int) -> None:
+        source = "mains" if percent >= MAINS_PERCENT else "battery"
+        now = owner.Situation(weekday=0, minute=0, power_source=source, battery_percent=percent)
+        self.verdict = owner.decide(self.terms, now, battery_low=self.verdict.battery_low)
+        self.told = owner.told(self.terms, self.verdict)
+
+
+class SimAgent(Host):
+    """`name` is its host's, `identity` the node that it says to be: a second device may have the same one. `enrolment`:
+    how many keys that node had before this one's."""
+
+    def __init__(self, world: World, name: str, *, scratch: Path, identity: str = "", enrolment: int = 0) -> None:
+        super().__init__(world, name)
+        self.identity = identity or name
+        self.enrolment = enrolment
+        self.certificate = authority.certificate(self.identity, enrolment, now_ms=self.clock.now_ms())
+        self.device: FakeDevice = _Device(self, scratch / name / "device")
+        names = list(world.coordinators)
+        self.rng.shuffle(names)
+        self._enrolled_with = tuple(names[: world.profile.told])
+        self._directory = scratch / name
+        self.network: NodeNetwork | None = None  # as the agent knows it; None: it has none, or has not run yet
+        self.boots = 1
+        self.sessions = 0  # that it dialled
+        self.battery_percent = MAINS_PERCENT
+        self.capacity = self._lent(1.0)
+        self.pressure: tuple[str, ...] = ()
+        self.supervisor: Supervisor | None = None
+        self._session: Session | None = None
+        self._owner = _Owner()
+        self._rules: OwnerRules | None = None
+        self.evicting_since_s: float | None = None  # since when its owner lets nothing run, as the agent knows
+        self._booted_at_ms = 0
+
+    @property
+    def boot_id(self) -> str:
+        return f"{self.name}-boot-{self.boots}"
+
+    def start(self) -> None:
+        if self.process is not None:
+            return
+        self.begin()
+        self.world.tenures.began(self)
+        self.spawn(self._run())
+
+    async def _run(self) -> None:
+        world = self.world
+        rng = random.Random(self.rng.getrandbits(64))
+        grants = authority.grants(self.identity)
+        journal = Journal(self._directory / "journal", fabric=authority.TRUST_DOMAIN, grants=grants)
+        runtime = _VolumeRuntime(self) if world.profile.volumes else FakeRuntime(self.device, name="containerd")
+        network: NodeNetwork | None = None
+        if world.profile.network:
+            network = self.network = NodeNetwork(self.identity, self._directory)
+            network.load()
+            runtime = NetworkRuntime(self.device, network.subnets)
+        tenure = Tenure(self.clock, boottime=self._boottime_ms, boot_id=self.boot_id)
+        disk = self.device.volume_disk if world.profile.volumes else None
+        supervisor = _Supervisor(
+            runtime, journal, self.clock, _probe, jitter=rng.random, tenure=tenure, volume_disk=disk
+        )
+        supervisor.agent = self
+        self.supervisor = supervisor
+        supervisor.load()
+        self._owner = _Owner()
+        self._look_at_battery()
+        self._rules = OwnerRules(cast(OwnerWatch, self._owner), supervisor)
+        self._rules.apply()
+        services = LinkServices(
+            node=supervisor,
+            clock=self.clock,
+            boot_id=self.boot_id,
+            instance_id=f"{self.process}",
+            device=self._info,
+            usage=self._usage,
+            open_channel=lambda _message, _stream: None,
+            learn_coordinators=journal.learn_coordinators,
+            grants=grants,
+            journal_refused=lambda: journal.refused,
+            learn_catalogue=network.catalogue.take if network is not None else None,
+            network=network.membership if network is not None else None,
+            volumes=supervisor.volumes if disk is not None else None,
+        )
+        session = self._session = Session(
+            self._dial,
+            services,
+            addresses=lambda: journal.coordinators or self._enrolled_with,
+            jitter=rng.random,
+        )
+        if network is not None:
+            network.membership.tell_with(session.endpoints_changed)
+            self.spawn(network.membership.run())
+            self.spawn(network.catalogue.keep())
+        if isinstance(world.volumes, TransferChecks):
+            self.spawn(SimTasks(self, supervisor.volumes, world.volumes, rng).run())
+        self.spawn(supervisor.run())
+        await world.run_for_ever(session.run())
+
+    def _boottime_ms(self) -> int:
+        return self.clock.monotonic_ms() - self._booted_at_ms
+
+    def _info(self) -> DeviceInfo:
+        info = DeviceInfo(
+            device_class=DeviceClass.SERVER,
+            arch="amd64",
+            os="linux",
+            hostname=self.name,
+            capacity=self.capacity,
+            runtimes=(RuntimeInfo(name="containerd", version="sim", available=True),),
+            owner=self._owner.told,
+            spec_schema=SPEC_SCHEMA,
+        )
+        if not self.world.profile.volumes:
+            return info
+        lent_gib = 14 if self.world.profile.transfers else 6
+        lent = replace(self._owner.told, volume_bytes=2**40 if self.capacity is ROOMY else lent_gib * 2**30)
+        names = ("containerd.volumes", *([SNAPSHOTS] if self.world.profile.transfers else []))
+        return replace(info, owner=lent, features=tuple(Feature(name, True) for name in names))
+
+    def _usage(self) -> NodeUsage:
+        on_mains = self.battery_percent >= MAINS_PERCENT
+        return NodeUsage(
+            battery_percent=self.battery_percent,
+            power_source="mains" if on_mains else "battery",
+            pressure=self.pressure,
+        )
+
+    async def _dial(self, address: str) -> Stream:
+        self.sessions += 1
+        return await self.world.dial(self.name, address, lambda there, stream: there.connect(self.certificate, stream))
+
+    def running(self) -> Iterator[str]:
+        """The replicas of which something runs here, whoever wants it to."""
+        for replica_id, sandbox in self.device.sandboxes.items():
+            if any(container.view.state is ContainerState.RUNNING for container in sandbox.containers.values()):
+                yield replica_id
+
+    # What happens to the device; from outside
+
+    def enrol_anew(self) -> None:
+        """It has another key from now on, and is to be enrolled with it."""
+        self.enrolment += 1
+        self.certificate = authority.certificate(self.identity, self.enrolment, now_ms=self.clock.now_ms())
+
+    def power_cycle(self, *, clock_lost_ms: int = 0) -> None:
+        """The device lost its power: everything on it was killed. The agent is not started yet. `clock_lost_ms`: so
+        much its wall clock is behind then."""
+        self.end(silently=True)
+        self.device.power_cycle()
+        self.boots += 1
+        self._booted_at_ms = self.clock.monotonic_ms()
+        self.clock.skew_ms -= clock_lost_ms
+
+    def drain_battery(self, percent: int) -> None:
+        """From now on it has so much; MAINS_PERCENT: it is plugged in."""
+        self.battery_percent = percent
+        if self.process is not None:
+            self.world.loop.enter(self.process, self._battery_changed)
+
+    def _battery_changed(self) -> None:
+        if self._rules is not None:
+            self._look_at_battery()
+            self._rules.apply()
+            self._device_changed()
+
+    def _look_at_battery(self) -> None:
+        self._owner.look(self.battery_percent)
+        if not self._owner.verdict.evicting:
+            self.evicting_since_s = None
+        elif self.evicting_since_s is None:
+            self.evicting_since_s = self.world.loop.time()
+
+    def lend(self, share: float) -> None:
+        """Its owner lets the fabric have so much of it."""
+        self._offer(self._lent(share))
+
+    def grow(self) -> None:
+        """It has more room than anybody asks for."""
+        self._offer(ROOMY)
+
+    def _lent(self, share: float) -> ResourceAmounts:
+        cpu_millis = round(self.world.profile.cpu_millis * share)
+        return ResourceAmounts(cpu_millis, memory_bytes=round(4 * 2**30 * share), storage_bytes=100 * 2**30)
+
+    def _offer(self, capacity: ResourceAmounts) -> None:
+        self.capacity = capacity
+        if self.process is not None:
+            self.world.loop.enter(self.process, self._device_changed)
+
+    def _device_changed(self) -> None:
+        if self._session is not None:
+            self._session.device_changed()
+
+    def press(self, kinds: tuple[str, ...]) -> None:
+        """It is short of something; one replica of the lowest priority has to go."""
+        self.pressure = kinds
+        if kinds and self.process is not None:
+            self.world.loop.enter(self.process, self._evict)
+
+    def _evict(self) -> None:
+        if self.supervisor is None:
+            return
+        running = sorted(self.supervisor.running().items(), key=lambda item: (item[1].spec.priority, item[0]))
+        for replica_id, _ in running:
+            if self.supervisor.evict(replica_id, "Evicted", "the device is short of memory"):
+                return
+
+    def may_stop(self, replica_id: str) -> bool:
+        """Whether the agent has a reason of its own to stop what it is assigned: a hold, the end of the replica."""
+        held = self.supervisor._replicas.get(replica_id) if self.supervisor is not None else None
+        return held is not None and (bool(held.state.held) or held.state.phase in _OVER)
+
+
+async def _probe(_: str, assignment: Assignment, check: m.Check) -> tuple[bool | None, str]:
+    ready = all(container.args[1] != "unready" for container in assignment.spec.containers)
+    return ready, "" if ready else "not ready"

@@ -1,0 +1,1 @@
+"""Builders, generators and drivers for tests of workflows."""
