@@ -2318,7 +2318,7 @@ class ClusterServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Backup(self, request, context):
-        """Streams one consistent, checksummed backup file (cloudless.backup). It includes the keys, so its holder can
+        """Streams one consistent, checksummed backup file (cloudless.backups.file_format). It includes the keys, so its holder can
         impersonate the fabric.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
