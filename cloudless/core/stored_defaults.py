@@ -29,6 +29,8 @@ def kept(
         return earlier or kubernetes_upgrade.with_stored_digest(filled, stored)
     if COMPOSE_SERVICE not in metadata.labels:
         return filled
+    if image_volumes.keeps(stored):
+        filled = image_volumes.with_keeping(filled, keep=True)
     return as_first_translated(filled, stored) or image_volumes.inherited(filled, stored)
 
 
