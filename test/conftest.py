@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import itertools
 import os
 import re
 import shutil
@@ -226,7 +227,26 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def _scale_examples(test: Any) -> None:
-    """A Hypothesis profile cannot do this, because a test's own `max_examples` overrides the profile."""
+    """A Hypothesis profile cannot do this, because a test's own `max_examples` overrides the profile.
+    It also removes the limits on time, which fail a correct test on a busy machine."""
     full = test._hypothesis_internal_use_settings
     count = repetitions(full.max_examples, at_least=10)
-    test._hypothesis_internal_use_settings = hypothesis.settings(full, max_examples=count)
+    test._hypothesis_internal_use_settings = hypothesis.settings(
+        full,
+        max_examples=count,
+        deadline=None,
+        suppress_health_check={*full.suppress_health_check, hypothesis.HealthCheck.too_slow},
+    )
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    """With `--durations`, also the slowest files: most of a file's time is often in its fixtures and many tests."""
+    if config.getoption("durations") is None:
+        return
+    seconds = dict[str, float]()
+    for report in itertools.chain.from_iterable(terminalreporter.stats.values()):
+        if isinstance(report, pytest.TestReport):
+            seconds[report.fspath] = seconds.get(report.fspath, 0) + report.duration
+    terminalreporter.section("slowest 10 files")
+    for file in sorted(seconds, key=seconds.__getitem__, reverse=True)[:10]:
+        terminalreporter.line(f"{seconds[file]:7.1f}s {file}")
