@@ -4,10 +4,11 @@
         for workload in client.workloads.list():
             print(workload.metadata.name, workload.status.ready)
 
-The names in `__all__` are the public API; every module is private. `_routing`, `_retries` and `_resuming` decide where
-a call goes, whether it is retried and where a stream continues. `_transport` and `_async_transport` execute those
-decisions, and `cloudlessctl` uses the first. Each operation is written once, as a generator of `_steps`, which
-`_stream` and `_async_stream` run for `_client` and `_async_client`. `_worker` does the `worker` steps of workflows.
+The names in `__all__` are the public API; every module is private. In `_calls`, `routing`, `retries` and `resuming`
+decide where a call goes, whether it is retried and where a stream continues. `transport` and `async_transport` execute
+those decisions, and `cloudlessctl` uses the first. Each operation is written once, as a generator of `steps`, which
+`stream` and `async_stream` run for `_client` and `_async_client`. `_workers` runs the `worker` steps of workflows, and
+`_authoring` builds and tests workflows locally.
 """
 
 from __future__ import annotations

@@ -1,1 +1,6 @@
-"""Workflows without I/O: the `engine` that advances a run, and the `expressions` that it evaluates."""
+"""Workflows without I/O: the `engine` that advances a run, and the `expressions` that it evaluates.
+
+`step_jobs` has the definitions that coordinators and agents share for steps that run as jobs.
+
+May import: `core` and `errors`.
+"""

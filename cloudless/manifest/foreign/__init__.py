@@ -4,13 +4,13 @@ Each document becomes trees of native kinds whose nodes keep their line numbers,
 messages work as for native manifests. A table says of each field whether it is honoured, ignored with a warning, or
 refused.
 
-    reading          reads a source mapping by its `field_table`, and builds a native one; `origins` leads back
-    kubernetes       Kubernetes kinds; `workloads` has the workload kinds, `pods` and `containers` their templates
-    compose_loading  merges the files of a Compose project into one tree, with its variables replaced
-    compose          converts that tree; `compose_fields` is its table, `deploying` and the other `compose_*` modules
-                     convert one topic each; `traefik_*` read the labels from which `compose_routes` makes ingresses
+    reading        reads a source mapping by its `field_table`, and builds a native one; `origins` maps it back
+    kubernetes     Kubernetes kinds; `workloads` has the workload kinds, `pods` and `containers` their templates
+    compose.files  merges the files of a Compose project into one tree, with its variables replaced
+    compose        converts that tree; `fields` is its table, `deploying` and most other modules convert one topic
+                   each; `traefik_*` read the labels from which `routes` makes ingresses
 
-May import: `core` and `manifest`.
+May import: `compose_settings`, `core`, `manifest` and `resources`.
 """
 
 from __future__ import annotations
