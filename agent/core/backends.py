@@ -15,17 +15,17 @@ from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePor
 from cloudless.core.spec import Protocol
 
 Key: TypeAlias = tuple[str, str, int]  # virtual IP, tcp or udp, port; see also ANY and NODE
-# A port of the node itself: tcp or udp, number, and its address if it is not open on all.
+# A node port: protocol (tcp or udp), number, and its address if it is bound to only one.
 Entrance: TypeAlias = tuple[str, int] | tuple[str, int, str]
 
-ANY: Final = "any"  # as a key's protocol, with port 0: everything that no other key of the virtual IP matches
-NODE: Final = "node:"  # begins the key of a node port with backends of its own; its address follows, if it has one
+ANY: Final = "any"  # a key's protocol, with port 0: matches all traffic that no other key of the virtual IP does
+NODE: Final = "node:"  # key prefix of a node port with its own backends; its address follows, if it has one
 
 
 @dataclass(frozen=True, slots=True)
 class Backends:
-    """Where the connections to one port of a service go: (address, port), in turn; who gets more than others is there
-    more often. `sticky`: a client's always to the same one. `node_port`: of this host, leads here too; 0: none does."""
+    """The (address, port) targets of one service port, in round-robin order; a target with more weight is repeated.
+    `sticky`: each client always gets the same target. `node_port`: a host port with the same targets; 0: none."""
 
     targets: tuple[tuple[str, int], ...]
     sticky: bool = False
@@ -37,8 +37,8 @@ def backends_of(
     distance: Distance = lambda _: 0,
     entrances: Container[Entrance] = (),
 ) -> dict[Key, Backends]:
-    """Every port of every virtual IP that leads anywhere, as seen from where `distance` is measured. `entrances`: the
-    ports that this host has for services."""
+    """The backends of every virtual IP and port that has any, ranked by `distance`. `entrances`: the node ports that
+    are open on this host."""
     found: dict[Key, Backends] = {}
     for service in services:
         if not service.virtual_ip:
@@ -65,7 +65,7 @@ def without(service: CatalogueService, silent: Container[str]) -> CatalogueServi
 
 
 def within(services: Iterable[CatalogueService], inside: Callable[[str], bool]) -> list[CatalogueService]:
-    """The services with those endpoints alone whose address is `inside`."""
+    """The services with only the endpoints whose address satisfies `inside`."""
     found = []
     for service in services:
         left = tuple(each for each in service.endpoints if inside(each.address))
@@ -74,8 +74,8 @@ def within(services: Iterable[CatalogueService], inside: Callable[[str], bool]) 
 
 
 def targets_of(service: CatalogueService, at: int | None, distance: Distance) -> tuple[tuple[str, int], ...]:
-    """Where the connections to the port at this place of a service go, as of `Backends`. None stands for the unlisted
-    ports, whose targets have port 0."""
+    """The `Backends.targets` of the service's port at index `at`. None selects the unlisted ports, whose targets have
+    port 0."""
     serving = [each for each in service.endpoints if at is None or each.ports[at]]
     if service.publish_not_ready:
         # So that a rolling update sends nothing to a replica that is still starting.
@@ -95,7 +95,7 @@ def _target(endpoint: ServiceEndpoint, at: int | None) -> tuple[str, int]:
 def _shares(
     serving: Iterable[ServiceEndpoint], weights: Sequence[int], at: int | None
 ) -> Mapping[tuple[str, int], int]:
-    """What each replica gets of what comes to a port: an equal part of its backend's weight."""
+    """Each replica's share of a port's traffic: an equal part of its backend's weight."""
     serving = [each for each in serving if each.backend < len(weights)]
     beside = Counter(each.backend for each in serving)
     whole = math.lcm(*beside.values())
@@ -103,7 +103,7 @@ def _shares(
 
 
 def entrances_on(node_id: str, services: Iterable[CatalogueService]) -> frozenset[Entrance]:
-    """The ports that services want of this node."""
+    """The node ports that services request on this node."""
     return frozenset(
         _entrance(port, node_port)
         for service in services

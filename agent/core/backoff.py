@@ -7,13 +7,13 @@ from typing import Final
 
 from cloudless.core.spec import Backoff
 
-# A delay is up to this share shorter or longer, at random, so that what failed together does not retry together.
+# Delays vary randomly by up to this fraction, so that simultaneous failures do not retry simultaneously.
 JITTER_SHARE: Final = 0.2
 
 
 @dataclass(frozen=True, slots=True)
 class Delays:
-    """Doubling from `initial_ms` up to `max_ms`; `reset_ms` of good running starts the count afresh."""
+    """Delays double from `initial_ms` up to `max_ms`. A run that lasts `reset_ms` resets the failure count."""
 
     initial_ms: int = 1_000
     max_ms: int = 300_000
@@ -24,7 +24,7 @@ DEFAULT: Final = Delays()
 
 
 def from_spec(backoff: Backoff) -> Delays:
-    """The delays of a restart policy; what it leaves at 0 takes the default (1 s, 5 min, 10 min)."""
+    """The delays of a restart policy. Fields that are 0 take the default (1 s, 5 min, 10 min)."""
     initial = backoff.initial_ms if backoff.initial_ms > 0 else DEFAULT.initial_ms
     return Delays(
         initial_ms=initial,
@@ -34,8 +34,8 @@ def from_spec(backoff: Backoff) -> Delays:
 
 
 def delay_ms(delays: Delays, *, failures: int, jitter: float) -> int:
-    """How long to wait after the given number of failures in a row (1 or more). `jitter` in [0, 1) picks the delay
-    evenly from within a fifth of the doubled one, never above the longest."""
+    """The delay after `failures` consecutive failures (1 or more). `jitter` in [0, 1) varies it uniformly by up to 20
+    %, capped at `max_ms`."""
     doubled = min(delays.max_ms, delays.initial_ms << min(max(failures, 1) - 1, 32))
     least, most = doubled * (1 - JITTER_SHARE), min(doubled * (1 + JITTER_SHARE), delays.max_ms)
     return max(1, round(least + (most - least) * jitter))

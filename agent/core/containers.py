@@ -26,10 +26,10 @@ OOM_KILLED: Final = "OOMKilled"
 COMPLETED: Final = "Completed"
 ERROR: Final = "Error"
 LOST: Final = "ContainerLost"
-DEVICE_REBOOTED: Final = "DeviceRebooted"  # found ended at the first look after the device was restarted
+DEVICE_REBOOTED: Final = "DeviceRebooted"  # found exited at the first observation after a reboot
 RESTARTING: Final = "Restarting"
 CRASH_LOOP: Final = "CrashLoopBackOff"
-# Ends in a row from which on it is a crash loop: the first run's, and those of two restarts that did not help.
+# Consecutive exits that make a crash loop: the first run and two restarts.
 _CRASH_LOOP_ENDS: Final = 3
 # A crash loop is over once a run has lasted twice as long as the one before, within these bounds.
 _STABLE_MS_MIN: Final = 10_000
@@ -55,7 +55,7 @@ FAILURE_OF: Final = {
 
 
 def policy_of(spec: WorkloadSpec) -> RestartPolicyKind:
-    """The restart policy; where none is stated jobs restart on failure and all else always."""
+    """The restart policy. By default, jobs restart on failure and other workloads always restart."""
     if spec.restart_policy.policy is not None:
         return spec.restart_policy.policy
     return (
@@ -76,10 +76,10 @@ def _policy_for(role: Role, spec: WorkloadSpec | None) -> RestartPolicyKind:
 def recalled(
     facts: ContainerFacts, delays: backoff.Delays, *, grace_ms: int, now_ms: int, wall_ms: int
 ) -> ContainerTrack:
-    """The track of a container as an earlier life of the agent left it, before it is observed again."""
+    """Restores a container's track from the journal after an agent restart, before it is observed again."""
     backing_off = facts.failures > 0 and facts.attempt == facts.ended_attempt and not facts.exited
     wait_ms = backoff.delay_ms(delays, failures=facts.failures, jitter=0.5) if backing_off else 0
-    if facts.retry_at_wall_ms:  # what is left of it, and never more than it was, whatever the clock says
+    if facts.retry_at_wall_ms:  # the remaining delay, capped at the full delay in case the clock jumped
         wait_ms = min(max(0, facts.retry_at_wall_ms - wall_ms), wait_ms)
     return ContainerTrack(
         retry_at_ms=now_ms + wait_ms if backing_off else 0,
@@ -104,7 +104,7 @@ def recalled(
         pre_stop_done=facts.pre_stop_done,
         pre_stops_done=facts.pre_stops_done,
         passed=facts.passed,
-        # The probes of the run that was under way, until it is known whether that run is still the one.
+        # The probe results of the journaled run, kept until it is known whether that run is still current.
         probes=probes.ContainerProbes(
             started=facts.started,
             readiness=probes.ProbeTrack(due_at_ms=0, passing=facts.ready),
@@ -142,14 +142,14 @@ def facts_of(track: ContainerTrack) -> ContainerFacts:
 
 
 def age_ms(track: ContainerTrack, *, wall_ms: int) -> int:
-    """How long the present run has lasted; 0 when the wall clock says nonsense."""
+    """How long the current run has lasted; 0 if its start time is unknown or in the future."""
     return max(0, wall_ms - track.started_at_wall_ms) if track.started_at_wall_ms else 0
 
 
 def running(
     track: ContainerTrack, container: Container | None, view: ContainerView, *, now_ms: int, wall_ms: int
 ) -> ContainerTrack:
-    """The container runs: as we started it, or adopted."""
+    """The track of a running container, which was either just started or adopted."""
     if track.stage in (Stage.RUNNING, Stage.STOPPING) and track.attempt == view.attempt:
         return track
     same_run = track.attempt == view.attempt and track.ended_attempt < view.attempt
@@ -212,7 +212,7 @@ def observed(
     wall_ms: int,
     jitter: float,
 ) -> ContainerTrack:
-    """The track after a look at the runtime. A container with an operation in flight is left as it is."""
+    """The track after observing the runtime. A container with an operation in flight is unchanged."""
     seen = _seen(track, spec, container, view, now_ms=now_ms, wall_ms=wall_ms, jitter=jitter)
     return replace(seen, rebooted=False) if seen.rebooted else seen
 
@@ -240,7 +240,7 @@ def _seen(
         case ContainerState.EXITED if view.attempt > track.ended_attempt:
             return ended(track, spec, view, now_ms=now_ms, wall_ms=wall_ms, jitter=jitter)
         case ContainerState.CREATED if view.attempt > track.ended_attempt and track.stage is not Stage.WAITING:
-            # Made and never run, which only a crash between the two leaves: its run did not happen.
+            # Created but never started, which only happens after a crash between the two: the run does not count.
             return replace(track, stage=Stage.WAITING, attempt=view.attempt - 1)
         case _:
             return track
@@ -255,7 +255,7 @@ def ended(
     wall_ms: int,
     jitter: float,
 ) -> ContainerTrack:
-    """The track after a run ended: counted once, then restarted later or exited for good, by policy."""
+    """The track after a run ended. Counts the exit once, then schedules a restart or not, according to the policy."""
     if view.oom_killed:
         reason = OOM_KILLED
     elif track.stop_cause:
@@ -282,7 +282,7 @@ def _ended(
     lasted = finished - started if started else 0
     failures = 1 if lasted >= delays.reset_ms else track.failures + 1
     with_device = _ended_with_device(track, view)
-    if with_device:  # by no failure of its own
+    if with_device:  # a reboot does not count as a failure
         reason, failures = DEVICE_REBOOTED, failures - 1
     completed = reason == COMPLETED
     after = replace(
@@ -327,7 +327,7 @@ def _ended(
 
 
 def _ended_with_device(track: ContainerTrack, view: ContainerView) -> bool:
-    """Whether the run's end is the device's: found at the first look after a reboot, with no cause that is its own."""
+    """Whether a reboot ended the run: the exit was first observed after a reboot and has no other cause."""
     own = view.exit_code == 0 or view.oom_killed or (track.stop_cause and not track.held)
     return track.rebooted and not own
 
@@ -338,7 +338,7 @@ def _in_words(ended: ContainerTrack) -> str:
 
 
 def _cause(track: ContainerTrack, spec: WorkloadSpec | None, reason: str) -> str:
-    """What the reason of an end does not say."""
+    """Details of an exit that its reason does not convey."""
     if reason in FAILURE_OF.values():
         kind = probes.failed(track.probes)
         checked = track.probes.track(kind) if kind is not None else None
@@ -378,7 +378,7 @@ def start_refused(
     wall_ms: int,
     jitter: float,
 ) -> ContainerTrack:
-    """The runtime did not start the container: tried again with the same run's number, unless it never can."""
+    """The track after a failed start. Unless `permanent`, the start is retried with the same attempt number."""
     if permanent:
         return replace(track, stage=Stage.EXITED, busy=False, terminal_failure=True, reason=reason, message=message)
     failures = track.start_failures + 1

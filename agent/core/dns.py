@@ -17,7 +17,7 @@ IN: Final = 1
 NO_ERROR, FORMAT_ERROR, SERVER_FAILURE, NO_SUCH_NAME, NOT_IMPLEMENTED, REFUSED = range(6)
 
 MESSAGE_MAX: Final = 65_535
-QUERY_MAX: Final = 4096  # of a question with its options
+QUERY_MAX: Final = 4096  # bytes of a query, including its options
 _PLAIN_UDP_MAX: Final = 512
 _UDP_MAX: Final = 1400  # fits into one packet of the replicas' network
 _NAME_MAX, _LABEL_MAX = 255, 63
@@ -30,7 +30,8 @@ _OWNER: Final = b"\xc0\x0c"  # a pointer to the question's name
 
 @dataclass(frozen=True, slots=True)
 class Query:
-    """`labels` are in lower case, `question` is as it came. `udp_bytes`: how long an answer in one datagram may be."""
+    """`labels` are in lower case; `question` is the section as received. `udp_bytes`: the size limit of a UDP
+    response."""
 
     id: int
     labels: tuple[str, ...]
@@ -38,12 +39,12 @@ class Query:
     question: bytes
     recursion: bool
     udp_bytes: int
-    extended: bool  # it said so with EDNS, and wants to hear the same
+    extended: bool  # the query used EDNS, so the response must too
 
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """`owner`: labels of another name than the question's; None: that one."""
+    """`owner`: the labels of the record's name; None: the question's name."""
 
     type: int
     data: bytes
@@ -52,7 +53,7 @@ class Record:
 
 
 def read_query(message: bytes) -> Query:
-    """The question of a client. Raises ValueError for what is none."""
+    """Parses a client's query. Raises ValueError if it is malformed."""
     if not 12 < len(message) <= QUERY_MAX:
         raise ValueError("invalid query length")
     number, flags, questions, answers, authorities, additional = _HEADER.unpack_from(message)
@@ -84,7 +85,7 @@ def _exactly(message: bytes, position: int, length: int) -> bytes:
 
 
 def _name(message: bytes, position: int) -> tuple[tuple[str, ...], int]:
-    """A name that is written out, and where it ends."""
+    """Parses an uncompressed name. Returns its labels and its end offset."""
     labels: list[str] = []
     start = position
     while True:
@@ -94,13 +95,13 @@ def _name(message: bytes, position: int) -> tuple[tuple[str, ...], int]:
             return tuple(labels), position
         if length > _LABEL_MAX or position + length - start > _NAME_MAX:
             raise ValueError("the name is too long, or compressed")
-        # Latin 1 keeps every byte apart; a name with others than ASCII is nobody's here.
+        # Latin-1 maps each byte to a distinct character. Non-ASCII names match no service.
         labels.append(_exactly(message, position, length).decode("latin-1").lower())
         position += length
 
 
 def name(labels: Iterable[str]) -> bytes:
-    """A name as it travels. Raises ValueError for one that is no name."""
+    """Encodes a name in wire format. Raises ValueError if it is invalid."""
     parts = [label.encode("latin-1") for label in labels]
     if not all(0 < len(part) <= _LABEL_MAX for part in parts):
         raise ValueError(f"{parts!r} is not a valid name")
@@ -137,7 +138,7 @@ def question(labels: Iterable[str], kind: int) -> bytes:
 
 
 def soa(zone: tuple[str, ...], *, ttl_s: int) -> Record:
-    """What a negative answer carries, so that it is remembered for no longer than this (RFC 2308)."""
+    """The SOA record of a negative response, which limits negative caching to `ttl_s` (RFC 2308)."""
     data = name(("ns", *zone)) + name(("hostmaster", *zone)) + struct.pack("!IIIII", 1, 3600, 600, 86400, ttl_s)
     return Record(SOA, data, ttl_s, zone)
 
@@ -152,7 +153,8 @@ def answer(
     authoritative: bool = True,
     bytes_max: int = MESSAGE_MAX,
 ) -> bytes:
-    """The answer, within `bytes_max`: what does not fit is left out, and the client told to ask over TCP."""
+    """Builds a response of at most `bytes_max`. Records that do not fit are omitted; if one of them is an answer
+    record, the TC flag tells the client to retry over TCP."""
     options = b"\0" + _FIXED.pack(OPT, _UDP_MAX, 0, 0) if query.extended else b""
     flags = _RESPONSE | _RECURSION | code
     flags |= _AUTHORITATIVE if authoritative else 0
@@ -165,7 +167,7 @@ def answer(
         for record in section:
             written = _written(record)
             if len(written) > room:
-                flags |= _TRUNCATED if number == 0 else 0  # what is beside the answer is only for convenience
+                flags |= _TRUNCATED if number == 0 else 0  # the other sections are optional
                 room = 0
                 break
             room -= len(written)
@@ -178,7 +180,7 @@ def answer(
 
 
 def truncated(query: Query) -> bytes:
-    """What a client is told whose answer does not fit a datagram: to ask over TCP."""
+    """An empty response with the TC flag, which tells the client to retry over TCP."""
     told = bytearray(answer(query, authoritative=False))
     told[2] |= _TRUNCATED >> 8
     return bytes(told)
@@ -191,16 +193,16 @@ def _written(record: Record) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Foreign:
-    """What another server answered, as far as it matters for remembering it."""
+    """The parts of an upstream server's response that matter for caching."""
 
     code: int
     truncated: bool
-    ttl_s: int  # the shortest of its records; 0: it has none
+    ttl_s: int  # the lowest TTL of its records; 0 if it has none
     ttl_positions: tuple[int, ...]
 
 
 def read_foreign(message: bytes) -> Foreign:
-    """Raises ValueError for what is no answer."""
+    """Parses an upstream response. Raises ValueError if it is malformed."""
     if not 12 <= len(message) <= MESSAGE_MAX:
         raise ValueError("invalid response length")
     _, flags, questions, *counts = _HEADER.unpack_from(message)
@@ -224,9 +226,9 @@ def read_foreign(message: bytes) -> Foreign:
 
 
 def read_addresses(message: bytes) -> tuple[str, frozenset[str]]:
-    """The name that was asked for, in lower case, and the IP addresses that another server has told for it, by
-    whatever other names. Raises ValueError for what is no answer."""
-    foreign = read_foreign(message)  # every length in it is right
+    """The queried name in lower case, and all IP addresses in an upstream response's answer section, including those
+    behind CNAMEs. Raises ValueError if the response is malformed."""
+    foreign = read_foreign(message)  # validates all lengths
     (questions, answers) = struct.unpack_from("!HH", message, 4)
     if not questions or foreign.code != NO_ERROR:
         return "", frozenset()
@@ -257,7 +259,7 @@ def _skip_name(message: bytes, position: int) -> int:
 
 
 def aged(message: bytes, foreign: Foreign, *, number: int, age_s: int) -> bytes:
-    """A remembered answer for another question of the same bytes: with its id, and what its records still live."""
+    """Adapts a cached response for an identical question: sets the id to `number` and reduces the TTLs by `age_s`."""
     made = bytearray(message)
     struct.pack_into("!H", made, 0, number)
     for position in foreign.ttl_positions:

@@ -5,25 +5,25 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
-# Since it was last told. Programs keep addresses for longer than a resolver may; a connection that stands needs none.
+# Counted from the last DNS answer. Programs cache addresses beyond their TTL; established connections need no entry.
 KEPT_S: Final = 3600.0
-ADDRESSES_MAX: Final = 1024  # of one name: whoever answers for it does not fill the kernel
+ADDRESSES_MAX: Final = 1024  # per name, so that its DNS server cannot exhaust kernel memory
 
 
 def is_meant(host: str, name: str) -> bool:
-    """Whether a rule for `host` is about this name: the same, or one below it after `*.`. Both in lower case."""
+    """Whether a rule for `host` matches `name`: exactly, or as a subdomain for `*.`. Both are in lower case."""
     return name.endswith(host[1:]) and len(name) >= len(host) if host.startswith("*.") else name == host
 
 
 class NamedAddresses:
-    """What is known now, by `host`; whatever nobody allows any more is forgotten."""
+    """The resolved addresses by `host`. Hosts that no rule allows any more are dropped."""
 
     def __init__(self, now_s: Callable[[], float]) -> None:
         self._now_s = now_s
         self._until_s: dict[str, dict[str, float]] = {}
 
     def learn(self, host: str, addresses: Iterable[str]) -> bool:
-        """Whether one of them is new."""
+        """Records the addresses, and returns whether any is new."""
         known = self._until_s.setdefault(host, {})
         before, until_s = set(known), self._now_s() + KEPT_S
         for address in addresses:
@@ -34,7 +34,7 @@ class NamedAddresses:
         return not known.keys() <= before
 
     def current(self, hosts: Iterable[str]) -> Mapping[str, frozenset[str]]:
-        """Of these names; the others are forgotten."""
+        """The unexpired addresses of these hosts. Drops all other hosts."""
         now_s = self._now_s()
         self._until_s = {
             host: {address: until_s for address, until_s in self._until_s.get(host, {}).items() if until_s > now_s}

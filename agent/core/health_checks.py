@@ -66,7 +66,7 @@ def effective(stated: HealthCheck | None, image: HealthCheck | None) -> HealthCh
 
 
 def is_starting_up(check: HealthCheck, *, healthy: bool | None, age_ms: int) -> bool:
-    """Whether the start period holds: failures do not count, and checks follow `start_interval_ms`."""
+    """Whether the start period applies: failures do not count, and checks follow `start_interval_ms`."""
     return healthy is None and age_ms < check.start_period_ms
 
 

@@ -2,8 +2,8 @@
 
 A container starts only when every init container before it has *passed*: an ordinary one has exited with 0, a sidecar
 has started and passed its hooks and startup probe. Having passed is journaled, so a restarted agent runs nothing again,
-and a sidecar that restarts later delays nobody. Initialization is repeated after a reboot and when the sandbox was
-lost, because its results may be gone. Sidecars stop last, in reverse order.
+and a sidecar that restarts later delays no other container. Initialization is repeated after a reboot and when the
+sandbox was lost, because its results may be gone. Sidecars stop last, in reverse order.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ def progress(state: ReplicaState) -> str:
 
 
 def advanced(state: ReplicaState) -> ReplicaState:
-    """Notes which init containers have passed, and ends the sidecars that a finished replica does not start again."""
+    """Marks the init containers that have passed. In a finished replica, marks waiting sidecars as exited."""
     if not state.containers or state.containers[0].role is Role.MAIN:
         return state
     finished, later_runs = is_finished(state), False
@@ -91,7 +91,7 @@ def _advanced(track: ContainerTrack, *, later_runs: bool, finished: bool, held: 
 
 
 def begun_again(state: ReplicaState) -> ReplicaState:
-    """The replica with all its init containers to run again; unchanged if it has ended or something of it runs."""
+    """Resets all init containers to run again. No change if the replica has ended or a container is running."""
     if state.stopping or state.failed or is_finished(state):
         return state
     if any(track.terminal_failure or track.stage in _ALIVE for track in state.containers):

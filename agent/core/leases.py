@@ -25,8 +25,8 @@ LEASE_EXPIRED: Final = "LeaseExpired"
 
 @dataclass(frozen=True, slots=True)
 class Lease:
-    """A coordinator's word on one set of assignments, its signature checked. Times are its wall clock; `digest` is the
-    SHA-256 of the assignments as they were sent."""
+    """A coordinator's lease on one set of assignments, with a verified signature. Times are the coordinator's wall
+    clock; `digest` is the SHA-256 of the assignments as sent."""
 
     revision: int
     digest: bytes
@@ -36,7 +36,7 @@ class Lease:
 
 @dataclass(frozen=True, slots=True)
 class TimePoint:
-    """Trusted time at one moment of the boot clock. `boot_id` is empty where the device tells none."""
+    """Trusted time at one reading of the boot clock. `boot_id` is empty if the device provides none."""
 
     trusted_ms: int
     boottime_ms: int
@@ -48,7 +48,7 @@ class TimePoint:
 
 
 def resumed(lease: Lease, saved: TimePoint | None, *, wall_ms: int, boottime_ms: int, boot_id: str) -> TimePoint:
-    """Trusted time when an agent starts, from what it finds. See the module."""
+    """Trusted time at agent start, by the rules in the module docstring."""
     if saved is None:
         trusted_ms = wall_ms
     elif boot_id and saved.boot_id == boot_id:
@@ -60,27 +60,27 @@ def resumed(lease: Lease, saved: TimePoint | None, *, wall_ms: int, boottime_ms:
 
 
 def rebooted(saved: TimePoint | None, *, boot_id: str) -> bool:
-    """Whether the device was restarted since that time was saved; False where nobody knows."""
+    """Whether the device has rebooted since `saved`; False if unknown."""
     return saved is not None and bool(saved.boot_id and boot_id) and saved.boot_id != boot_id
 
 
 def ends_at_ms(lease: Lease, assignment: Assignment) -> int:
-    """The trusted time from which on the replica may not run any more."""
+    """The trusted time at which the replica's lease expires."""
     return min(lease.expires_at_ms, lease.issued_at_ms + lease_ms(assignment.spec))
 
 
 def expired(lease: Lease, assignment: Assignment, *, now_ms: int) -> bool:
-    """Whether the replica may not run at this trusted time. What stops anyhow does so in its own way."""
+    """Whether the replica's lease has expired at this trusted time. A replica that is already stopping is exempt."""
     return not assignment.stopping and now_ms >= ends_at_ms(lease, assignment)
 
 
 def next_end_ms(lease: Lease, assignments: Iterable[Assignment], *, now_ms: int) -> int | None:
-    """The trusted time at which the next lease ends; None: none will."""
+    """The trusted time of the next lease expiry, or None."""
     ends = (ends_at_ms(lease, each) for each in assignments if not each.stopping)
     return min((end for end in ends if end > now_ms), default=None)
 
 
 def worth_saving(saved: Lease, lease: Lease, assignments: Iterable[Assignment]) -> bool:
-    """Whether a lease is newer than the saved one by a good part of the time between two renewals."""
+    """Whether a lease is newer than the saved one by at least half the renewal interval."""
     interval_ms = renewal_ms(assignments)
     return interval_ms is not None and lease.issued_at_ms - saved.issued_at_ms >= interval_ms // 2

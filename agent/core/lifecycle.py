@@ -30,7 +30,7 @@ TRANSITIONS: Final[dict[P, frozenset[P]]] = {
 
 
 class IllegalTransition(Exception):
-    """A bug: the table does not allow this step. The message tells the replica's story."""
+    """A bug: `TRANSITIONS` does not allow this transition. The message names the replica and the event."""
 
 
 def move(before: P, after: P, *, story: str) -> P:

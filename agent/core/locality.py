@@ -7,13 +7,13 @@ from typing import TypeAlias
 
 from cloudless.core.service import CatalogueNode, ServiceEndpoint
 
-Distance: TypeAlias = Callable[[str], int]  # to a node, by its id; 0: it is here
+Distance: TypeAlias = Callable[[str], int]  # by node id; 0: this node
 
 _SAME_ZONE, _SAME_REGION, _ELSEWHERE = 1, 2, 3
 
 
 def distance_from(node_id: str, nodes: Mapping[str, CatalogueNode]) -> Distance:
-    """As the node `node_id` sees it. A zone belongs to its region; what has no name is no place."""
+    """The distance from node `node_id`. Zones match only within a region; an empty zone or region matches nothing."""
     here = nodes.get(node_id, CatalogueNode())
 
     def distance(other_id: str) -> int:
@@ -30,7 +30,7 @@ def distance_from(node_id: str, nodes: Mapping[str, CatalogueNode]) -> Distance:
 
 
 def closest(endpoints: Iterable[ServiceEndpoint], distance: Distance) -> list[ServiceEndpoint]:
-    """Of each backend those that no other one is closer than."""
+    """The nearest endpoints of each backend."""
     far = [(distance(each.node_id), each) for each in endpoints]
     best: dict[int, int] = {}
     for away, each in far:

@@ -18,13 +18,13 @@ from cloudless.core.spec import Probe
 
 
 class Stage(StrEnum):
-    """Where one container stands."""
+    """The lifecycle stage of one container."""
 
     WAITING = "waiting"  # to be started, not before retry_at_ms
     STARTING = "starting"  # a start is in flight
     RUNNING = "running"
     STOPPING = "stopping"  # a stop is in flight, or its outcome is not yet observed
-    EXITED = "exited"  # for good, by policy or by failure
+    EXITED = "exited"  # permanently, by policy or by failure
 
 
 class Role(StrEnum):
@@ -36,10 +36,10 @@ class Role(StrEnum):
 class SandboxStage(StrEnum):
     UNKNOWN = "unknown"  # not observed yet
     ABSENT = "absent"
-    PREPARING = "preparing"  # being made
+    PREPARING = "preparing"
     PRESENT = "present"
-    REMOVING = "removing"  # being removed
-    GONE = "gone"  # removed for good: the end
+    REMOVING = "removing"
+    GONE = "gone"  # removed permanently; the final stage
 
 
 @quick_frozen
@@ -49,14 +49,14 @@ class ContainerTrack:
     name: str
     stage: Stage = Stage.WAITING
     attempt: int = -1  # the latest run
-    ended_attempt: int = -1  # the latest run whose end was counted; never beyond `attempt`
-    failures: int = 0  # ends since the container last ran well
-    unstable_until_ms: int = 0  # with RUNNING after a crash loop: when the loop counts as over; 0: it is
-    start_failures: int = 0  # starts (or stops) in a row that had no effect
-    retry_at_ms: int = 0  # no start or stop before
-    retry_at_wall_ms: int = 0  # with WAITING: the same of the next start, by the wall clock; 0: as soon as possible
+    ended_attempt: int = -1  # the latest run whose exit was counted; at most `attempt`
+    failures: int = 0  # exits since the last run that lasted long enough to reset the backoff
+    unstable_until_ms: int = 0  # with RUNNING after a crash loop: when it counts as stable; 0: it is stable
+    start_failures: int = 0  # consecutive starts (or stops) that had no effect
+    retry_at_ms: int = 0  # the earliest time of the next start or stop
+    retry_at_wall_ms: int = 0  # with WAITING: the next start by the wall clock; 0: as soon as possible
     busy: bool = False  # a start or stop is in flight
-    terminal_failure: bool = False  # with EXITED: it failed for good
+    terminal_failure: bool = False  # with EXITED: it failed permanently
     reason: str = ""
     message: str = ""
     exit_code: int = 0
@@ -67,16 +67,16 @@ class ContainerTrack:
     last_exit_code: int = 0
     stop_cause: str = ""  # with STOPPING: why
     stop_since_wall_ms: int = 0  # with STOPPING: when it began
-    stop_until_ms: int = 0  # with STOPPING: when the grace is over
-    pre_stop_done: bool = False  # with STOPPING: the last hook has ended, well or not
+    stop_until_ms: int = 0  # with STOPPING: when the grace period ends
+    pre_stop_done: bool = False  # with STOPPING: the last hook has ended, successfully or not
     pre_stops_done: int = 0  # with STOPPING: how many of the container's own hooks have ended
-    pre_stop_sleep_until_ms: int = 0  # with STOPPING: the end of the hook that waits; 0: none does
+    pre_stop_sleep_until_ms: int = 0  # with STOPPING: when the current sleep hook ends; 0: there is none
     held: bool = False  # with STOPPING: it is stopped because its replica is held, and starts again afterwards
-    evicted_reason: str = ""  # its replica was ended for good on this node; the same for all its containers
+    evicted_reason: str = ""  # set on all containers of an evicted replica
     evicted_message: str = ""
-    requested_volumes: tuple[str, ...] = ()  # of the latest start that was refused
-    rebooted: bool = False  # until the first look: the device was restarted since the container was last seen
-    image_reason: str = ""  # with STARTING: what the start waits for; with RUNNING: IMAGE_NOTED, if so
+    requested_volumes: tuple[str, ...] = ()  # volume paths that the latest failed start requested
+    rebooted: bool = False  # until the first observation: the device has rebooted since the last one
+    image_reason: str = ""  # with STARTING: what the start waits for; with RUNNING: IMAGE_NOTED or empty
     image_message: str = ""
     probes: ContainerProbes = ContainerProbes()
     role: Role = Role.MAIN
@@ -85,7 +85,7 @@ class ContainerTrack:
 
 @quick_frozen
 class ContainerFacts:
-    """What must outlive the agent and perhaps the runtime's memory of a container."""
+    """The journaled state of a container. It survives agent restarts and the loss of the runtime's state."""
 
     name: str
     attempt: int = -1
@@ -102,8 +102,8 @@ class ContainerFacts:
     evicted_reason: str = ""
     evicted_message: str = ""
     retry_at_wall_ms: int = 0  # the next start; 0 with facts of older agents
-    message: str = ""  # of `reason`, once the latest run has ended
-    # Of run `attempt`, whose end is not yet known: that it is being stopped, and how far this came.
+    message: str = ""  # details of `reason`, once the latest run has ended
+    # The progress of stopping run `attempt`, while its exit has not been observed.
     stop_since_wall_ms: int = 0
     stop_cause: str = ""
     held: bool = False
@@ -115,7 +115,7 @@ class ContainerFacts:
 
 @quick_frozen
 class ReplicaState:
-    """One replica. `assignment` is None for a sandbox that nobody asked for: it is only removed."""
+    """One replica. `assignment` is None for an orphaned sandbox, which is only removed."""
 
     replica_id: str
     assignment: Assignment | None
@@ -123,15 +123,15 @@ class ReplicaState:
     stop_reason: str = ""
     sandbox: SandboxStage = SandboxStage.UNKNOWN
     sandbox_failures: int = 0
-    retry_at_ms: int = 0  # no sandbox operation before
+    retry_at_ms: int = 0  # the earliest time of the next sandbox operation
     reason: str = ""  # of the last sandbox failure, or of the replica's final failure
     message: str = ""
-    failed: bool = False  # for good
-    clearing: bool = False  # with `failed`: its sandbox goes once nothing in it runs
-    held: str = ""  # nothing of it may run for now: why, as a CamelCase word
+    failed: bool = False  # permanently
+    clearing: bool = False  # with `failed`: remove the sandbox once no container runs
+    held: str = ""  # the CamelCase reason why the replica may not run for now; empty: it may
     held_message: str = ""
-    must_look: bool = True  # something happened that no look that was asked for is sure to tell of
-    looking: bool = False  # a look was asked for and not yet answered
+    must_look: bool = True  # dirty: something changed that an observation already requested may miss
+    looking: bool = False  # an observation was requested and is pending
     containers: tuple[ContainerTrack, ...] = ()
     address: str = ""
     ports: tuple[PortBinding, ...] = ()
@@ -154,7 +154,7 @@ class Unassigned:
 
 @dataclass(frozen=True, slots=True)
 class Evicted:
-    """The node cannot go on running it: it fails for good, stops in good order and is placed anew."""
+    """The node evicts the replica: it fails permanently, stops gracefully and is rescheduled."""
 
     reason: str
     message: str
@@ -162,12 +162,12 @@ class Evicted:
 
 @dataclass(frozen=True, slots=True)
 class SpaceNeeded:
-    """The node is short of disk: of what was evicted, only what is known of it stays. Else it changes nothing."""
+    """The node is low on disk: an evicted replica's sandbox is removed and its status kept. Others are unaffected."""
 
 
 @dataclass(frozen=True, slots=True)
 class Held:
-    """Until Released nothing of it is started, and what runs is stopped in good order: no failure of its own."""
+    """Stops the replica gracefully and starts nothing until Released. This does not count as a failure."""
 
     reason: str
     message: str
@@ -175,7 +175,7 @@ class Held:
 
 @dataclass(frozen=True, slots=True)
 class Released:
-    """It may run (again)."""
+    """Ends a hold: the replica may run."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -220,8 +220,8 @@ class SandboxRemoved:
 
 @dataclass(frozen=True, slots=True)
 class ImageAwaited:
-    """A start waits for the container's image: how far it is, as a CamelCase word and for people. With the reason
-    `IMAGE_NOTED` the wait is over, and the message (where the image came from) goes with the run that follows."""
+    """A start is waiting for the container's image. `reason` (CamelCase) and `message` give the progress. The reason
+    `IMAGE_NOTED` ends the wait; its message says where the image came from, and is shown for the run that follows."""
 
     container: str
     reason: str
@@ -233,14 +233,14 @@ IMAGE_NOTED: Final = "ImageNoted"
 
 @dataclass(frozen=True, slots=True)
 class OperationFailed:
-    """An effect failed. `permanent`: it can never succeed; `ambiguous`: it may have happened all the same."""
+    """An effect failed. `permanent`: it can never succeed; `ambiguous`: it may have taken effect anyway."""
 
-    container: str  # empty: of the sandbox
+    container: str  # empty for a sandbox operation
     reason: str
     message: str
     permanent: bool = False
     ambiguous: bool = True
-    for_image: bool = False  # its image is not there: tried again soon, however often it was tried before
+    for_image: bool = False  # the image is missing: retry soon, however many attempts have failed
     requested_volumes: tuple[str, ...] = ()  # paths of its image that need a volume first
 
 
@@ -344,7 +344,7 @@ class ReportStatus:
 
 @dataclass(frozen=True, slots=True)
 class ReportGone:
-    """Nothing of the replica is left on the node."""
+    """The replica has been completely removed from the node."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,7 +25,7 @@ class Reason(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Terms:
-    """What the owner states. `windows` are those of `hours`, parsed; none: always. Percentages of 0 are not stated."""
+    """The owner's terms. `windows` is the parsed `hours`; empty means always. A percentage of 0 is unset."""
 
     share: float = 1.0
     cpu_millis: int = 0
@@ -54,8 +54,9 @@ class Terms:
         return (self.disk_bytes or offered_bytes // 2 // 2**20 * 2**20) if self.allow_volumes else 0
 
     def object_bytes(self, *, offered_bytes: int, phone: bool) -> int:
-        """The disk space lent for chunks. Unless the owner states an amount, it is a quarter of `offered_bytes`, within
-        what volumes leave. Then phones lend none, nor do owners who list namespaces: a chunk does not show its own."""
+        """The disk space lent for chunks. The default is a quarter of `offered_bytes`, and at most half of the space
+        not lent for volumes. It is 0 on phones, and if the owner lists namespaces, as a chunk's namespace is
+        unknown."""
         if not self.allow_objects or self.object_disk_bytes:
             return self.object_disk_bytes if self.allow_objects else 0
         if phone or self.namespaces:
@@ -69,19 +70,19 @@ class Terms:
 
 @dataclass(frozen=True, slots=True)
 class Situation:
-    """The device now. `weekday` (0: Monday) and `minute` are what its clock shows."""
+    """The device's current conditions. `weekday` (0: Monday) and `minute` are in local time."""
 
     weekday: int
     minute: int
     paused: bool = False
     power_source: str = "mains"  # mains, battery, unknown
-    battery_percent: int = -1  # -1: none, or it does not tell
+    battery_percent: int = -1  # -1: no battery, or its level is unknown
     metered: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """`evicting`: nothing may run. `battery_low` is what the next decision must know of this one."""
+    """`evicting`: nothing may run. `battery_low` is passed to the next `decide`, for hysteresis."""
 
     accepting: bool = True
     reason: str = ""
@@ -92,7 +93,7 @@ class Verdict:
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """What one replica reserves of the device. `since_ms` says when it came."""
+    """The resources that one replica reserves on the device. `since_ms` is when it arrived."""
 
     replica_id: str
     system: bool
@@ -103,8 +104,8 @@ class Claim:
 
 
 def surplus(claims: Iterable[Claim], *, cpu_millis: int, memory_bytes: int) -> tuple[str, ...]:
-    """The replicas that have to go so that the others fit into this much: the lowest priority first, then the youngest,
-    those that run on every node (system) after all others."""
+    """The replicas to evict so that the rest fit this capacity: lowest priority first, then youngest first. System
+    replicas go last."""
     order = sorted(claims, key=lambda c: (c.system, c.priority, -c.since_ms, c.replica_id))
     cpu, memory = sum(c.cpu_millis for c in order), sum(c.memory_bytes for c in order)
     gone: list[str] = []
@@ -161,9 +162,12 @@ def terms(
 
 
 def decide(stated: Terms | None, now: Situation, *, battery_low: bool) -> Verdict:
-    """What is allowed now. `stated` None: nobody knows what the owner wants, so nothing new is taken, and what runs is
-    left. `battery_low`: what the last verdict said; the battery is low from below the floor until the resume level, and
-    never on mains. A battery that does not tell its level stays what it was."""
+    """Decides whether the device accepts work now.
+
+    If `stated` is None, the terms are unreadable: no new work is accepted, and running replicas continue. `battery_low`
+    comes from the previous verdict. The battery is low from when it falls below the floor until it reaches the resume
+    level, and never on mains power. If its level is unknown, the previous value is kept.
+    """
     low = _battery_low(stated, now, before=battery_low)
     if now.paused:
         return Verdict(False, Reason.PAUSED, "the owner has paused this device", evicting=True, battery_low=low)
@@ -186,7 +190,7 @@ def decide(stated: Terms | None, now: Situation, *, battery_low: bool) -> Verdic
 
 
 def told(stated: Terms | None, verdict: Verdict) -> OwnerTerms:
-    """What the coordinator is told."""
+    """The terms and verdict as reported to the coordinator."""
     known = stated or Terms()
     return OwnerTerms(
         share_percent=round(known.share * 100),

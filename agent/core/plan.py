@@ -11,21 +11,21 @@ from cloudless.core.model import Assignment
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """Assigned, and nothing of it is on the node."""
+    """Assigned, and not yet on the node."""
 
     assignment: Assignment
 
 
 @dataclass(frozen=True, slots=True)
 class Adopt:
-    """Assigned, and already on the node: an earlier life of this agent made it."""
+    """Assigned, and already on the node from before an agent restart."""
 
     assignment: Assignment
 
 
 @dataclass(frozen=True, slots=True)
 class Update:
-    """Known, and its assignment changed (it shall stop now)."""
+    """Known, and its assignment changed (for example, it must stop)."""
 
     assignment: Assignment
 
@@ -39,14 +39,14 @@ class Stop:
 
 @dataclass(frozen=True, slots=True)
 class RemoveUnknown:
-    """On the node, and nobody asked for it."""
+    """On the node, but not assigned."""
 
     replica_id: str
 
 
 @dataclass(frozen=True, slots=True)
 class LeaveAlone:
-    """On the node, and there is no word yet from a coordinator or the journal: it may be wanted."""
+    """On the node before any assignments came from a coordinator or the journal, so it may still be assigned."""
 
     replica_id: str
 
@@ -60,11 +60,11 @@ def plan(
     known: Mapping[str, Assignment | None],
     found: frozenset[str],
 ) -> tuple[Decision, ...]:
-    """One decision per replica that needs one, by replica id.
+    """One decision per replica that needs one, sorted by replica id.
 
-    `assignments`: what the node shall run, None before the first word from a coordinator or the journal.
-    `known`: the replicas that are supervised already, with the assignment they follow (None: being removed).
-    `found`: the sandboxes on the node. Repeatable: after its decisions are carried out it has none.
+    `assignments`: the desired replicas; None until a coordinator or the journal provides them. `known`: the replicas
+    already supervised, with their current assignment (None: being removed). `found`: the sandboxes on the node.
+    Idempotent: once its decisions are executed, another call changes nothing.
     """
     wanted = assignments or {}
     decisions: list[Decision] = []

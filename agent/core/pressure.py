@@ -19,7 +19,7 @@ RELEASE_MS: Final = 30_000
 EVICTION_INTERVAL_MS: Final = 10_000
 # The release level, as a multiple of the threshold.
 _RELEASE_PERMILLE: Final = 1_500
-# While memory is this many times the threshold, tasks that wait for it wait for their own limits.
+# With this multiple of the threshold available, stalls come from the tasks' own limits, not from node pressure.
 _STALL_MEMORY_TIMES: Final = 3
 _BATTERY_RELEASE_PERCENT: Final = 5
 
@@ -30,25 +30,25 @@ class Word(StrEnum):
     BATTERY = "battery"
 
 
-# What replicas are evicted for, the most pressing first. A battery is the owner's terms' business.
+# The conditions that cause eviction, most urgent first. The owner's terms handle a low battery.
 EVICTED_FOR: Final = (Word.MEMORY, Word.DISK)
 
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """0 of an amount: what `automatic` makes of it. `memory_stall_percent` 100: waiting does not count."""
+    """The pressure thresholds. An amount of 0 selects `automatic`. `memory_stall_percent` 100: stalls are ignored."""
 
     memory_bytes: int = 0
     memory_stall_percent: int = 100
     disk_bytes: int = 0
     inodes_percent: int = 0
-    battery_floor_percent: int = 0  # the owner's; 0: none, and no word of the battery
+    battery_floor_percent: int = 0  # from the owner's terms; 0 disables battery pressure
     battery_percent: int = 0  # above that floor
 
 
 @dataclass(frozen=True, slots=True)
 class Volume:
-    """A file system. `inodes` 0: it counts none."""
+    """A file system. `inodes` is 0 if it has no inode limit."""
 
     where: str
     free_bytes: int
@@ -61,7 +61,7 @@ class Volume:
 class Reading:
     memory_available_bytes: int
     memory_bytes: int
-    memory_stall_percent: float = 0.0  # PSI `full`, of the last 10 s; 0 where the kernel tells none
+    memory_stall_percent: float = 0.0  # PSI `full` over the last 10 s; 0 if the kernel has no PSI
     volumes: tuple[Volume, ...] = ()
     on_mains: bool = True
     battery_percent: int = -1
@@ -69,16 +69,16 @@ class Reading:
 
 @dataclass(frozen=True, slots=True)
 class Measure:
-    """One word's state of need. `short`: below its threshold; `well`: at or above the release level."""
+    """One pressure condition's measure. `short`: below its threshold; `well`: at or above the release level."""
 
     short: bool
     well: bool
-    story: str  # the figures, for people
+    story: str  # the measurements, for messages
 
 
 @dataclass(frozen=True, slots=True)
 class Watched:
-    """What is remembered of one word. The times say since when it is what it is without a break; None: it is not."""
+    """One pressure condition. `said`: it is set. Each time is when that state last began; None: not in that state."""
 
     said: bool = False
     short_since_ms: int | None = None
@@ -92,13 +92,13 @@ class State:
 
     @property
     def said(self) -> tuple[str, ...]:
-        """The words of a heartbeat."""
+        """The conditions that are set, as reported in heartbeats."""
         return tuple(word.value for word in Word if self.words.get(word, Watched()).said)
 
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """`evict_for`: one replica shall go now, for this; None: none."""
+    """`evict_for`: the condition for which to evict one replica now, or None."""
 
     state: State
     evict_for: Word | None
@@ -107,7 +107,7 @@ class Decision:
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """A replica that could go. Amounts are of what is short; `since_ms` says when it came."""
+    """An eviction candidate. Amounts refer to the resource under pressure; `since_ms` is when it started."""
 
     replica_id: str
     system: bool
@@ -119,8 +119,8 @@ class Candidate:
 
 
 def step(state: State, reading: Reading, limits: Limits, *, now_ms: int) -> Decision:
-    """The next state. `now_ms` is monotonic. A replica is wanted gone while a word of `EVICTED_FOR` is said and its
-    measure is below the threshold at this moment, at most one each `EVICTION_INTERVAL_MS`: tell with `evicted`."""
+    """The next state. `now_ms` is monotonic. Requests an eviction while a condition in `EVICTED_FOR` is set and its
+    measure is still below the threshold, at most once per `EVICTION_INTERVAL_MS`. Record each with `evicted`."""
     measures = {
         Word.MEMORY: _memory(reading, limits),
         Word.DISK: disk(reading, limits),
@@ -137,12 +137,12 @@ def step(state: State, reading: Reading, limits: Limits, *, now_ms: int) -> Deci
 
 
 def evicted(state: State, *, now_ms: int) -> State:
-    """The state after a replica was told to go."""
+    """The state after an eviction."""
     return replace(state, evicted_at_ms=now_ms)
 
 
 def victim(candidates: Iterable[Candidate]) -> Candidate | None:
-    """The one that goes first: one without a memory limit, then the lowest priority, then the one that is furthest
+    """The replica to evict first: one without a memory limit, then the lowest priority, then the one that is furthest
     above its request, then the youngest. Among equally limited ones, system replicas go last."""
     return min(
         candidates,
@@ -159,7 +159,7 @@ def victim(candidates: Iterable[Candidate]) -> Candidate | None:
 
 
 def automatic(stated: int, *, of: int, at_most: int) -> int:
-    """A threshold: what is stated, or a twentieth of what there is, at most `at_most`."""
+    """A threshold: `stated`, or by default 5 % of the total `of`, capped at `at_most`."""
     return stated or min(of // 20, at_most)
 
 
@@ -190,7 +190,7 @@ def _memory(reading: Reading, limits: Limits) -> Measure:
 
 
 def disk(reading: Reading, limits: Limits) -> Measure:
-    """How the volumes of a reading stand."""
+    """The disk pressure measure over the file systems of a reading."""
     short, well, stories = False, True, []
     for volume in reading.volumes:
         threshold = automatic(limits.disk_bytes, of=volume.size_bytes, at_most=2**30)

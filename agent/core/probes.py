@@ -36,15 +36,15 @@ class ProbeTrack:
 
     due_at_ms: int
     in_flight: bool = False
-    successes: int = 0  # in a row
-    failures: int = 0  # in a row
+    successes: int = 0  # consecutive
+    failures: int = 0  # consecutive
     passing: bool | None = None
-    detail: str = ""  # of the last failure, for people
+    detail: str = ""  # of the last failure, for messages
 
 
 @dataclass(frozen=True, slots=True)
 class ContainerProbes:
-    """The probes of one run of a container. None: not asked for, or still gated by startup."""
+    """The probes of one run of a container. None: not configured, or still gated by startup."""
 
     startup: ProbeTrack | None = None
     liveness: ProbeTrack | None = None
@@ -64,7 +64,6 @@ class ContainerProbes:
 
 
 def probe_of(container: Container, kind: ProbeKind) -> Probe | None:
-    """The container's probe of that kind."""
     return {
         ProbeKind.STARTUP: container.startup_probe,
         ProbeKind.LIVENESS: container.liveness_probe,
@@ -73,7 +72,7 @@ def probe_of(container: Container, kind: ProbeKind) -> Probe | None:
 
 
 def check_of(probes: ContainerProbes, container: Container, kind: ProbeKind) -> Probe | None:
-    """What to run for a check of that kind that is due."""
+    """The probe to run when a check of this kind is due."""
     if kind is ProbeKind.POST_START:
         hook = container.post_start[probes.hooks_done]
         return Probe(exec=hook.exec, http=hook.http, timeout_ms=HOOK_TIMEOUT_MS)
@@ -102,9 +101,9 @@ def begin(
 ) -> ContainerProbes:
     """The probes of a container that began to run `age_ms` ago.
 
-    `started`, `ready` and `hooks_done` carry over what was known of this very run before the agent restarted, so that
-    an agent's restart does not take a healthy replica out of traffic. Its checks keep their rhythm: those of all
-    replicas that an agent finds would otherwise be made at one moment, now and in every period from now on.
+    `started`, `ready` and `hooks_done` carry over this run's results from before an agent restart, so that the restart
+    does not take a healthy replica out of traffic. Checks keep their original schedule; otherwise all adopted replicas
+    would be probed at the same moment in every period.
     """
     check = health_checks.effective(container.health_check, image_health_check)
     fresh = ContainerProbes(hooks_done=hooks_done, health_check=check)
@@ -153,7 +152,7 @@ def _open_gate(probes: ContainerProbes, container: Container, *, now_ms: int, ag
 
 
 def after_sleeps(probes: ContainerProbes, container: Container, *, now_ms: int, age_ms: int) -> ContainerProbes:
-    """Moves past a hook that only waits, once its time is over."""
+    """Completes the current sleep hook once its time has elapsed."""
     if probes.hook is None or probes.hook.due_at_ms > now_ms or not container.post_start[probes.hooks_done].sleep_ms:
         return probes
     return _next_hook(replace(probes, hooks_done=probes.hooks_done + 1), container, now_ms=now_ms, age_ms=age_ms)
@@ -180,8 +179,8 @@ def record(
     now_ms: int,
     age_ms: int,
 ) -> ContainerProbes:
-    """Folds one result in; None, a check that could not be made, counts for nothing and is made again when due.
-    A result of a probe that is not in flight is ignored."""
+    """Records one result. None (the check could not run) does not count, and the check runs again when due. The result
+    of a probe that is not in flight is ignored."""
     track, probe = probes.track(kind), probe_of(container, kind)
     if track is None or not track.in_flight:
         return probes
@@ -243,7 +242,7 @@ def _put(probes: ContainerProbes, kind: ProbeKind, track: ProbeTrack) -> Contain
 
 
 def failed(probes: ContainerProbes) -> ProbeKind | None:
-    """The probe that asks for a restart, if one does."""
+    """The probe whose failure requires a restart, if any."""
     if probes.hook is not None and probes.hook.passing is False:
         return ProbeKind.POST_START
     if probes.startup is not None and probes.startup.passing is False:

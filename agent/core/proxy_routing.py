@@ -21,7 +21,7 @@ from cloudless.resources.networkpolicy.matching import denied_by_policy
 
 @dataclass(frozen=True, slots=True)
 class Way:
-    """A replica that serves, or an address outside of the fabric, which has no ids."""
+    """An endpoint: a serving replica, or an address outside the fabric, which has no ids."""
 
     address: str
     port: int
@@ -31,14 +31,15 @@ class Way:
 
 @dataclass(frozen=True, slots=True)
 class Ways:
-    """In turn, as `Backends.targets`; never empty. `sticky`: who asks always begins at the same one."""
+    """A service's endpoints in round-robin order, as in `Backends.targets`; never empty. `sticky`: each client always
+    starts with the same endpoint."""
 
     service: tuple[str, str]
     turns: tuple[Way, ...]
     sticky: bool = False
 
     def beginning_with(self, turn: int) -> tuple[Way, ...]:
-        """All of them once: the one whose turn it is, then those to try where it is not there any more."""
+        """Every endpoint once: the one for this turn, then the fallbacks."""
         start = turn % len(self.turns)
         return tuple(dict.fromkeys(self.turns[start:] + self.turns[:start]))
 
@@ -47,7 +48,7 @@ class Ways:
 
 
 class Reach:
-    """What is in `services`, by namespace and name, as it is at each question."""
+    """Resolves against `services`, keyed by namespace and name, which is read at each lookup."""
 
     def __init__(
         self,
@@ -61,7 +62,7 @@ class Reach:
         self._distance = distance
 
     def find(self, namespace: str, host: str, port: int) -> Ways | None:
-        """The ways to `host` for a replica of `namespace`; None: it is no name of this fabric. Raises NotFound
+        """The endpoints of `host` for a replica of `namespace`; None if the name is outside the fabric. Raises NotFound
         (`ServiceMissing`, `PortMissing`), PermissionDenied (`NamespaceKeptOut`, `NetworkPolicyDenied`) and
         FailedPrecondition (`NobodyReady`)."""
         found, _ = self._named(namespace, host.lower().rstrip("."))
@@ -78,7 +79,7 @@ class Reach:
         if service.virtual_ip and not found.replicas:
             targets = self._balanced(service, port, own=own)
         else:
-            # The replicas themselves: any port of those of one's own namespace, of others what the service names.
+            # Direct to replicas: any port in the client's namespace, else only the ports that the service lists.
             targets = tuple(
                 (each.address, port) for each in found.replicas or service.endpoints if own or service.shows(each, port)
             )
@@ -115,7 +116,8 @@ class Reach:
         )
 
     def _named(self, namespace: str, host: str) -> tuple[Found | None, str]:
-        """What a name or virtual IP stands for, past all external names; None: a host outside, with its name."""
+        """Resolves a name or virtual IP, following external names. Returns the match (None for a host outside the
+        fabric) and the final name."""
         labels, directory = tuple(host.split(".")), Directory(self._services)
         found = directory.find(labels, namespace)
         if found is None and len(labels) == 2:

@@ -32,7 +32,7 @@ def fold(state: ReplicaState, event: Event, *, now_ms: int, wall_ms: int, jitter
         case m.SomethingChanged():
             return replace(state, must_look=True)
         case m.Observed(view):
-            # the answer to a look may be older than a hint that came meanwhile; a view that nobody asked for is new
+            # A requested observation may predate a hint that arrived meanwhile. An unrequested one is current.
             state = replace(state, must_look=state.must_look and state.looking, looking=False)
             return _observe(state, view, now_ms=now_ms, wall_ms=wall_ms, jitter=jitter)
         case m.SandboxReady(view):
@@ -60,7 +60,7 @@ def fold(state: ReplicaState, event: Event, *, now_ms: int, wall_ms: int, jitter
             track = track_of(state, name)
             if track is None:
                 return state
-            # Whether it exited, and with which code, is for the look to say; if not, the stop is repeated.
+            # The next observation shows whether it exited and with which code. If it did not, the stop is retried.
             return replace(with_track(state, _stop_again_later(track, now_ms=now_ms, jitter=jitter)), must_look=True)
         case m.PreStopFinished(name, attempt, _, _):
             track = track_of(state, name)
@@ -93,7 +93,7 @@ def follow(state: ReplicaState, assignment: Assignment) -> ReplicaState:
 
 
 def _evict(state: ReplicaState, *, reason: str, message: str) -> ReplicaState:
-    """Noted on the containers, whose facts outlive the agent. What has ended, or is ending, is not evicted."""
+    """Records the eviction on the containers, whose facts are journaled. Ignores ended and stopping replicas."""
     over = all(track.stage is Stage.EXITED for track in state.containers)
     if state.assignment is None or state.stopping or state.failed or over:
         return state
@@ -114,7 +114,7 @@ def _observe(
     state = replace(state, address=view.address if view else "", ports=view.ports if view else ())
     views = {v.name: v for v in view.containers} if view else {}
     is_lost = view is None or any(track.rebooted for track in state.containers)
-    if state.assignment is None:  # a stranger: its containers are known from here alone
+    if state.assignment is None:  # an orphaned sandbox: only the view lists its containers
         names = [t.name for t in state.containers]
         state = replace(
             state, containers=state.containers + tuple(ContainerTrack(n) for n in sorted(views) if n not in names)
@@ -141,7 +141,7 @@ def _operation_failed(
         failures = state.sandbox_failures + 1
         wait = backoff.delay_ms(_OPERATION_DELAYS, failures=failures, jitter=jitter)
         removing = state.sandbox is SandboxStage.REMOVING
-        final = state.failed and not state.stopping  # why it failed is what counts
+        final = state.failed and not state.stopping  # keep the original failure reason
         return replace(
             state,
             sandbox=SandboxStage.PRESENT if removing else SandboxStage.ABSENT,
@@ -199,7 +199,7 @@ def _started(
 
 
 def note_failure(state: ReplicaState) -> ReplicaState:
-    """A container that failed for good fails the replica: it is replaced as a whole. So does an eviction."""
+    """Fails the replica if it was evicted or a container failed permanently. It is then replaced as a whole."""
     if state.failed or state.stopping:
         return state
     for track in state.containers:

@@ -28,7 +28,7 @@ from cloudless.agent.core.status import phase_of, status_of
 from cloudless.core.model import Assignment
 from cloudless.core.replacing import replace
 
-# After so many refused stops the sandbox is removed outright, which kills.
+# After this many failed stops the sandbox is removed, which kills its containers.
 _STOPS_BEFORE_REMOVAL: Final = 3
 _REPLICA_FAILED: Final = "ReplicaFailed"
 
@@ -36,8 +36,8 @@ _REPLICA_FAILED: Final = "ReplicaFailed"
 def assigned(
     assignment: Assignment, facts: Iterable[m.ContainerFacts] = (), *, now_ms: int, wall_ms: int, rebooted: bool = False
 ) -> ReplicaState:
-    """A replica as its assignment and the facts of earlier lives describe it; not looked at yet. `rebooted`: the device
-    was restarted since then."""
+    """A replica's state from its assignment and journaled facts, before the first observation. `rebooted`: the device
+    has rebooted since the facts were written."""
     delays = backoff.from_spec(assignment.spec.restart_policy.backoff)
     grace = termination.grace_ms(assignment)
     known = {f.name: containers.recalled(f, delays, grace_ms=grace, now_ms=now_ms, wall_ms=wall_ms) for f in facts}
@@ -50,7 +50,7 @@ def assigned(
 
 
 def unknown(replica_id: str, *, wall_ms: int) -> ReplicaState:
-    """A sandbox that nobody asked for: it is stopped and removed."""
+    """The state of an orphaned sandbox, which is stopped and removed."""
     return ReplicaState(replica_id, None, stopping=True, stop_reason="Unassigned", since_wall_ms=wall_ms)
 
 
@@ -59,11 +59,11 @@ def step(
 ) -> tuple[ReplicaState, tuple[Effect, ...]]:
     """The state after `event`, and what to do now. `now_ms` is monotonic, `jitter` in [0, 1).
 
-    Never raises but for a bug (`lifecycle.IllegalTransition`).
+    Raises only on a bug (`lifecycle.IllegalTransition`).
     """
     folded = initialization.advanced(note_failure(fold(state, event, now_ms=now_ms, wall_ms=wall_ms, jitter=jitter)))
-    # A look whose answer may be older than a hint is acted on, and followed by another: were it only repeated, a
-    # replica that gives hints without end could not be stopped.
+    # Act on an observation that may predate a hint, then request another. If it were discarded instead, a replica that
+    # produces hints continuously could never be stopped.
     again = folded.must_look and isinstance(event, m.Observed) and folded.sandbox is not SandboxStage.GONE
     decided, operations = _decide(replace(folded, must_look=False) if again else folded, now_ms=now_ms, wall_ms=wall_ms)
     if again:
@@ -75,7 +75,7 @@ def step(
 
 
 def wake_at_ms(state: ReplicaState) -> int | None:
-    """When to send TimerFired if nothing happens before; always later than the step that led here. None: never."""
+    """When to send TimerFired if no other event comes first; always after the last step. None: no timer."""
     if state.must_look or state.looking or state.sandbox not in (SandboxStage.ABSENT, SandboxStage.PRESENT):
         return None
     idle = [track for track in state.containers if not track.busy]
@@ -124,7 +124,7 @@ def _decide(state: ReplicaState, *, now_ms: int, wall_ms: int) -> tuple[ReplicaS
     if state.sandbox is SandboxStage.GONE:
         return state, []
     if state.looking:
-        return state, []  # one look at a time
+        return state, []  # one observation at a time
     if state.must_look:
         return replace(state, must_look=False, looking=True), [m.Look()]
     if state.stopping:
@@ -180,7 +180,7 @@ def _decide_run(state: ReplicaState, *, now_ms: int, wall_ms: int) -> tuple[Repl
 
 
 def _after_sleeps(state: ReplicaState, *, now_ms: int, wall_ms: int) -> ReplicaState:
-    """Ends the postStart hooks that only wait. That may let a sidecar pass."""
+    """Completes the postStart sleep hooks that have elapsed, which may let a sidecar pass."""
     for track in state.containers:
         if track.stage is Stage.RUNNING and track.probes.hook and (container := container_of(state, track.name)):
             age_ms = containers.age_ms(track, wall_ms=wall_ms)
@@ -244,7 +244,7 @@ def _stop(
     return with_track(state, track), [effect] if effect is not None else []
 
 
-# Telling ---------------------------------------------------------------------------------------------------
+# Reporting ------------------------------------------------------------------------------------------------
 
 
 def _announcements(before: ReplicaState, after: ReplicaState, event: Event, *, now_ms: int) -> list[Effect]:

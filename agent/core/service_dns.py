@@ -49,7 +49,7 @@ class Referral:
     target: Labels
 
     def completed(self, upstream: bytes, *, bytes_max: int) -> bytes:
-        """With the addresses in an answer for `target`."""
+        """The response, completed with the addresses in the `upstream` response for `target`."""
         make = dns.a if self.query.type == dns.A else dns.aaaa
         try:
             found = sorted(each for each in dns.read_addresses(upstream)[1] if (":" in each) == (make is dns.aaaa))
@@ -61,11 +61,11 @@ class Referral:
 
 
 class Names:
-    """Answers from `services`, by namespace and name, as they are at each question."""
+    """Answers queries from `services`, keyed by namespace and name, which is read at each query."""
 
     def __init__(self, services: Mapping[tuple[str, str], CatalogueService], ipv6: Embedding | None = None) -> None:
-        """`ipv6`: None where this node has none. Nothing is known before the first `renew`: who asks is told to ask
-        again."""
+        """`ipv6` is None if this node has no IPv6. Until the first `renew`, queries in the fabric's zones get SERVFAIL,
+        so that clients retry."""
         self._services = services
         self._directory = Directory(services)
         self._ipv6 = ipv6
@@ -74,15 +74,15 @@ class Names:
         self._is_inside: Callable[[str], bool] = lambda _: True
 
     def renew(self, network: IPv4Network | None, is_inside: Callable[[str], bool] = lambda _: True) -> None:
-        """The services have changed; `network` is that of virtual IPs, None as long as no coordinator has said it.
-        `is_inside`: whether an address is of the fabric."""
+        """Call when the services change. `network` is the virtual IP range, None until a coordinator has sent it.
+        `is_inside`: whether an address belongs to the fabric."""
         self._directory = Directory(self._services)
         self._network = network
         self._is_inside = is_inside
         self._by_address = {each.virtual_ip: key for key, each in self._services.items() if each.virtual_ip}
 
     def answer(self, query: dns.Query, *, bytes_max: int, client: Client = _NOBODY) -> bytes | Referral | None:
-        """The answer; None: the name is not of this fabric."""
+        """The response, or None if the name is outside the fabric."""
         labels = query.labels
         if labels[-2:] == _REVERSE and len(labels) == 6:
             return self._reverse(query, labels[:4], bytes_max)
@@ -101,8 +101,8 @@ class Names:
         return self._nothing(query, bytes_max, exists=labels == zone)
 
     def unqualified(self, query: dns.Query, *, bytes_max: int, client: Client) -> bytes | None:
-        """The answer for NAME.NAMESPACE of another namespace, once the world has none. It serves clients that skip the
-        search list: nginx always, and musl for a name with two dots."""
+        """The answer for NAME.NAMESPACE of another namespace, used if the upstream servers have none. It serves clients
+        that skip the search list: nginx always, and musl for a name with two dots."""
         found = self._directory.qualified(query.labels, client.namespace)
         answer = None if found is None else self._of(query, found, bytes_max)
         return answer if isinstance(answer, bytes) else None
@@ -130,7 +130,7 @@ class Names:
     def _records(
         self, service: CatalogueService, addresses: Iterable[str], kind: int, owner: tuple[str, ...] | None = None
     ) -> list[dns.Record]:
-        """What a question of this kind asks for, of these addresses of the service."""
+        """The address records of query type `kind` for these addresses of the service."""
         addresses, families, found = tuple(addresses), service.ip_families or (IPV4,), []
         if IPV4 in families and kind in (dns.A, dns.ANY):
             found += [dns.a(each, ttl_s=TTL_S, owner=owner) for each in addresses]
@@ -176,7 +176,7 @@ class Names:
         return dns.answer(query, records, authority=authority, additional=beside, bytes_max=bytes_max)
 
     def _carried(self, digits: Sequence[str]) -> list[str]:
-        """What `_reverse` takes, for the IPv4 address in one of IPv6 that is written as a name (RFC 3596, 2.5)."""
+        """The reversed octets of the IPv4 address embedded in an ip6.arpa name (RFC 3596, 2.5), for `_reverse`."""
         try:
             address = bytes.fromhex("".join(reversed(digits)))
         except ValueError:
@@ -195,7 +195,7 @@ class Names:
             inside = self._network is not None and IPv4Address(address) in self._network
         except ValueError:
             inside = False
-        return self._nothing(query, bytes_max) if inside else None  # others know nothing of our addresses
+        return self._nothing(query, bytes_max) if inside else None  # upstream cannot resolve virtual IPs
 
     def _nothing(self, query: dns.Query, bytes_max: int, *, exists: bool = False) -> bytes:
         code = dns.NO_ERROR if exists else dns.NO_SUCH_NAME
@@ -203,6 +203,6 @@ class Names:
 
 
 def _rotated(endpoints: Sequence[ServiceEndpoint], turn: int) -> list[str]:
-    """Each question has another address first: many clients take that one."""
+    """Rotates the addresses for each query, because many clients use only the first."""
     start = turn % len(endpoints) if endpoints else 0
     return [each.address for each in (*endpoints[start:], *endpoints[:start])]

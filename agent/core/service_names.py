@@ -22,13 +22,13 @@ Labels: TypeAlias = tuple[str, ...]
 ZONE: Final = tuple(DOMAIN.split("."))
 KUBERNETES_ZONE: Final = tuple(KUBERNETES_DOMAIN.split("."))
 ZONES: Final = (ZONE, KUBERNETES_ZONE, ("svc",))
-_CHAIN_MAX: Final = 8  # of external names that lead to each other
+_CHAIN_MAX: Final = 8  # the longest chain of external names
 
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """`services` has several only for a shared alias. `replicas`: those that the name picks; none: it names the whole
-    service. `port`: the name and protocol of an SRV name."""
+    """`services` has several entries only for a shared alias. `replicas`: those that the name selects; empty for the
+    whole service. `port`: the name and protocol in an SRV name."""
 
     services: tuple[CatalogueService, ...]
     replicas: tuple[ServiceEndpoint, ...] = ()
@@ -57,7 +57,8 @@ class Directory:
                 self._aliases[key[0], alias].append(key)
 
     def find(self, labels: Labels, client: str) -> Found | None:
-        """A name in a zone, or a name of the namespace `client`. Other namespaces cannot shadow names of the world."""
+        """Looks up a name in a zone, or relative to the namespace `client`. Other namespaces cannot shadow public
+        names."""
         if zone := zone_of(labels):
             found = self.qualified(labels[: -len(zone)], client)
             if found is not None or zone != ("svc",):
@@ -72,7 +73,7 @@ class Directory:
         return self._within(labels[-1], labels[:-1], dotted=client in ("", labels[-1])) if len(labels) > 1 else None
 
     def follow(self, found: Found) -> tuple[list[Labels], Found | None]:
-        """The CNAME targets from here on, and what the last one is; None: it is no service. Raises ValueError for a
+        """The chain of CNAME targets, and the final match (None if it is not a service). Raises ValueError for a
         loop."""
         chain: list[Labels] = []
         last: Found | None = found

@@ -11,7 +11,6 @@ from cloudless.core.translated.image_volumes import REQUESTED
 
 
 def phase_of(state: ReplicaState) -> ReplicaPhase:
-    """The phase that the state amounts to."""
     tracks = state.containers
     if state.stopping:
         return ReplicaPhase.STOPPING
@@ -32,7 +31,7 @@ def phase_of(state: ReplicaState) -> ReplicaPhase:
 
 
 def status_of(state: ReplicaState) -> ReplicaStatus:
-    """The report. `runtime` is for the shell to fill in. Init containers are listed after the others."""
+    """The report. `runtime` is filled in by the supervisor. Init containers are listed after the others."""
     reason, message = _why(state)
     tracks = sorted(state.containers, key=lambda track: track.role is not Role.MAIN)
     return ReplicaStatus(
@@ -129,7 +128,7 @@ def _container(track: ContainerTrack, *, held: str) -> ContainerStatus:
         last_reason="" if completed else track.last_reason,
         last_exit_code=track.last_exit_code,
         message=message,
-        # Of a crash loop. A start that the runtime refuses is repeated without a word each time.
+        # Only for a crash loop. Retries of a failed start do not each cause a status report.
         retry_at_ms=0 if running or exited or held or track.start_failures else track.retry_at_wall_ms,
         requested_volumes=track.requested_volumes if track.reason == REQUESTED else (),
     )

@@ -18,18 +18,18 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import Hook, HttpProbe, PreStop, Probe, WorkloadSpec
 
 DEFAULT_GRACE_MS: Final = 10_000
-# What a container gets to end in after a hook that used its grace up, or a stop that had to be repeated.
+# The minimum time to exit after a hook has used up the grace period, or when a stop is retried.
 LEAST_GRACE_MS: Final = 2_000
 
 
 def grace_ms(assignment: Assignment | None) -> int:
-    """The whole time from the beginning of a stop to being killed."""
+    """The total time from the start of termination until the kill."""
     return (assignment.spec.termination.grace_period_ms if assignment else 0) or DEFAULT_GRACE_MS
 
 
 def hook_of(spec: WorkloadSpec, container: str) -> PreStop | None:
-    """What precedes the request to stop this container. A page is asked for once: of the container that has the
-    port, or of the first one where none says that it has. Init containers have only their own hooks."""
+    """The workload's preStop hook for this container. An HTTP hook runs once: for the container that declares the port,
+    or else for the first container. Init containers have only their own hooks."""
     hook = spec.termination.pre_stop
     if any(each.name == container for each in spec.init_containers):
         return None
@@ -48,7 +48,7 @@ def _owner(spec: WorkloadSpec, page: HttpProbe) -> str:
 def begun(
     state: m.ReplicaState, track: ContainerTrack, cause: str, *, held: bool, now_ms: int, wall_ms: int
 ) -> ContainerTrack:
-    """The container with its grace period running. Repeatable."""
+    """Starts the container's grace period. Idempotent."""
     if track.stop_since_wall_ms:
         return track
     return replace(
@@ -64,7 +64,7 @@ def begun(
 def advance(
     state: m.ReplicaState, track: ContainerTrack, cause: str, *, held: bool, now_ms: int, wall_ms: int
 ) -> tuple[ContainerTrack, m.RunPreStop | m.StopContainer | None]:
-    """The next thing to do for a container that runs and shall not; None: wait until `retry_at_ms`. Repeatable."""
+    """The next step in terminating a running container; None: wait until `retry_at_ms`. Idempotent."""
     grace = grace_ms(state.assignment)
     track = begun(state, track, cause, held=held, now_ms=now_ms, wall_ms=wall_ms)
     left = max(0, track.stop_until_ms - now_ms)

@@ -8,18 +8,18 @@ from typing import Final, TypeVar
 
 T = TypeVar("T")
 
-TURNS_MAX: Final = 500  # about; beyond, shares are rounded, each by one turn at most, and none to nothing
+TURNS_MAX: Final = 500  # approximate; above it, shares are rounded by at most one turn, and never to zero
 
 
 def turns(shares: Mapping[T, int]) -> tuple[T, ...]:
-    """Each key as often as its share says in proportion to the others; what has none is left out. Equal shares have one
-    turn each, in the order of the mapping."""
+    """Repeats each key in proportion to its share, and omits keys with share 0. Equal shares get one turn each, in the
+    order of the mapping."""
     unit = math.gcd(*shares.values())
     counts = {key: share // unit for key, share in shares.items() if share}
     whole, most = sum(counts.values()), max(TURNS_MAX, len(counts))
     if whole > most:
         counts = {key: max(1, count * most // whole) for key, count in counts.items()}
-    # The middle of each turn, on the way from 0 to 1.
+    # The midpoint of each turn in the interval from 0 to 1.
     places = [((turn + 0.5) / count, at) for at, count in enumerate(counts.values()) for turn in range(count)]
     keys = tuple(counts)
     return tuple(keys[at] for _, at in sorted(places))
