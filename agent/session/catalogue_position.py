@@ -6,16 +6,16 @@ from cloudless.api.v1 import session_pb2 as pb
 
 
 class CataloguePosition:
-    """Shared by the links of one session. A digest holds only while the copy is made of one link's messages."""
+    """Shared by the links of one session. A digest is valid only while the copy was built from one link's messages."""
 
     def __init__(self) -> None:
-        self.running = 0  # links
+        self.running = 0  # the number of running links
         self._digest = b""
         self._revision = 0
         self._source: object = object()
 
     def offer(self, hello: pb.Hello, link: object) -> None:
-        """Not beside a running link, which may change the copy before the coordinator answers."""
+        """Adds the position to `hello`, unless a running link could change the copy before the coordinator answers."""
         if self._digest and not self.running:
             hello.catalogue_digest, hello.catalogue_revision = self._digest, self._revision
             self._source = link

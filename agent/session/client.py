@@ -30,17 +30,18 @@ log = structlog.get_logger(__name__)
 Connect: TypeAlias = Callable[[str], Awaitable[Stream]]
 
 CONNECT_TIMEOUT_S: Final = 10.0
-# Where there are others to try; grows with each round, so that a slow network gets its time.
+# Used when there are several coordinators. Doubles with each round, to allow for slow networks.
 CONNECT_TIMEOUT_S_FIRST: Final = 2.5
 GOODBYE_TIMEOUT_S: Final = 2.0
 RETRY_DELAY_S_MIN: Final = 0.25
-RETRY_DELAY_S_MAX: Final = 10.0  # a coordinator that was restarted waits for that long, and for a connect
-LEADERLESS_DELAY_S_MAX: Final = 60.0  # there is a session, and nobody may know a leader for long
-# A link that lasted so long was fine: the next failure starts from the shortest pause again.
+RETRY_DELAY_S_MAX: Final = 10.0  # a restarted coordinator waits this long, plus the connect timeout
+LEADERLESS_DELAY_S_MAX: Final = 60.0  # a session exists meanwhile, and there may be no leader for a long time
+# A link that lasts this long resets the backoff.
 _LASTED_S: Final = 30.0
-_LASTED_S_OF_SEVERAL: Final = 5.0  # where coordinators fall one after the other, that is not this one's fault
-# Pauses after another live agent with this identity took the session, or has it. Two of them would take it from each
-# other, or ask for it, for ever; a person has to say which one stays.
+# lower, as coordinators may fail one after another, which should not grow the backoff
+_LASTED_S_OF_SEVERAL: Final = 5.0
+# Long backoff when another live agent with this identity holds or takes the session. Otherwise the two would compete
+# for it indefinitely; a user must decide which one stays.
 CONTESTED: Final = ("SessionReplaced", "IdentityInUse")
 CONTESTED_DELAY_S_MIN: Final = 60.0
 CONTESTED_DELAY_S_MAX: Final = 30 * 60.0
@@ -56,7 +57,7 @@ class _Live:
 
 
 class Session:
-    """One per agent. `addresses` gives what is known of coordinators now; `jitter` numbers in [0, 1).
+    """One per agent. `addresses` returns the known coordinator addresses; `jitter` returns numbers in [0, 1).
 
     `connect` opens a stream to one address with the present credentials, and raises a CloudlessError or OSError.
     """
@@ -77,18 +78,18 @@ class Session:
         self._wake = asyncio.Event()  # the live link ended, or a rotation is wanted
         self._rotate = False
         self._round: list[str] = []  # addresses that are still to be tried before the next pause
-        self._round_for = ("", "")  # what they are tried for: see `_next_address`
+        self._round_for = ("", "")  # the doubt and live address that the round was built for
         self._last_address = ""  # of the link that broke last
-        self._contested = 0  # how often in a row another agent took the session or had it
+        self._contested = 0  # consecutive times that another agent held or took the session
 
     @property
     def connected(self) -> bool:
-        """Whether a coordinator has welcomed this agent and the link stands."""
+        """Whether a coordinator has sent Welcome and the link is still open."""
         return self._live is not None and not self._live.task.done()
 
     @property
     def stream(self) -> Stream | None:
-        """The stream of the link that stands now."""
+        """The stream of the current link."""
         return self._live.link.stream if self._live is not None and self.connected else None
 
     def rotate(self) -> None:
@@ -97,21 +98,21 @@ class Session:
         self._wake.set()
 
     def device_changed(self) -> None:
-        """Tells the coordinator of `services.device()` as it is now."""
+        """Sends the current `services.device()` to the coordinator."""
         if self._live is not None:
             self._live.link.device_changed()
 
     def endpoints_changed(self) -> None:
-        """Tells the coordinator of `services.network` as it is now."""
+        """Sends the current endpoints of `services.network` to the coordinator."""
         if self._live is not None:
             self._live.link.endpoints_changed()
 
     def call_back(self, node_id: str) -> None:
-        """Asks, where a coordinator is connected, that this node begin a session of the overlay with ours."""
+        """Asks node `node_id` to open an overlay session to this node. Dropped if no coordinator is connected."""
         self._note(pb.ConnectRequest(call_back=pb.CallBack(node_id=node_id)))
 
     def egress_denied(self, denial: pb.EgressDenial) -> None:
-        """Tells the coordinator, where one is connected, what a replica was refused."""
+        """Reports an egress denial. Dropped if no coordinator is connected."""
         self._note(pb.ConnectRequest(egress_denial=denial))
 
     def _note(self, message: pb.ConnectRequest) -> None:
@@ -120,7 +121,7 @@ class Session:
 
     async def run(self) -> None:
         """Keeps a link up until cancelled."""
-        failures, failures_beside = 0, 0  # without a link, and beside one
+        failures, failures_beside = 0, 0  # consecutive failures without a link, and while one is open
         try:
             while True:
                 if self.connected and not self._rotate and not self._doubt():
@@ -136,10 +137,10 @@ class Session:
             metrics.SESSION_CONNECTED.set(0)
 
     async def _another(self, failures: int, failures_beside: int) -> tuple[int, int]:
-        """Tries to have another link, and returns how many attempts have failed in a row, without one and beside one.
+        """Tries to open a new link. Returns the consecutive failures without a link, and while one is open.
 
-        No part of `run`: what that refers to stays for as long as the new link does, and an ended link's connection is
-        open until then. gRPC copies the variables of each task, too, whenever a channel is closed.
+        Separate from `run`, whose local variables live as long as the new link and would keep the old link's connection
+        open. gRPC also copies each task's variables whenever a channel is closed.
         """
         failures = await self._after_end(failures)
         beside = self._live
@@ -160,8 +161,8 @@ class Session:
         return failures, 0
 
     async def goodbye(self, reason: str) -> None:
-        """A graceful leave: tells the coordinator, within a short time, that this agent ends. The owner cancels `run`
-        next."""
+        """Tells the coordinator, with a short timeout, that this agent is shutting down. The caller then cancels
+        `run`."""
         live = self._live
         if live is None or live.task.done():
             return
@@ -170,7 +171,7 @@ class Session:
                 await live.link.goodbye(reason)
 
     async def _after_end(self, failures: int) -> int:
-        """Takes note of a link that broke, and returns how many failures in a row that makes."""
+        """Handles a broken link, and returns the new count of consecutive failures."""
         live = self._live
         if live is None or not live.task.done():
             return failures
@@ -208,8 +209,7 @@ class Session:
         await asyncio.sleep(delay_s)
 
     async def _pause(self, failures: int, *, until: asyncio.Task[None] | None = None) -> None:
-        """Waits before the next attempt; not at all between the addresses of one round, and no longer than the link
-        that stands, where there is one."""
+        """Backs off after each full round of addresses. Returns early if `until`, the current link's task, ends."""
         count = max(1, len(self._addresses()))
         rounds, place = divmod(failures, count)
         if place:
@@ -244,7 +244,7 @@ class Session:
                 cause=str(error) or "timed out",
                 attempt=failures + 1,
             )
-            # Beside a link that stands, it is no contest: that link has the identity.
+            # With a link open this is no identity conflict: that link holds the identity.
             if isinstance(error, CloudlessError) and error.reason in CONTESTED and not self.connected:
                 await self._yield_to_other(address, error)
             return None
@@ -255,15 +255,15 @@ class Session:
         return _Live(link, task, address, asyncio.get_running_loop().time())
 
     def _doubt(self) -> str:
-        """Why another coordinator than the present one is wanted; empty: it is not, or there is none."""
+        """Why the session should switch coordinators; empty if it should not, or no other is known."""
         live = self._live
         if live is None or live.task.done() or self._rotate:
             return ""
         return live.link.doubt if any(address != live.address for address in self._addresses()) else ""
 
     def _next_address(self, addresses: Sequence[str], doubt: str) -> str:
-        """The next one of this round. A new round has all of them in random order, the one whose link broke last at its
-        end; the present one first where it only gets a new certificate, and not at all where it is in doubt."""
+        """The next address of this round. A new round shuffles all addresses and puts the one that failed last at the
+        end. The current coordinator comes first for a certificate rotation, and is omitted if it is suspect."""
         live = self._live if self.connected else None
         wanted = (doubt, live.address if live is not None else "")
         self._round = [address for address in self._round if address in addresses]
@@ -292,12 +292,12 @@ class Session:
 async def _end(live: _Live) -> None:
     live.task.cancel()
     await asyncio.wait([live.task])
-    _failure(live.task)  # how it ended matters to nobody any more; a bug is logged
+    _failure(live.task)  # only to log an unexpected exception
     await live.link.close()
 
 
 def _failure(task: asyncio.Task[None]) -> BaseException | None:
-    """What a link ended with; None when the coordinator ended the stream."""
+    """The error that ended a link; None if the coordinator closed the stream."""
     error: BaseException | None = None if task.cancelled() else task.exception()
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]

@@ -28,15 +28,15 @@ from cloudless.core.model import DeviceClass, DeviceInfo, Feature, NodeUsage
 log = structlog.get_logger(__name__)
 
 _LOOK_INTERVAL_S: Final = 60.0
-_SETTLE_DELAY_S: Final = 0.1  # addresses come and go together
+_SETTLE_DELAY_S: Final = 0.1  # address changes arrive in bursts
 
 
 class DeviceWatch:
-    """Event loop only. `known` is the newest description; whoever has it changed tells the `Session`."""
+    """Event loop only. `known` is the latest description; a caller that changes it must notify the `Session`."""
 
     def __init__(self, config: AgentConfig, clock: Clock) -> None:
         self.known = DeviceInfo()
-        self.object_bytes = 0  # that the owner lends for chunks
+        self.object_bytes = 0  # disk space that the owner lends for chunks
         self.storage_features: Callable[[int], Sequence[Feature]] = lambda object_bytes: ()
         self._config = config
         self._clock = clock
@@ -44,7 +44,7 @@ class DeviceWatch:
         self._describing = asyncio.Lock()
 
     async def detect(self, runtimes: Runtimes, owner: OwnerWatch) -> None:
-        """Looks at everything."""
+        """Rebuilds the whole description."""
         from cloudless.agent import device
 
         async with self._describing:
@@ -56,7 +56,7 @@ class DeviceWatch:
             self._add_overlay()
 
     def take_owner(self, owner: OwnerWatch) -> None:
-        """The owner's terms, as they are now."""
+        """Updates the description with the owner's current terms."""
         known, lent_bytes = self.known, 0
         if owner.terms is not None and any(each.name == FEATURE and each.available for each in known.features):
             lent_bytes = owner.terms.volume_bytes(offered_bytes=known.capacity.storage_bytes)
@@ -67,12 +67,12 @@ class DeviceWatch:
         self.take_storage()
 
     def take_storage(self) -> None:
-        """Whether this node can run a storage process and hold chunks, as it is now."""
+        """Updates the features that say whether this node can run a storage process and hold chunks."""
         features = {each.name: each for each in (*self.known.features, *self.storage_features(self.object_bytes))}
         self.known = dataclasses.replace(self.known, features=tuple(features[name] for name in sorted(features)))
 
     def take_overlay(self, overlay: Overlay | None) -> None:
-        """What is true of the overlay now; None: there is none."""
+        """Updates the overlay features; None: there is no overlay."""
         self._overlay = overlay
         self._add_overlay()
 
@@ -83,7 +83,8 @@ class DeviceWatch:
             self.known = dataclasses.replace(self.known, features=tuple(features))
 
     async def follow_owner(self, runtimes: Runtimes, session: Session, owner: OwnerWatch, rules: OwnerRules) -> None:
-        """Acts on what the owner changes at once: here first, then the coordinator is told. Ends by cancellation."""
+        """Applies changes of the owner's terms immediately, then reports them to the coordinator. Runs until
+        cancelled."""
         changed = asyncio.Event()
 
         def note() -> None:
@@ -116,9 +117,8 @@ class DeviceWatch:
         *,
         towards: Callable[[], Sequence[str]],
     ) -> None:
-        """Notices what changes seldom: a runtime that came, addresses, power, the link. Costs next to nothing while
-        nothing does. That this device speaks to coordinators (`towards`) from another address is noticed at once. Ends
-        by cancellation."""
+        """Polls cheaply for rare changes: a new runtime, addresses, power and the link. A change of the source address
+        used to reach the coordinators (`towards`) is detected immediately. Runs until cancelled."""
         from cloudless.agent.device import System
         from cloudless.agent.device.network import addresses, source_address
 

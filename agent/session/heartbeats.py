@@ -21,14 +21,14 @@ from cloudless.errors import Unavailable
 
 _INTERVAL_MS_MIN: Final = 100
 _INTERVAL_MS_DEFAULT: Final = 1_000
-# Silence after which a link is given up: so many heartbeats, and never less than this. TCP under heavy loss pauses
-# for seconds; a coordinator whose process ended is noticed at once, by the connection.
+# A link is closed after this many heartbeats of silence, and at least this many seconds. TCP stalls for seconds under
+# heavy loss; a coordinator that exits is detected immediately, as the connection closes.
 _SILENT_HEARTBEATS: Final = 10
 _SILENCE_S_MIN: Final = 10.0
-# Less than the heartbeats that a coordinator misses before it gives a node up: by then, another one shall have it.
+# Fewer than a coordinator may miss before it declares the node lost, so that the agent switches in time.
 _DOUBTFUL_HEARTBEATS: Final = 3
 _DOUBT_S_MIN: Final = 1.0
-# An election is over by then.
+# Longer than an election takes.
 _LEADERLESS_S: Final = 2.0
 SILENT: Final = "silent"
 LEADERLESS: Final = "leaderless"
@@ -42,9 +42,9 @@ class Heartbeats:
         self._usage = usage
         self._on_doubt = on_doubt
         self._leaderless_since_s: float | None = None
-        self._interval_s = _INTERVAL_MS_DEFAULT / 1000  # the coordinator's configured one
-        self._asked_s = 0.0  # the longer one that it asks for now, if any
-        self._stretch_s = 0.0  # how much later than after `_interval_s` the next heartbeat is due
+        self._interval_s = _INTERVAL_MS_DEFAULT / 1000  # as configured on the coordinator
+        self._asked_s = 0.0  # the longer interval that the coordinator currently requests, if any
+        self._stretch_s = 0.0  # the next heartbeat's extra delay beyond `_interval_s`
         self._hurry = asyncio.Event()  # a shorter interval was asked for
         self._heard_s = 0.0
         self._beats_sent: dict[int, float] = {}
@@ -78,7 +78,7 @@ class Heartbeats:
             metrics.SESSION_RTT.set(self._rtt_us / 1e6)
 
     async def run(self, send: Callable[[pb.ConnectRequest], Awaitable[None]]) -> None:
-        """Ends by cancellation. Raises Unavailable (CoordinatorSilent)."""
+        """Runs until cancelled. Raises Unavailable (CoordinatorSilent)."""
         sequence = 0
         next_s = _now_s()
         while True:
@@ -104,7 +104,7 @@ class Heartbeats:
                     await send(pb.ConnectRequest(heartbeat=beat))
             except TimeoutError:
                 raise Unavailable("the stream no longer accepts messages", reason="CoordinatorSilent") from None
-            # Against a fixed schedule, so that sending does not stretch the interval; a suspend is not made up for.
+            # A fixed schedule, so that send time does not stretch the interval. Beats missed in a suspend are skipped.
             next_s = max(next_s + self._interval_s + self._stretch_s, _now_s())
             if not self._stretch_s:
                 await asyncio.sleep(next_s - _now_s())
@@ -121,7 +121,8 @@ class Heartbeats:
             self._leaderless_since_s = _now_s()
 
     def _learn_interval(self, next_heartbeat_ms: int) -> None:
-        """A longer one begins with the next heartbeat, which announces it: the coordinator judges by that."""
+        """A longer interval starts with the next heartbeat, which announces it to the coordinator's failure
+        detector."""
         self._asked_s = next_heartbeat_ms / 1000
         if self._next_stretch_s() < self._stretch_s:
             self._hurry.set()

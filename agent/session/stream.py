@@ -38,13 +38,13 @@ _REPORT_RETRY_S: Final = 2.0
 _REPORT_RETRY_S_MAX: Final = 30.0
 # A report larger than this is sent in parts, far below the transport's limit.
 _OBSERVATIONS_PER_REPORT: Final = 500
-_REPORT_BYTES_MAX: Final = 2**20  # a coordinator takes no message of more than 4 MiB
+_REPORT_BYTES_MAX: Final = 2**20  # coordinators reject messages over 4 MiB
 _SKEW_TOLD_MS: Final = 5_000
 _NOTES_WAITING: Final = 16
 
 
 class Node(Protocol):
-    """What a link needs of the supervisor."""
+    """The supervisor, as used by a link."""
 
     reports: ReportBook
     ready: asyncio.Event
@@ -58,7 +58,7 @@ class Node(Protocol):
 
 
 class Network(Protocol):
-    """What a link needs of the node's place in the overlay network."""
+    """The node's overlay membership, as used by a link."""
 
     def endpoints(self) -> pb.NodeEndpoints: ...
 
@@ -66,7 +66,7 @@ class Network(Protocol):
 
 
 class VolumeReports(Protocol):
-    """What a link needs of the node's persistent volumes."""
+    """The node's persistent volumes, as used by a link."""
 
     version: int
 
@@ -76,7 +76,7 @@ class VolumeReports(Protocol):
 
 
 class Ingress(Protocol):
-    """What a link needs of the node's HTTP proxy."""
+    """The node's HTTP proxy, as used by a link."""
 
     @property
     def running(self) -> bool: ...
@@ -88,11 +88,13 @@ class Ingress(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class LinkServices:
-    """What links are made of; shared by all of a session. `open_channel` must return at once. With `grants`, signed
-    assignments are asked for. `journal_refused` tells why the journal was not a coordinator's word, if so.
-    With `learn_catalogue`, the fabric's services are asked for; it gets all parts of a coordinator's word at once. A
-    node without a `network` takes no part in the overlay. `learn_causes` gets the traceparents that come with each set
-    of assignments, by replica id, before the set is handed over."""
+    """The dependencies that all links of a session share.
+
+    `open_channel` must not block. With `grants`, the link requests signed assignments. `journal_refused` returns why
+    the journal failed signature verification, if it did. With `learn_catalogue`, the link requests the service catalog,
+    and passes all parts of an update in one call. A node without a `network` does not join the overlay. `learn_causes`
+    receives the traceparents of each assignment set, by replica id, before the set is delivered.
+    """
 
     node: Node
     clock: Clock
@@ -116,8 +118,8 @@ class LinkServices:
 
 
 class Link:
-    """One session's stream. `greet`, then `run` until it ends; `close` whatever happened. `on_doubt` is called now and
-    then while `doubt` says something."""
+    """One stream of a session. Call `greet`, then `run`, and always `close`. `on_doubt` is called periodically while
+    `doubt` is not empty."""
 
     def __init__(self, stream: Stream, services: LinkServices, *, on_doubt: Callable[[], None]) -> None:
         self.coordinator_id = ""
@@ -134,7 +136,7 @@ class Link:
         self._greeted_with = types_pb2.DeviceInfo()
         self._assignments: asyncio.Queue[pb.ConnectResponse] = asyncio.Queue(maxsize=16)
         self._identity = object()  # outlives this link in `CataloguePosition`, without keeping its connection open
-        self._catalogue: list[pb.Catalogue] = []  # parts, until the last one is there
+        self._catalogue: list[pb.Catalogue] = []  # buffered until the last part arrives
         self._routes: list[IngressTable] = []  # likewise
         self._certificates: tuple[bytes, ...] = ()  # of the coordinator that signs on this stream
         self._config_maps = ReceivedConfigMaps()
@@ -142,12 +144,12 @@ class Link:
 
     @property
     def doubt(self) -> str:
-        """Why another coordinator may serve better: `silent`, `leaderless`; empty while there is no reason."""
+        """Why this coordinator is suspect: `silent` or `leaderless`; empty if it is not."""
         return self._heartbeats.doubt
 
     async def greet(self, *, only_with_leader: bool = False) -> None:
-        """Hello and Welcome. Raises Unavailable when the coordinator answers anything else, and, where the session is
-        wanted `only_with_leader`, when it knows none (NoLeader)."""
+        """Exchanges Hello and Welcome. Raises Unavailable on any other answer, or, with `only_with_leader`, if the
+        coordinator knows no leader (NoLeader)."""
         services = self._services
         hello = pb.Hello(
             boot_id=services.boot_id,
@@ -184,8 +186,8 @@ class Link:
         try:
             await self._serve()
         except BaseException as error:
-            # The frames that it came through have the task group, and that has this task, which keeps the error: the
-            # connection would stay open until the garbage collector runs.
+            # Break the reference cycle traceback -> task group -> this task -> error, which would keep the connection
+            # open until the garbage collector runs.
             error.__traceback__ = None
             raise
         finally:
@@ -226,7 +228,7 @@ class Link:
         self._endpoints_changed.set()
 
     def note(self, message: pb.ConnectRequest) -> None:
-        """Tells the coordinator something that may as well get lost."""
+        """Sends a best-effort message, which may be dropped."""
         with contextlib.suppress(asyncio.QueueFull):
             self._notes.put_nowait(message)
 
@@ -236,15 +238,15 @@ class Link:
 
     async def _report(self) -> None:
         node = self._services.node
-        await node.ready.wait()  # before, an empty report would say that nothing runs here
+        await node.ready.wait()  # an earlier report would wrongly say that nothing runs here
         version = await self._deliver(since=None)
         while True:
             await node.reports.wait_beyond(version)
             version = await self._deliver(since=version)
 
     async def _deliver(self, *, since: int | None) -> int:
-        """Sends what changed since that version (None: everything) until it is acknowledged, each time with the
-        newest word; returns the version that the coordinator has now."""
+        """Sends the changes since that version (None: everything) until they are acknowledged. Each retry carries the
+        latest status. Returns the acknowledged version."""
         reports = self._services.node.reports
         retry_s = _REPORT_RETRY_S
         while True:
@@ -264,8 +266,8 @@ class Link:
                 return version
 
     async def _send_report(self, observations: tuple[Observation, ...], *, full: bool) -> int:
-        """One full report, or as many deltas as it takes; the sequence of the last. What is too long for one message is
-        sent as deltas: a part would not be full."""
+        """Sends one full report or several deltas, and returns the last sequence number. A full report that exceeds one
+        message is sent as deltas, because no part of it is complete."""
         told = [to_proto(observation, pb.ReplicaObservation) for observation in observations]
         parts = list(in_parts(told, count_max=max(1, len(told)) if full else _OBSERVATIONS_PER_REPORT))
         for part in parts or [[]]:
@@ -295,8 +297,8 @@ class Link:
             await self._send(pb.ConnectRequest(node_ports=report))
 
     async def _tell_device(self) -> None:
-        """Whatever changes, and first of all what did since the Hello: nobody told this link while it was not yet the
-        one that stands."""
+        """Sends each change of the device description, starting with any since Hello: a link is not notified of changes
+        until it becomes the current one."""
         if to_proto(self._services.device(), types_pb2.DeviceInfo) != self._greeted_with:
             self._device_changed.set()
         while True:
@@ -327,7 +329,7 @@ class Link:
             messages = [await self._assignments.get()]
             while not self._assignments.empty():
                 messages.append(self._assignments.get_nowait())
-            newest: tuple[int, Sequence[Assignment], Granted | None] | None = None  # only that one counts
+            newest: tuple[int, Sequence[Assignment], Granted | None] | None = None  # supersedes older sets
             renewal: Renewal | None = None
             causes: dict[str, str] = {}
             for message in messages:
@@ -341,7 +343,7 @@ class Link:
                 revision, assignments, granted = newest
                 if self._services.learn_causes is not None:
                     self._services.learn_causes(causes)
-                # A set without a signature is the word of a coordinator of an earlier version.
+                # Coordinators of earlier versions send unsigned sets.
                 await self._services.node.assign(revision, assignments, *([granted] if granted else []))
             if renewal is not None:
                 await self._services.node.renew(renewal)
@@ -349,7 +351,8 @@ class Link:
     def _understood(
         self, message: pb.ConnectResponse
     ) -> tuple[int, Sequence[Assignment], Granted | None] | Renewal | None:
-        """A set, or a renewal; None for what is not signed as it should be: the node stays with what it has."""
+        """Decodes an assignment set or a renewal. None if verification fails: the node keeps its current
+        assignments."""
         grants = self._services.grants
         try:
             match message.WhichOneof("message"):
@@ -417,14 +420,14 @@ class Link:
                 case "network":
                     if self._services.network is not None:
                         self._services.network.learn(message.network)
-                case other:  # a later coordinator may say more than this agent understands
+                case other:  # a newer coordinator may send message types that this agent does not know
                     log.debug("session.message_ignored", message=other)
 
 
 def in_parts(
     observations: Sequence[pb.ReplicaObservation], *, count_max: int, bytes_max: int = _REPORT_BYTES_MAX
 ) -> Iterator[list[pb.ReplicaObservation]]:
-    """In this order, each part with at least one and no more than may be in one message."""
+    """Splits the observations, in order, into non-empty parts that each fit one message."""
     part: list[pb.ReplicaObservation] = []
     size = 0
     for observation in observations:
@@ -439,7 +442,7 @@ def in_parts(
 
 
 def _without_known(endpoints: pb.NodeEndpoints) -> pb.NodeEndpoints:
-    """What it has of the map matters when it connects."""
+    """A copy without `known`, the node's version of the network map, which matters only when connecting."""
     copy = pb.NodeEndpoints()
     copy.CopyFrom(endpoints)
     copy.known = b""

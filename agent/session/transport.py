@@ -27,7 +27,7 @@ In = TypeVar("In")
 _CLOSE_TIMEOUT_S = 2.0
 _RENEWAL_TIMEOUT_S = 15.0
 _SECRET_DATA_TIMEOUT_S = 20.0  # 1 MiB over a slow link
-_SECRETS_TIMEOUT_S = 4.0  # less than a start from the cache waits for its registry
+_SECRETS_TIMEOUT_S = 4.0  # shorter than a start from a cached image waits for the registry
 
 
 class Connection:
@@ -47,26 +47,26 @@ class Connection:
         return self._open(self._stub.Connect)
 
     def channel(self) -> GrpcStream[pb.ChannelRequest, pb.ChannelResponse]:
-        """A logs, exec or import stream beside the session."""
+        """Opens a logs, exec or import stream on the session's connection."""
         return self._open(self._stub.Channel)
 
     def fetch_blob(self) -> GrpcStream[pb.FetchBlobRequest, pb.FetchBlobResponse]:
-        """A blob of an image from another node, beside the session."""
+        """Opens a stream that fetches an image blob from another node."""
         return self._open(self._stub.FetchBlob)
 
     def reach_replica(self) -> GrpcStream[pb.ReachReplicaRequest, pb.ReachReplicaResponse]:
-        """A connection to a replica on another node, beside the session."""
+        """Opens a stream that connects to a replica on another node."""
         return self._open(self._stub.ReachReplica)
 
     async def renew(self, csr_der: bytes) -> tuple[bytes, int, tuple[str, ...]]:
-        """A fresh certificate chain (PEM), its end (wall clock ms), and where a device is let in whose certificate has
-        expired. Raises what the coordinator refused with."""
+        """Returns a new certificate chain (PEM), its expiry (wall clock ms), and the enrollment addresses for a device
+        whose certificate has expired. Raises the coordinator's error."""
         request = pb.RenewCertificateRequest(csr_der=csr_der)
         answer = await self._ask(self._stub.RenewCertificate, request, timeout_s=_RENEWAL_TIMEOUT_S)
         return answer.certificate_chain_pem.encode(), answer.expires_at_ms, tuple(answer.enroll_addresses)
 
     async def pull_credentials(self, secrets: PullSecrets) -> Mapping[str, Credential]:
-        """What these secrets hold, by registry. Raises what the coordinator refused with: NotFound (SecretMissing),
+        """The credentials in these secrets, by registry. Raises the coordinator's error: NotFound (SecretMissing),
         PermissionDenied."""
         request = pb.GetPullCredentialsRequest(namespace=secrets.namespace, secrets=secrets.names)
         answer = await self._ask(self._stub.GetPullCredentials, request)
@@ -76,7 +76,7 @@ class Connection:
         return found
 
     async def secret_data(self, namespace: str, name: str, replica_id: str) -> Mapping[str, bytes]:
-        """What a secret holds, by key. Raises as `pull_credentials` does."""
+        """A secret's values, by key. Raises as `pull_credentials` does."""
         request = pb.GetSecretDataRequest(namespace=namespace, name=name, replica_id=replica_id)
         answer = await self._ask(self._stub.GetSecretData, request, timeout_s=_SECRET_DATA_TIMEOUT_S)
         return dict(answer.data)
@@ -120,7 +120,7 @@ class Connection:
         except grpc.aio.BaseError as error:
             raise _refused(error) from None
         except asyncio.CancelledError:
-            # gRPC says the same when the connection is closed below the call, as by a session that moves over.
+            # gRPC also raises this when the connection closes during the call, as when the session switches links.
             task = asyncio.current_task()
             if task is None or task.cancelling():
                 raise
@@ -136,7 +136,7 @@ class Connection:
         return GrpcStream(method(), self)
 
     async def release(self) -> None:
-        """A stream ended; the connection goes with the last one."""
+        """Called when a stream ends. Closes the connection after the last one."""
         self._streams -= 1
         if self._streams <= 0:
             self._closed = True
@@ -165,8 +165,8 @@ class GrpcStream(Generic[Out, In]):
             raise _refused(error) from None
 
     async def receive(self) -> In | None:
-        # gRPC cancels the whole call when a read is cancelled; a reader that only gave up waiting must not do that,
-        # and what arrives for it is the next reader's.
+        # gRPC cancels the whole call when a read is cancelled. So the read outlives a cancelled caller, and the next
+        # caller gets its message.
         if self._reading is None:
             self._reading = asyncio.ensure_future(self._call.read())
         try:
@@ -190,8 +190,8 @@ class GrpcStream(Generic[Out, In]):
         raise await self._end()
 
     async def _end(self) -> CloudlessError:
-        """Why the call ended, which gRPC tells only on asking."""
-        if await self._call.code() is grpc.StatusCode.OK:  # the other side wants nothing more
+        """The error that ended the call, which gRPC provides only on request."""
+        if await self._call.code() is grpc.StatusCode.OK:  # the peer finished normally
             return Unavailable("the peer closed the stream", reason="StreamClosed")
         status = grpc.aio.AioRpcError(
             await self._call.code(),
@@ -202,7 +202,7 @@ class GrpcStream(Generic[Out, In]):
         return self.connection.explain(status)
 
     async def close(self) -> None:
-        """Half-closes and gives the peer a moment to take in what was sent; then the call is cancelled."""
+        """Half-closes, waits briefly for the peer to read what was sent, then cancels the call."""
         if self._closed:
             return
         self._closed = True
@@ -220,5 +220,5 @@ class GrpcStream(Generic[Out, In]):
 
 
 def _refused(error: grpc.aio.BaseError) -> Unavailable:
-    """gRPC's core refused an operation, as it does on a call whose connection went; that is no RpcError."""
+    """Converts an error of gRPC's core that is not an RpcError, as raised on a call whose connection has closed."""
     return Unavailable(f"the stream broke: {error}", reason="StreamBroken")

@@ -48,10 +48,10 @@ ASSIGNMENTS: Final = "assignments"
 LEASE: Final = "lease"
 CLOCK: Final = "clock"
 FACTS: Final = "facts"
-UNSIGNED: Final = "JournalUnsigned"  # by an agent, or for one, of an earlier version: no attack
+UNSIGNED: Final = "JournalUnsigned"  # written by or for an agent of an earlier version, so not an attack
 _MAGIC: Final = b"cloudless-journal"
 _VERSION: Final = 1
-_SIGNED: Final = 2  # the version of what a coordinator signed
+_SIGNED: Final = 2  # the format version of signed files
 _BROKEN_KEPT: Final = 3
 _RETRY_DELAY_S: Final = 5.0
 _SETTLE_DELAY_S: Final = 0.05
@@ -64,8 +64,8 @@ _fact_values: Final = attrgetter(*_FACT_TYPES)
 
 @dataclass(frozen=True, slots=True)
 class Remembered:
-    """What the journal holds. `assignments` is None when no coordinator ever said what to run; `lease` is None when it
-    was not signed."""
+    """The journal's contents. `assignments` is None if no coordinator has sent any; `lease` is None if they were
+    unsigned."""
 
     revision: int = 0
     assignments: tuple[Assignment, ...] | None = None
@@ -77,12 +77,12 @@ class Remembered:
 
 
 def fabric_of(bundle_pem: bytes) -> str:
-    """What tells a fabric from others, by its trust bundle: what is kept of another one says nothing here."""
+    """Identifies a fabric by its trust bundle, so that state saved for another fabric is ignored."""
     return hashlib.sha256(bundle_pem).hexdigest()[:16]
 
 
 def frame(payload: bytes, *, fabric: str, version: int = _VERSION) -> bytes:
-    """A file's bytes: the line that vouches for the payload, then the payload."""
+    """A file's bytes: the header line with the checksum, then the payload."""
     name = fabric.encode()
     return b"%s %d %08x %d %s\n" % (_MAGIC, version, zlib.crc32(name + payload), len(payload), name) + payload
 
@@ -154,7 +154,7 @@ def decode_facts(payload: bytes) -> tuple[dict[str, tuple[ContainerFacts, ...]],
 
 
 def told_coordinators(directory: Path) -> tuple[str, ...]:
-    """The coordinators' addresses in an agent's journal, for who only looks; none where nothing readable is there."""
+    """Reads the coordinator addresses from an agent's journal without changing it; empty if it is unreadable."""
     try:
         data = (directory / FACTS).read_bytes()
         fabric = data.partition(b"\n")[0].rpartition(b" ")[2].decode()
@@ -172,9 +172,10 @@ def _facts(row: dict[str, Any]) -> ContainerFacts:
 
 
 class Journal:
-    """The journal of one agent. One instance owns the folder. Event loop only; files are written in threads.
+    """The journal of one agent. One instance owns the directory. Event loop only; files are written in threads.
 
-    `grants` checks what is read; without it, sets are taken unsigned."""
+    `grants` verifies signatures on load; without it, unsigned sets are accepted.
+    """
 
     def __init__(self, directory: Path, *, fabric: str = "", grants: Grants | None = None) -> None:
         self._directory = directory
@@ -182,16 +183,16 @@ class Journal:
         self._grants = grants
         self._facts: dict[str, tuple[ContainerFacts, ...]] = {}
         self._coordinators: tuple[str, ...] = ()
-        self.refused = ""  # why something that `load` found was not a coordinator's word; empty: nothing was
-        self._unsaved: dict[str, Callable[[], bytes]] = {}  # by file: what makes its newest word, not yet on the disk
+        self.refused = ""  # why a file failed signature verification in `load`; empty: none did
+        self._unsaved: dict[str, Callable[[], bytes]] = {}  # by file: produces its latest, unwritten content
         self._owing = asyncio.Event()  # `run` has something to write
         self._writing = asyncio.Lock()
 
     def load(self) -> Remembered:
-        """Reads both files; called once, before anything is written. A broken file is set aside. Raises OSError
-        when the folder cannot be used."""
+        """Reads the files; call once, before any write. A corrupt file is moved aside. Raises OSError if the directory
+        is unusable."""
         make_private_directory(self._directory)
-        for leftover in self._directory.glob(".*.*"):  # of a write that a crash interrupted
+        for leftover in self._directory.glob(".*.*"):  # temporary files of writes that a crash interrupted
             leftover.unlink(missing_ok=True)
         revision, assignments, lease, volumes = self._read(ASSIGNMENTS, self._decode_set) or (0, None, None, ())
         renewed = self._read(LEASE, self._decode_lease) if lease is not None else None
@@ -260,7 +261,7 @@ class Journal:
         await self._write(CLOCK, encode_time(time))
 
     def remember(self, replica_id: str, facts: tuple[ContainerFacts, ...]) -> None:
-        """Keeps what is known of a replica; written soon by `run`."""
+        """Records a replica's facts; `run` writes them shortly after."""
         if self._facts.get(replica_id) != facts:
             self._facts[replica_id] = facts
             self._owe_facts()
@@ -271,7 +272,7 @@ class Journal:
 
     @property
     def coordinators(self) -> tuple[str, ...]:
-        """Addresses that were learnt, newest word last."""
+        """The coordinator addresses that were last received."""
         return self._coordinators
 
     def learn_coordinators(self, addresses: tuple[str, ...]) -> None:
@@ -280,11 +281,11 @@ class Journal:
             self._owe_facts()
 
     async def run(self) -> None:
-        """Writes facts when they change, and what the disk refused. Ends by cancellation."""
+        """Writes facts when they change, and retries failed writes. Runs until cancelled."""
         refused = False
         while True:
             await self._owing.wait()
-            await asyncio.sleep(_SETTLE_DELAY_S)  # what happens together is written together
+            await asyncio.sleep(_SETTLE_DELAY_S)  # batches changes that come together
             try:
                 await self.flush()
             except OSError as error:
@@ -303,7 +304,7 @@ class Journal:
                 refused = False
 
     async def flush(self) -> None:
-        """Writes what is not yet on the disk. Raises OSError: something still is not."""
+        """Writes all unsaved files. Raises OSError if any remains unsaved."""
         self._owing.clear()
         refused: OSError | None = None
         for name in tuple(self._unsaved):
@@ -315,7 +316,7 @@ class Journal:
             raise refused
 
     async def close(self) -> None:
-        """A last flush, after what is under way; one that fails is logged."""
+        """Waits for the write in progress, then flushes. A failure is logged."""
         try:
             async with self._writing:
                 pass
@@ -336,10 +337,10 @@ class Journal:
         await self._settle(name)
 
     async def _settle(self, name: str) -> None:
-        """The newest word of the file is on the disk on return. Raises OSError. A caller that is cancelled leaves at
-        once and ends no write: a thread goes on, and what is newer must not be written before it."""
+        """Returns once the file's latest content is on disk. Raises OSError. Cancelling the caller does not cancel the
+        write: its thread continues, and newer content must not be written before it finishes."""
         writing = asyncio.ensure_future(self._write_newest(name))
-        writing.add_done_callback(lambda done: done.cancelled() or done.exception())  # perhaps nobody else asks for it
+        writing.add_done_callback(lambda done: done.cancelled() or done.exception())  # the caller may be gone
         await asyncio.wait([writing])
         writing.result()
 

@@ -35,7 +35,7 @@ REFUSED = from_zero(
 
 @dataclass(frozen=True, slots=True)
 class Renewal:
-    """A lease whose signature was checked; `message` is what to keep, with its certificates."""
+    """A lease with a verified signature. `message` is the form to store, including its certificates."""
 
     lease: Lease
     message: pb.SignedLease
@@ -43,7 +43,7 @@ class Renewal:
 
 @dataclass(frozen=True, slots=True)
 class Granted:
-    """A set that a coordinator signed for this node; `message` is what to keep, with its certificates."""
+    """A set that a coordinator signed for this node. `message` is the form to store, including its certificates."""
 
     lease: Lease
     assignments: tuple[Assignment, ...]
@@ -53,7 +53,7 @@ class Granted:
 
 
 class Grants:
-    """Checks what is said to be signed for `node`, against the fabric's root certificates."""
+    """Verifies leases and assignments for `node` against the fabric's root certificates."""
 
     def __init__(self, bundle_pem: bytes, node: SpiffeId) -> None:
         self._node = node
@@ -64,8 +64,8 @@ class Grants:
         self._verifier = Verifier(bundle_pem, self._node.trust_domain)
 
     def renewal(self, message: pb.SignedLease) -> Renewal:
-        """Raises Unauthenticated (see `identity.signing`; and `OtherNode`: it is not for this one), Corrupt
-        (`LeaseMalformed`)."""
+        """Verifies a lease. Raises Unauthenticated (see `identity.signing`; `OtherNode` if it is for another node) or
+        Corrupt (`LeaseMalformed`)."""
         try:
             lease = pb.AssignmentLease.FromString(message.lease)
         except DecodeError:

@@ -15,23 +15,23 @@ from cloudless.core.model import ReplicaStatus
 
 @dataclass(frozen=True, slots=True)
 class Observation:
-    """Field for field `ReplicaObservation`."""
+    """Has the same fields as the `ReplicaObservation` message."""
 
     replica_id: str
     status: ReplicaStatus
     gone: bool = False
-    traceparent: str | None = field(default=None, compare=False)  # as in `tracing.span`: no news by itself
+    traceparent: str | None = field(default=None, compare=False)  # see `tracing.span`; not a change by itself
 
 
 @dataclass(slots=True)
 class _Entry:
     observation: Observation
     version: int
-    assigned: bool = True  # False: forgotten once its last word was acknowledged
+    assigned: bool = True  # False: dropped once the coordinator has acknowledged that the replica is gone
 
 
 class ReportBook:
-    """Event loop only. `trace_of` names the trace that work for a replica is part of, as `tracing.span` takes it."""
+    """Event loop only. `trace_of` returns a replica's traceparent, for `tracing.span`."""
 
     def __init__(self, trace_of: Callable[[str], str | None] = lambda _: None) -> None:
         self._trace_of = trace_of
@@ -49,8 +49,8 @@ class ReportBook:
         self._write(Observation(replica_id, status, traceparent=self._trace_of(replica_id)))
 
     def put_gone(self, replica_id: str) -> None:
-        """Nothing of the replica is left. Said until it was acknowledged, and in every full report for as long as
-        the coordinator still assigns it."""
+        """Records that the replica was removed. This is reported until acknowledged, and in every full report while the
+        coordinator still assigns the replica."""
         entry = self._entries.get(replica_id)
         status = entry.observation.status if entry else ReplicaStatus()
         self._write(Observation(replica_id, status, gone=True, traceparent=self._trace_of(replica_id)))
@@ -88,7 +88,7 @@ class ReportBook:
             await self._changed.wait()
 
     def acknowledge(self, version: int) -> None:
-        """The coordinator has taken in everything up to this version."""
+        """Records that the coordinator has acknowledged everything up to this version."""
         self._acknowledged = max(self._acknowledged, version)
         self._sweep()
 
