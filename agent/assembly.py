@@ -85,7 +85,7 @@ class Agent:
         self._ingress = IngressRole(config)
 
     def reload(self) -> None:
-        """Reads again what the owner allows."""
+        """Reloads the owner's terms."""
         if self._owner is not None:
             self._owner.poke()
 
@@ -96,7 +96,7 @@ class Agent:
     async def run(self) -> None:
         """Runs until `stop`. Raises a CloudlessError when it cannot start."""
         config = self._config
-        # Before the enrolment: a start that fails on a taken port must not cost the join token.
+        # Before enrollment, so that a start that fails on a port in use does not consume the join token.
         serving = await metrics_server.serve(
             config.metrics, health=lambda: not self._stopping.is_set(), prepare=self._refresh_metrics
         )
@@ -142,7 +142,7 @@ class Agent:
         await self._ingress.refresh_metrics()
 
     async def _until_stopped(self, work: Coroutine[Any, Any, T]) -> T:
-        """The result of `work`; raises CancelledError when the agent shall end before it is there."""
+        """The result of `work`. Raises CancelledError if the agent is stopped first."""
         working = asyncio.ensure_future(work)
         stopping = asyncio.ensure_future(self._stopping.wait())
         try:
@@ -255,8 +255,8 @@ class Agent:
         )
 
         def addresses() -> tuple[str, ...]:
-            """Of the coordinators: the configured ones, and what the last one told; before any told something, what
-            came with the enrolment."""
+            """The configured coordinator addresses, then those last received from a coordinator or else at
+            enrollment."""
             return tuple(dict.fromkeys([*config.coordinators, *(journal.coordinators or learnt)]))
 
         network.join(
@@ -389,7 +389,7 @@ class Agent:
         )
         try:
             write_private(config.data_dir / LISTEN_FILE, json.dumps({"metrics": metrics}).encode())
-        except OSError as error:  # on a full disk the agent must run: it is what makes room
+        except OSError as error:  # the agent must run on a full disk, because it frees the space
             log.warning("agent.address_not_noted", file=str(config.data_dir / LISTEN_FILE), cause=str(error))
         malloc_tuning.give_back_later()
         log.info(
@@ -455,7 +455,7 @@ class Agent:
             self._session.device_changed()
 
     async def _pull_credentials(self, secrets: PullSecrets) -> Mapping[str, Credential]:
-        """From the coordinator that is connected, each time: nothing of them is kept here."""
+        """Fetches the credentials from the connected coordinator on every call; they are never stored."""
         try:
             return await _connection(self._session).pull_credentials(secrets)
         except (Unavailable, DeadlineExceeded) as error:
@@ -482,7 +482,7 @@ class Agent:
 
 
 def _connection(session: Session | None) -> Connection:
-    """That of the session that stands. Raises Unavailable."""
+    """The current session's connection. Raises Unavailable."""
     stream = session.stream if session is not None else None
     if not isinstance(stream, GrpcStream):
         raise Unavailable("no coordinator is connected", reason="CoordinatorUnreachable")
@@ -502,7 +502,7 @@ async def _dial(session: object) -> GrpcStream:  # type: ignore[type-arg]
 
 
 async def _for_ever(work: Coroutine[Any, Any, None]) -> None:
-    """`work`, and its end ends nothing."""
+    """Runs `work`, then blocks, so that its return does not stop the agent."""
     await work
     await asyncio.Event().wait()
 

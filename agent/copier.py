@@ -42,8 +42,8 @@ _READ_BYTES: Final = 256 * 1024
 
 @dataclass(frozen=True)
 class Plan:
-    """`root` stands for `mounted_at` of what the program sees; `working_dir` is where relative paths begin. With
-    `pid`, its cgroups and user namespace are joined. `uid` None: this process's own user, as it is."""
+    """`root` is the directory that the container sees at `mounted_at`; relative paths start at `working_dir`. With
+    `pid`, the copier joins that process's cgroups and user namespace. `uid` None: it keeps its own user."""
 
     root: str
     mounted_at: str
@@ -56,9 +56,9 @@ class Plan:
     gid: int = 0
     groups: tuple[int, ...] = ()
     capabilities: tuple[int, ...] = ()
-    owners: str = Owners.PROCESS.value  # of an upload. With any other, a download has its files' numeric owners
+    owners: str = Owners.PROCESS.value  # for uploads; with any other value, a download keeps numeric owners
     durable: bool = False  # an upload ends by syncing its file system
-    exact: bool = False  # the archive has all that a snapshot keeps
+    exact: bool = False  # the archive includes all metadata that a snapshot preserves
 
 
 def main() -> None:
@@ -89,14 +89,14 @@ def main() -> None:
 
 
 def _stop(_number: int, _frame: object) -> None:
-    """So that what is under way is removed."""
+    """Exits by exception, so that partial results are cleaned up."""
     raise SystemExit(128 + signal.SIGTERM)
 
 
 def upload(plan: Plan, root: int) -> Report:
     base, rename = _destination(plan, root)
     unpacker = Unpacker(base, rename=rename, owners=Owners(plan.owners), exact=plan.exact)
-    # Whoever stops it closes its standard input as well: that end is met where nothing is half done.
+    # The caller also closes standard input to stop it, and EOF is handled at a point where cleanup is safe.
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
     try:
         while data := os.read(0, _READ_BYTES):
@@ -113,7 +113,7 @@ def download(plan: Plan, root: int) -> Report:
     descriptor = resolve(
         root, inside(plan), os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY | (os.O_NOATIME if plan.exact else 0)
     )
-    name = last_name(plan.path)  # as it was asked for, which the other end insists on
+    name = last_name(plan.path)  # the name as requested, which the receiver requires
     packer = Packer(owners=Owners(plan.owners) is not Owners.PROCESS, exact=plan.exact)
     folder = stat.S_ISDIR(os.fstat(descriptor).st_mode)
     for piece in packer.stream(descriptor, name or "root", contents=folder and (plan.contents or not name)):
@@ -124,7 +124,7 @@ def download(plan: Plan, root: int) -> Report:
 
 
 def _destination(plan: Plan, root: int) -> tuple[int, str | None]:
-    """The open folder that the entries go below, and the name that the first component gets there."""
+    """The open destination directory, and the new name of the entries' first path component, if any."""
     path = inside(plan)
     try:
         return resolve(root, path, _FOLDER), None
@@ -147,7 +147,7 @@ def _destination(plan: Plan, root: int) -> tuple[int, str | None]:
 
 
 def inside(plan: Plan) -> str:
-    """The path within the root. Raises FailedPrecondition (`OutsideFolder`) for what the root does not stand for."""
+    """The path within the root. Raises FailedPrecondition (`OutsideFolder`) for a path outside it."""
     path = plan.path if plan.path.startswith("/") else f"{plan.working_dir.rstrip('/')}/{plan.path}"
     if plan.mounted_at == "/":
         return path
@@ -162,8 +162,8 @@ def inside(plan: Plan) -> str:
 
 
 def resolve(root: int, path: str, flags: int) -> int:
-    """Opens a path as if `root` were the root of everything: `..` stops there, and links lead within it. Raises
-    OSError, FailedPrecondition (`FeatureMissing`) where the kernel has no openat2."""
+    """Opens a path confined to `root`: neither `..` nor symbolic links can leave it. Raises OSError, or
+    FailedPrecondition (`FeatureMissing`) if the kernel has no openat2."""
     how = struct.pack("=QQQ", flags | os.O_CLOEXEC, 0, _RESOLVE_IN_ROOT | _RESOLVE_NO_MAGICLINKS)
     encoded = os.fsencode(path)
     for _ in range(16):
@@ -179,7 +179,7 @@ def resolve(root: int, path: str, flags: int) -> int:
 
 
 def confine(plan: Plan) -> None:
-    """Everything that is charged or allowed from here on is the container's. Raises OSError."""
+    """Adopts the container's resource accounting and privileges. Raises OSError."""
     if plan.pid:
         _join_cgroups(plan.pid)
         own, theirs = (os.stat(f"/proc/{pid}/ns/user").st_ino for pid in ("self", plan.pid))
@@ -205,7 +205,7 @@ def confine(plan: Plan) -> None:
 
 
 def _join_cgroups(pid: int) -> None:
-    """Everything was imported and allocated before: what is charged to the container is what the copy itself needs."""
+    """Called after all imports, so that the container is charged only for the memory of the copy itself."""
     with open(f"/proc/{pid}/cgroup") as file:
         theirs = [line.rstrip("\n").split(":", 2) for line in file]
     with open("/proc/self/cgroup") as file:

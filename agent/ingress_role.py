@@ -44,7 +44,7 @@ class IngressRole:
             self._wanted.set()
 
     async def next_report(self, last: IngressReport | None) -> IngressReport:
-        """The latest one, once that is not `last`."""
+        """Waits for a report other than `last`, and returns the latest."""
         while self._report is None or self._report is last:
             await self._reported.wait()
         return self._report
@@ -59,7 +59,7 @@ class IngressRole:
         return log_reader.read(self._directory, asked)
 
     async def run(self, network: NodeNetwork, *, node_id: str, fabric: str) -> None:
-        """Ends by cancellation, which leaves the proxy running."""
+        """Runs until cancelled, which leaves the proxy running."""
         if self._directory.exists():
             self._wanted.set()
         while True:
@@ -77,7 +77,7 @@ class IngressRole:
             self._wanted.clear()
             await self._node.run()
             self._node = self._report = None
-            if self._table is not None and self._table.enabled:  # again, during the removal
+            if self._table is not None and self._table.enabled:  # re-enabled during the removal
                 self._wanted.set()
 
     def _tell(self, report: IngressReport) -> None:

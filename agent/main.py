@@ -14,7 +14,7 @@ import os
 
 import cloudless.aio.interrupts  # noqa: F401 (for what it does)
 
-# gRPC reads it once, when it is imported; its own lines would stand between those of the JSON log.
+# gRPC reads this once, on import. Its own log lines would be mixed into the JSON log.
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")
 
 import asyncio
@@ -74,7 +74,8 @@ def _check(config: AgentConfig) -> None:
 
 
 def _prepare(config: AgentConfig) -> TextIO:
-    """The data folder, mode 0700, and its lock, held while the file is open. Raises FailedPrecondition."""
+    """Creates the data directory (mode 0700) and returns its lock file, locked while open. Raises
+    FailedPrecondition."""
     try:
         config.data_dir.mkdir(parents=True, exist_ok=True)
         config.data_dir.chmod(0o700)
@@ -107,12 +108,12 @@ async def _run(config: AgentConfig) -> None:
     except OSError as error:
         if (said := explained(error)) is None:
             raise
-        # Its own class would say that the settings are wrong, or the node not admitted: a restart may help.
+        # The error's own class would give the exit code for bad settings or refused admission, but a restart may help.
         raise FailedPrecondition(said.message, reason=said.reason, remedy=said.remedy) from error
 
 
 def exit_code(error: CloudlessError) -> int:
-    """What the process ends with on this error."""
+    """The process's exit code for this error."""
     by_reason = {
         "PortInUse": EXIT_ADDRESS_IN_USE,
         "AlreadyRunning": EXIT_DIRECTORY_IN_USE,
@@ -153,7 +154,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         sys.stderr.write(f"{PROGRAM}: {error.reason}: {error}\n")
         return exit_code(error)
     finally:
-        # gRPC waits two seconds at exit for what is still alive, cycles among it.
+        # At exit, gRPC waits two seconds for objects that are still alive, including those in reference cycles.
         gc.collect()
     return 0
 

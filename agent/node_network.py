@@ -26,8 +26,8 @@ if TYPE_CHECKING:
 
 
 class NodeNetwork:
-    """Event loop only. `open` it before there are replicas. `addresses` gives this device's own; `overlay` is there
-    once it was told to `join`."""
+    """Event loop only. Call `open` before any replica starts. `addresses` returns this device's addresses. `overlay` is
+    set by `join`."""
 
     def __init__(
         self,
@@ -57,7 +57,7 @@ class NodeNetwork:
     async def open(
         cls, config: AgentConfig, credentials: Credentials, *, addresses: Callable[[], Sequence[str]]
     ) -> NodeNetwork:
-        """With what was kept of it, and answering replicas from now on."""
+        """Loads the saved network state and starts serving replicas."""
         ipv6 = await asyncio.to_thread(_ipv6, config, credentials.spiffe_id.trust_domain)
         network = cls(config, credentials, ipv6=ipv6, addresses=addresses)
         network.membership.load()
@@ -69,7 +69,7 @@ class NodeNetwork:
         return network
 
     async def close(self) -> None:
-        """What there is in the kernel stays, so that connections go on."""
+        """Leaves the kernel's state in place, so that connections survive."""
         if self.proxy is not None:
             self.proxy.close()
         if self.services is not None:
@@ -84,7 +84,7 @@ class NodeNetwork:
         call: Callable[[str], None],
         coordinators: Callable[[], Sequence[str]],
     ) -> None:
-        """Makes the `overlay`, where replicas may have networks of their own. Arguments: as `Overlay` has them."""
+        """Creates the `overlay` if replicas can have their own networks. The arguments are those of `Overlay`."""
         if has_replica_networks(self._config):
             from cloudless.agent.overlay import reserved_routes
 
@@ -102,13 +102,13 @@ class NodeNetwork:
 
     @property
     def catalogue(self) -> CatalogueCopy | None:
-        """Of the fabric's services; None: nobody here needs it."""
+        """The node's copy of the service catalog; None if nothing on this node needs it."""
         if self.services is not None:
             return self.services.catalogue
         return self.proxy.catalogue if self.proxy is not None else None
 
     def _answer_all(self) -> None:
-        """The resolver serves whatever subnets the node has, as they come."""
+        """Makes the resolver listen on all of the node's current subnets."""
         if self.services is not None:
             self.services.listen({*self.subnets.own, *self.subnets.used})
 
@@ -119,7 +119,7 @@ def has_replica_networks(config: AgentConfig) -> bool:
 
 
 def _ipv6(config: AgentConfig, trust_domain: str) -> Embedding | None:
-    """What replicas here have beside IPv4; None: nothing (`containerd.ipv6` says why)."""
+    """The replicas' IPv6 addressing; None if IPv6 is unavailable (`containerd.ipv6` says why)."""
     if not has_replica_networks(config) or (config.mesh.listen and config.mesh.mtu < IPV6_MTU_MIN):
         return None
     from cloudless.agent.network.families import why_no_ipv6
@@ -128,7 +128,7 @@ def _ipv6(config: AgentConfig, trust_domain: str) -> Embedding | None:
 
 
 def _services(config: AgentConfig, *, node_id: str, fabric: str, ipv6: Embedding | None) -> ServiceNetwork | None:
-    """None where no replica can have a network of its own: the runtime says why not (`containerd.services`)."""
+    """None if replicas cannot have their own networks (the feature `containerd.services` says why)."""
     if not has_replica_networks(config):
         return None
     from cloudless.agent.network.services import ServiceNetwork
@@ -139,7 +139,7 @@ def _services(config: AgentConfig, *, node_id: str, fabric: str, ipv6: Embedding
 
 
 def _proxy(config: AgentConfig, *, node_id: str, fabric: str, services: ServiceNetwork | None) -> NodeProxy | None:
-    """For replicas that have no network of their own; None: there are none here."""
+    """The proxy for replicas without their own network; None if the process runtime is not configured."""
     if "process" not in config.runtime.names:
         return None
     from cloudless.agent.proxy.node import NodeProxy

@@ -42,8 +42,8 @@ _SWITCHES = ("--yes", "--delete-volumes", "--keep-chunks")
 
 
 async def remove_all(config: AgentConfig, *, delete_volumes: bool = False, keep_chunks: bool = False) -> list[str]:
-    """Removes all of it; repeatable. Returns what was left, for users: the containers of a containerd that does not
-    respond, and persistent volumes. Raises CloudlessError when something refuses to go."""
+    """Idempotent. Returns messages on what was kept: the containers of a containerd that does not respond, and
+    persistent volumes. Raises CloudlessError if a removal fails."""
     skipped: list[str] = []
     runtime = config.runtime
     folders = Folders(config.data_dir)
@@ -59,7 +59,7 @@ async def remove_all(config: AgentConfig, *, delete_volumes: bool = False, keep_
         await client.close()
         fifos.let_go()
     await asyncio.to_thread(remove_runtime_state, runtime.containerd_namespace)
-    if os.geteuid() == 0:  # nobody else can have made one
+    if os.geteuid() == 0:  # only root can have created networks
         networks = ReplicaNetworks(bridge=runtime.bridge, subnet=runtime.subnet, directory=folders.network)
         try:
             await networks.remove_all()
@@ -85,7 +85,7 @@ async def remove_all(config: AgentConfig, *, delete_volumes: bool = False, keep_
     if not keep_chunks:
         await asyncio.to_thread(layout.remove, config.data_dir / layout.DIRECTORY)
     await asyncio.to_thread(empty_spool, config.data_dir / "spool")
-    # an agent waits for a runtime that it has used before; there is nothing of it to wait for any more
+    # An agent waits at start for runtimes that it has used before. After a purge they hold no replicas.
     await asyncio.to_thread((config.data_dir / "runtimes").unlink, missing_ok=True)
     return skipped
 

@@ -35,7 +35,7 @@ class ContainerState(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Sandbox:
-    """What one replica is to run. `spec` has its defaults filled in."""
+    """The desired state of one replica. `spec` has its defaults filled in."""
 
     replica_id: str
     namespace: str
@@ -92,7 +92,7 @@ class SandboxView:
 
 @dataclass(frozen=True, slots=True)
 class RuntimeEvent:
-    """Something changed in this replica: look again. Level-triggered; carries no state."""
+    """A hint that this replica changed and must be listed again. Level-triggered; carries no state."""
 
     replica_id: str
     container: str = ""
@@ -112,14 +112,14 @@ class Image:
     digest: str
     size_bytes: int
     used_at_ms: int = field(default=0, compare=False)  # wall clock, within a few minutes; 0: unknown
-    pinned: bool = False  # never removed to make room
-    from_nodes: tuple[str, ...] = field(default=(), compare=False)  # of one pulled now: that layers came from
+    pinned: bool = False  # never pruned
+    from_nodes: tuple[str, ...] = field(default=(), compare=False)  # after a pull: the nodes that supplied layers
 
 
 @dataclass(frozen=True, slots=True)
 class ImageBlob:
-    """A manifest, config or layer that is here. `read(offset)` gives its bytes from there on, 1 MiB at most each; they
-    are not checked against the digest."""
+    """A locally stored manifest, config or layer. `read(offset)` yields its bytes from that offset, in chunks of at
+    most 1 MiB. They are not verified against the digest."""
 
     size_bytes: int
     read: Callable[[int], AsyncGenerator[bytes, None]]
@@ -140,12 +140,12 @@ class ExecRequest:
 
 @dataclass(frozen=True, slots=True)
 class FileAccess:
-    """How the files of a running container are reached from outside it, with its rights and no more.
+    """How to access a running container's files from outside, with only the container's privileges.
 
-    `root` is a folder that stands for `mounted_at` of what the program sees; `working_dir` is where its relative paths
-    begin. `pid`: a process whose cgroups and user namespace are the container's, and which lives as long as it does.
-    `uid`, `gid`, `groups` and `capabilities` (numbers, of those that concern files) are in that user namespace; `uid`
-    None: the agent's own user, which is all it has.
+    `root` is the directory that the container sees at `mounted_at`; relative paths start at `working_dir`. `pid` is a
+    process in the container's cgroups and user namespace that lives as long as the container. `uid`, `gid`, `groups`
+    and `capabilities` (the numbers of the file-related ones) apply in that user namespace. `uid` None: the agent's own
+    user, the only one available.
     """
 
     root: str
@@ -170,9 +170,9 @@ class StepDirectory:
 class ExecSession(Protocol):
     """A process inside a container. Runs under the same limits and restrictions as the container.
 
-    `output` yields (is_stderr, bytes) until both ends closed; with a TTY all is stdout. `close` kills the
-    process if it still runs and frees everything; safe to call twice. It raises Unavailable for one that still ran and
-    that the runtime lost sight of meanwhile: how long it took tells nothing; it is killed as soon as it can be.
+    `output` yields (is_stderr, bytes) until both ends closed; with a TTY all is stdout. `close` kills the process if it
+    still runs and frees everything; safe to call twice. It raises Unavailable if the runtime lost track of the running
+    process. The elapsed time is then meaningless, and the process is killed as soon as possible.
     """
 
     def output(self) -> AsyncIterator[tuple[bool, bytes]]: ...
@@ -187,12 +187,12 @@ class ExecSession(Protocol):
     async def close(self) -> None: ...
 
 
-# Reasons of the InvalidArgument for a program that cannot be executed: as shells tell 127 from 126.
+# InvalidArgument reasons for a program that cannot be executed, like a shell's exit codes 127 and 126.
 COMMAND_NOT_FOUND: Final = "CommandNotFound"
 COMMAND_NOT_EXECUTABLE: Final = "CommandNotExecutable"
 
 
-# Reason of the NotFound for a blob of an image that is not here.
+# The NotFound reason for an image blob that this node does not have.
 BLOB_NOT_FOUND: Final = "BlobNotFound"
 
 
@@ -205,16 +205,16 @@ class VolumesRequested(FailedPrecondition):
 
 
 class ListedInPart(Unavailable):
-    """Of several runtimes, some did not tell what they have. `views`: what the others have; `answered`: the replicas
-    whose runtime did, those that it does not have any more included; `hidden`: those that the silent ones may have,
-    None where nobody knows."""
+    """Some of several runtimes did not answer `list`. `views`: the sandboxes of the others. `answered`: the replicas
+    whose runtime answered, including those that it no longer has. `hidden`: the replicas that the unresponsive runtimes
+    may have; None if unknown."""
 
     views: Sequence[SandboxView] = ()
     answered: frozenset[str] = frozenset()
     hidden: frozenset[str] | None = None
 
     def tells_of(self, replica_id: str) -> bool:
-        """Whether a replica that is not among the views has no sandbox."""
+        """Whether the listing covers this replica, so that its absence from `views` means that it has no sandbox."""
         return replica_id in self.answered or (self.hidden is not None and replica_id not in self.hidden)
 
 
@@ -222,31 +222,33 @@ class Runtime(Protocol):
     name: str  # containerd, process, fake
 
     async def start(self) -> None:
-        """Connects and prepares (namespaces, bridge, folders). Repeatable."""
+        """Connects and prepares namespaces, the bridge and directories. Idempotent."""
         ...
 
     async def close(self) -> None:
-        """Disconnects; leaves what runs running."""
+        """Disconnects and leaves the containers running."""
         ...
 
     async def describe(self) -> tuple[RuntimeInfo, tuple[Feature, ...]]:
-        """What this runtime is and can enforce on this device, and why not more. Never raises."""
+        """The runtime's identity and its features on this device, with a reason for each missing one. Never raises."""
         ...
 
     async def list(self) -> Sequence[SandboxView]:
-        """Every sandbox of this agent, with the present state of its containers. Where it stands for several runtimes,
-        it may raise ListedInPart."""
+        """Every sandbox of this agent, with the current state of its containers. A router of several runtimes may raise
+        ListedInPart."""
         ...
 
     async def ensure_sandbox(self, sandbox: Sandbox) -> SandboxView:
-        """Makes the replica's network and folders; no container is started. An existing one is returned."""
+        """Creates the replica's network and directories, or returns the existing sandbox. Starts no container."""
         ...
 
     async def prepare_image(self, sandbox: Sandbox, container: Container, *, tell: Callable[[str, str], None]) -> str:
-        """Before a start: brings the container's image onto the node, as its pull policy says; however long that
-        takes. `tell` hears a reason (CamelCase: Pulling, ImagePullBackOff) and a message for people from time to time.
-        Returns a note for people on what will be started; empty: nothing to say. May be cancelled. Raises
-        CloudlessError; whatever it is, another attempt may succeed."""
+        """Fetches the container's image according to its pull policy, before a start and without a time limit.
+
+        `tell` periodically receives a reason (CamelCase: Pulling, ImagePullBackOff) and a progress message. Returns a
+        note for users on the image that will be started, or an empty string. May be cancelled. Raises CloudlessError;
+        every such error may be retried.
+        """
         ...
 
     async def start_container(self, sandbox: Sandbox, container: Container, *, attempt: int) -> ContainerView:
@@ -264,9 +266,9 @@ class Runtime(Protocol):
         ...
 
     async def set_serving(self, replica_ids: frozenset[str]) -> None:
-        """From now on only these replicas get new connections through their host ports; the others keep those that
-        they have. Until it was called, all do. Where a runtime forwards nothing (a process listens on the port by
-        itself) this does nothing. Repeatable; ids that are not here do not matter."""
+        """Forwards new connections on host ports only to these replicas; the others keep their existing connections.
+        Before the first call, all replicas get connections. No effect in a runtime whose processes bind the port
+        themselves. Idempotent; unknown ids are ignored."""
         ...
 
     def log_path(self, replica_id: str, container: str) -> Path:
@@ -278,22 +280,23 @@ class Runtime(Protocol):
     async def stats(self, replica_id: str, container: str) -> ContainerStats: ...
 
     async def update_files(self, sandbox: Sandbox) -> None:
-        """Brings the mounted files of running containers up to date with the sandbox's config maps and labels. Cheap
-        where they are, and may leave a busy replica to the next call; a replica that is not here does not matter."""
+        """Brings the mounted files of running containers up to date with the sandbox's config maps and labels. Cheap if
+        nothing changed. A busy replica may be left for the next call; an unknown replica is ignored."""
         ...
 
     async def over_limit(self, sandbox: Sandbox) -> str:
-        """What a replica has stored beyond its limits, in words, where the kernel does not keep it from that; empty:
-        nothing. For whoever looks now and then, and ends it."""
+        """Describes how a replica exceeds a storage limit that the kernel does not enforce; empty if it does not. The
+        supervisor polls this and evicts the replica."""
         ...
 
     async def files(self, replica_id: str, container: str) -> FileAccess:
-        """Of a running container. Raises FailedPrecondition (`ContainerNotRunning`; `FeatureMissing` where its files
-        are not within this system's reach, in a virtual machine for one)."""
+        """Access to a running container's files. Raises FailedPrecondition (`ContainerNotRunning`; `FeatureMissing` if
+        the host cannot reach them, as in a virtual machine)."""
         ...
 
     async def step_directory(self, sandbox: Sandbox) -> StepDirectory:
-        """Of a replica with `spec.step`; it lasts as long as the sandbox. Raises NotFound without one."""
+        """The step directory of a replica with `spec.step`. It lasts as long as the sandbox; raises NotFound if there
+        is no sandbox."""
         ...
 
     def events(self) -> AsyncIterator[RuntimeEvent]:
@@ -301,27 +304,27 @@ class Runtime(Protocol):
         ...
 
     async def import_image(self, archive: Path, *, reference: str = "") -> Sequence[Image]:
-        """Imports an OCI archive (tar of an OCI layout, or `docker save`). `reference` names an image whose
-        archive does not. Raises FailedPrecondition where the runtime has no images, InvalidArgument for a
-        broken archive (nothing is left of it)."""
+        """Imports an OCI archive (tar of an OCI layout, or `docker save`). `reference` names an image whose archive
+        does not. Raises FailedPrecondition where the runtime has no images, InvalidArgument for a corrupt archive
+        (nothing of it is kept)."""
         ...
 
     async def pull_image(self, reference: str, *, tell: Callable[[str, str], None]) -> Image:
-        """Pulls what the name means now, whatever is there. `tell` as of `prepare_image`. Raises FailedPrecondition
-        where the runtime has no images, and as `prepare_image`."""
+        """Resolves the reference and pulls it, even if the image is present. `tell` and errors are as in
+        `prepare_image`; also raises FailedPrecondition if the runtime has no images."""
         ...
 
     async def prune_images(
         self, keep: frozenset[str], *, unused_for_ms: int, enough: Callable[[], bool] | None = None
     ) -> Sequence[Image]:
-        """Removes images, the least recently used first, and returns them: none that a container here is made of, none
-        in `keep` (names as specs have them), none that is pinned or being pulled, none used within `unused_for_ms`.
-        `enough`, asked after each, ends it."""
+        """Removes images, least recently used first, and returns them. Keeps those that a container uses, that are in
+        `keep` (named as in specs), that are pinned or being pulled, or that were used within `unused_for_ms`. Stops
+        when `enough`, called after each removal, returns True."""
         ...
 
     async def images(self) -> Sequence[Image]: ...
 
     async def image_blob(self, repository: str, digest: str) -> ImageBlob:
-        """For another node. Raises NotFound (`BlobNotFound`) unless the blob is here and part of an image of that
-        repository, which is named with its registry: docker.io/library/nginx."""
+        """A blob to serve to another node. Raises NotFound (`BlobNotFound`) unless the blob is here and part of an
+        image of that repository, which is named with its registry: docker.io/library/nginx."""
         ...

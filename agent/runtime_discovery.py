@@ -42,7 +42,7 @@ _RETRY_DELAY_S_MAX: Final = 30.0
 
 
 class Runtimes:
-    """`router` has what is ready. Event loop only."""
+    """The configured runtimes; `router` holds those that are ready. Event loop only."""
 
     def __init__(
         self,
@@ -59,7 +59,7 @@ class Runtimes:
         proxy: NodeProxy | None = None,
         device: Callable[[], DeviceInfo] = DeviceInfo,
     ) -> None:
-        """`resolver` gives the DNS server that a replica with an address of its own asks; None or empty: the host's."""
+        """`resolver` returns the DNS server for a replica with its own address; None or empty: the host's server."""
         self.router = RouterRuntime(())
         self.accounts = ServiceAccounts()
         self.volume_store = VolumeStore(config.data_dir, floor_bytes=2 * config.pressure.disk_bytes)
@@ -78,10 +78,11 @@ class Runtimes:
         self._proxy = proxy
         self._device = device
         self._used = config.data_dir / "runtimes"
-        self._missing: dict[str, str] = {}  # by name: why
+        self._missing: dict[str, str] = {}  # the cause, by runtime name
 
     async def open(self) -> None:
-        """Starts what is there; waits for what was used before. Raises InvalidArgument for an unknown name."""
+        """Starts the available runtimes, and waits for those used before. Raises InvalidArgument for an unknown
+        name."""
         known = {"containerd", "process", "wasm"}
         for name in self._config.runtime.names:
             if name not in known:
@@ -104,11 +105,11 @@ class Runtimes:
             log.warning("runtime.missing", runtime=name, cause=cause)
 
     async def look_again(self) -> bool:
-        """Starts what was missing and is there now; whether there was any."""
+        """Retries the missing runtimes, and returns whether any started."""
         return any([await self._try(name) for name in list(self._missing)])
 
     async def describe(self) -> Sequence[tuple[RuntimeInfo, tuple[Feature, ...]]]:
-        """What `device.detect` wants to know: every configured runtime, the missing ones with the reason."""
+        """The input of `device.detect`: every configured runtime, the missing ones with the reason."""
         infos, features = await self.router.describe_all()
         missing = [(RuntimeInfo(name, "", False, cause), ()) for name, cause in self._missing.items()]
         return [*((info, features if at == 0 else ()) for at, info in enumerate(infos)), *missing]
@@ -193,8 +194,9 @@ class Runtimes:
     def _note_used(self, name: str) -> None:
         used = self._read_used()
         if name not in used:
-            # In one durable step: half a list after a crash would read as "never used", and its work as gone.
+            # Atomic and durable: a runtime missing from a truncated list would count as never used, and its replicas as
+            # gone.
             try:
                 write_private(self._used, ("\n".join(sorted({*used, name})) + "\n").encode())
-            except OSError as error:  # a full disk; the next start notes it
+            except OSError as error:  # the disk is full; the next start records it
                 log.warning("runtime.not_noted", runtime=name, file=str(self._used), cause=str(error))
