@@ -21,14 +21,14 @@ from cloudless.coordinator.wal.record import LogEntry
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
 from cloudless.errors import CloudlessError, Internal
 
-SLICE_S: Final = 0.005  # then other tasks of the event loop get their turn
+SLICE_S: Final = 0.005  # then the applier yields to the event loop
 READ_ENTRIES: Final = 1024
-_LOOK_AT_CLOCK: Final = 16  # entries between two looks
+_LOOK_AT_CLOCK: Final = 16  # entries applied between two clock checks
 
 
 class Applying:
-    """`index` is that of the newest applied entry. `on_applied(term)` is called behind the first entry of each term,
-    `on_configuration` behind one that changes the members; `on_bug` when the host broke its promise."""
+    """`index` is the last applied index. `on_applied(term)` is called after the first entry of each term,
+    `on_configuration` after a membership change, and `on_bug` if the host raises."""
 
     def __init__(
         self,
@@ -62,13 +62,13 @@ class Applying:
         self._on_installed = on_installed
         self._loop = asyncio.get_running_loop()
         self.index = host.applied_index
-        self._term = 0  # of the newest applied entry, in this life
+        self._term = 0  # of the last entry that this process applied
         self._commit_index = self.index
-        self._fetched: deque[LogEntry] = deque()  # from the log, for what memory no longer has
+        self._fetched: deque[LogEntry] = deque()  # entries read from the log because the cache evicted them
         self._scheduled = False
-        self._held_up = False  # the log is read, or a snapshot is installed
+        self._held_up = False  # a log read or a snapshot installation is in progress
         self._stopped = False
-        self._free: asyncio.Event = asyncio.Event()  # nothing holds it up
+        self._free: asyncio.Event = asyncio.Event()  # set while `_held_up` is false
         self._free.set()
 
     def committed(self, index: int) -> None:
@@ -81,7 +81,7 @@ class Applying:
         return self.index >= self._commit_index
 
     def run(self) -> None:
-        """Applies what is committed, for one slice of time; then goes on by itself."""
+        """Applies committed entries for one time slice, and reschedules itself for the rest."""
         if self.index < self._commit_index and not (self._scheduled or self._held_up or self._stopped):
             self._run()
 
@@ -107,7 +107,7 @@ class Applying:
             for entry in entries:
                 try:
                     outcome = apply(entry)
-                except Exception as error:  # a broken promise of `apply`; to go on would be to serve a wrong state
+                except Exception as error:  # `apply` must not raise; continuing would serve a wrong state
                     self._fail(entry, error)
                     return
                 self.index = entry.index
@@ -124,7 +124,7 @@ class Applying:
         self._reads.applied(self.index)
 
     def _next(self) -> list[LogEntry]:
-        """Some of the next committed entries; none where they have to be read from the log first."""
+        """The next few committed entries; empty if they must be read from the log first."""
         first, last = self.index + 1, min(self.index + _LOOK_AT_CLOCK, self._commit_index)
         if entries := self._cache.span(first, last):
             return entries
@@ -133,7 +133,7 @@ class Applying:
         return [self._fetched.popleft()] if self._fetched and self._fetched[0].index == first else []
 
     def _fail(self, entry: LogEntry, error: Exception) -> None:
-        if isinstance(error, CloudlessError):  # it knows what it is: this member must not go on
+        if isinstance(error, CloudlessError):  # a deliberate, fatal error: pass it on unchanged
             self._on_bug(error)
             return
         failure = Internal(f"applying entry {entry.index} failed: {error!r}", remedy="report this as a bug")
@@ -141,7 +141,7 @@ class Applying:
         self._on_bug(failure)
 
     async def _fetch(self, index: int) -> None:
-        """Committed entries are never cut off; so what the log says there stays true."""
+        """Reads entries from the log. Committed entries are never truncated, so the result cannot become stale."""
         last = min(self._commit_index, index + READ_ENTRIES - 1)
         try:
             found = await self._run_blocking(lambda: self._wal.entries(index, last + 1))
@@ -161,9 +161,9 @@ class Applying:
         self._free.set()
 
     async def install(self, snapshot: StoredSnapshot, chunk: SnapshotChunk, leader: str) -> None:
-        """Makes a durable snapshot of another member the state, unless this one has got further meanwhile. Raises
-        Corrupt, ValueError: nothing changed."""
-        while self._held_up:  # another one may have been quicker
+        """Installs a durable snapshot from another member, unless its index is already applied. Raises Corrupt or
+        ValueError, leaving the state unchanged."""
+        while self._held_up:  # another waiter may have taken its turn first
             await self._free.wait()
         self._hold_up()
         try:

@@ -14,37 +14,36 @@ from collections.abc import Callable
 from typing import Final
 
 WAIT_S_MAX: Final = 0.010
-QUIET_S: Final = 0.002  # without another proposal: what the loop does is something else
-BUSY_S: Final = 0.00003  # a round of the loop in which anything was done takes longer
-# Idle rounds that a group waits for, for each proposal but one of the group before, and at most: a fifth of a
-# millisecond.
+QUIET_S: Final = 0.002  # this long without a new proposal means that the loop is busy with other work
+BUSY_S: Final = 0.00003  # a loop iteration that did any work takes longer than this
+# Idle iterations that a batch waits: PATIENCE per proposal of the previous batch beyond the first, up to PATIENCE_MAX
+# (about 0.2 ms).
 PATIENCE: Final = 4
 PATIENCE_MAX: Final = 40
-# Proposals of a group that waits for no more where none is on its way: the other members work on it while this one
-# takes in the next.
+# A batch of this size is sent at once if none is in flight, so that the peers process it while the next one fills.
 ENOUGH: Final = 32
 
 
 class Gathering:
-    """`ready` is called on the event loop, some rounds after the first `begin` since the last time. `resting` says
-    whether no earlier group is on its way."""
+    """`ready` is called on the event loop, a few iterations after a batch's first `begin`. `resting` returns whether no
+    earlier batch is in flight."""
 
     def __init__(self, *, seconds: Callable[[], float], ready: Callable[[], None], resting: Callable[[], bool]) -> None:
         self._resting = resting
         self._seconds = seconds
         self._ready = ready
         self._loop = asyncio.get_running_loop()
-        self._count = 0  # of this group
-        self._counted = 0  # of them, at the last look
+        self._count = 0  # proposals in this batch
+        self._counted = 0  # `_count` at the last check
         self._looked_s = 0.0
-        self._quiet_s = 0.0  # it is ready then, if no other proposal comes before
-        self._until_s = 0.0  # it is ready then, whatever comes
-        self._idle = 0  # rounds, one after the other
-        self._patience = 0  # it is ready after so many, and one
+        self._quiet_s = 0.0  # the batch is ready at this time, unless another proposal arrives
+        self._until_s = 0.0  # the batch is ready at this time at the latest
+        self._idle = 0  # consecutive idle iterations
+        self._patience = 0  # the batch is ready once `_idle` exceeds this
         self.under_way = False
 
     def begin(self) -> None:
-        """For each proposal."""
+        """Called once per proposal."""
         self._count += 1
         if not self.under_way:
             self.under_way = True

@@ -6,24 +6,24 @@ from collections.abc import Iterable
 
 from cloudless.coordinator.wal.record import LogEntry
 
-# Twice what a follower may have waiting (`replication`); one that is further behind is served from the log.
+# Twice a follower's maximum backlog (`replication`). A follower that lags further is served from the log.
 CACHE_BYTES_MAX = 16 * 2**20
-# What an entry costs beside its data, about: two Python objects and a place in the list.
+# Approximate memory per entry besides its data: two Python objects and a list slot.
 ENTRY_OVERHEAD_BYTES = 160
-# Places of dropped entries are given back when there are so many of them.
+# The slots of evicted entries are freed once there are more than this many.
 _SPARE_PLACES = 4096
 
 
 class RecentEntries:
-    """Contiguous; ends with the newest entry of the log, whether that is on the disk yet or not. What is not on the
-    disk is never dropped, so that an entry is always here or there."""
+    """A contiguous suffix of the log, including entries that are not on disk yet. Those are never evicted, so every
+    entry is in the cache or on disk."""
 
     def __init__(self, *, last_index: int, bytes_max: int = CACHE_BYTES_MAX) -> None:
         self._bytes_max = bytes_max
         self._bytes = 0
         self._entries: list[LogEntry | None] = []
-        self._dropped = 0  # places at the front whose entries are gone
-        self._origin = last_index + 1  # the index of place 0
+        self._dropped = 0  # slots at the front whose entries were evicted
+        self._origin = last_index + 1  # the log index of slot 0
         self._sliced: tuple[int, int, int, tuple[LogEntry, ...]] = (0, 0, 0, ())
 
     @property
@@ -40,18 +40,18 @@ class RecentEntries:
 
     @property
     def crowded(self) -> bool:
-        """`shrink` has something to do."""
+        """Whether the cache exceeds its size limit and needs `shrink`."""
         return self._bytes > self._bytes_max
 
     def extend(self, entries: Iterable[LogEntry]) -> None:
-        """The next entries of the log."""
+        """Appends the next entries of the log."""
         for entry in entries:
             assert entry.index == self._origin + len(self._entries), (entry.index, self.last_index)
             self._entries.append(entry)
             self._bytes += len(entry.data) + ENTRY_OVERHEAD_BYTES
 
     def truncate_from(self, index: int) -> None:
-        """The log lost this entry and all behind it."""
+        """Removes the entry at `index` and all later ones."""
         self._sliced = (0, 0, 0, ())
         if index <= self.first_index:
             self.reset(last_index=index - 1)
@@ -61,7 +61,7 @@ class RecentEntries:
         del self._entries[place:]
 
     def reset(self, *, last_index: int) -> None:
-        """The log goes on behind this index, and nothing before it is known."""
+        """Empties the cache. The next entry follows `last_index`."""
         self._sliced = (0, 0, 0, ())
         self._entries.clear()
         self._bytes = self._dropped = 0
@@ -72,15 +72,15 @@ class RecentEntries:
         return self._entries[place] if self._dropped <= place < len(self._entries) else None
 
     def span(self, from_index: int, to_index: int) -> list[LogEntry]:
-        """From `from_index` up to and with `to_index`; nothing where the first is not here."""
+        """The entries from `from_index` to `to_index` inclusive; empty if the first is not cached."""
         place = from_index - self._origin
         if place < self._dropped:
             return []
         return self._entries[place : to_index - self._origin + 1]  # type: ignore[return-value]
 
     def slice(self, from_index: int, to_index: int, *, bytes_max: int) -> tuple[LogEntry, ...]:
-        """From `from_index` up to and with `to_index`, as many as fit into `bytes_max`, at least one; nothing where the
-        first is not here. Two members that are equally far get one and the same tuple."""
+        """Like `span`, but only as many entries as fit in `bytes_max`, and at least one. The last result is reused, so
+        followers at the same position share one tuple."""
         if self._sliced[:3] == (from_index, to_index, bytes_max):
             return self._sliced[3]
         place = from_index - self._origin
@@ -97,7 +97,7 @@ class RecentEntries:
         return self._sliced[3]
 
     def shrink(self, *, durable_index: int) -> None:
-        """Drops the oldest of the entries up to this one while there are more bytes than allowed."""
+        """Evicts the oldest entries, up to `durable_index`, until the cache is within its size limit."""
         while self._bytes > self._bytes_max and self._dropped < len(self._entries):
             entry = self._entries[self._dropped]
             assert entry is not None

@@ -9,21 +9,26 @@ from cloudless.coordinator.raft.core.model import State
 from cloudless.coordinator.raft.link import ChangeRequest, Transport
 
 STRANGERS_MAX: Final = 16
-INTRODUCTION: Final = "introduce"  # the kind of ChangeRequest that says where its sender is reached; not answered
+INTRODUCTION: Final = "introduce"  # the kind of ChangeRequest that announces the sender's address; it has no response
 
 
 class Connections:
-    """To the members of the configuration in force; while that is not committed, also to those before it, for a removed
-    one to learn of it; and to strangers: members that this one does not know, because its log is behind or empty.
-    Without an answer those could never help it to catch up, nor win its vote; so whoever needs answers and hears
-    nothing introduces itself. So does a member that moved, until the configuration has its new address: where several
-    moved at once, there is no leader who could change that."""
+    """Keeps connections to three groups of members.
+
+    - The members of the current configuration.
+    - While that is uncommitted, those of the previous one, so that a removed member learns of its removal.
+    - Strangers: members that this one does not know, because its log is behind or empty.
+
+    A stranger that gets no responses can neither help this member catch up nor win its vote, so a member that needs
+    responses and gets none introduces itself. So does a member whose address changed, until the configuration has the
+    new one: if several moved at once, there is no leader to update it.
+    """
 
     def __init__(self, transport: Transport, *, member: str, address: str) -> None:
         self._transport = transport
         self._member = member
         self._address = address
-        self._strangers: dict[str, str] = {}  # in the order in which they were heard
+        self._strangers: dict[str, str] = {}  # oldest introduction first
         self._moved: dict[str, tuple[str, str]] = {}  # the address in the configuration, and the one that it told since
         self._connected: dict[str, str] = {}
         self._refused: frozenset[str] = frozenset()
@@ -49,7 +54,7 @@ class Connections:
         self._heard.add(sender)
 
     def introduce(self, members: Iterable[str]) -> None:
-        """To those of these members that said nothing since the last call."""
+        """Sends an introduction to each of `members` that has been silent since the last call."""
         for member in members:
             if member not in self._heard and member != self._member:
                 self._transport.send(member, ChangeRequest(0, INTRODUCTION, self._member, self._address))

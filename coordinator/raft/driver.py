@@ -46,15 +46,15 @@ from cloudless.errors import CloudlessError, DiskFull, Internal
 
 log = structlog.get_logger(__name__)
 
-LATE_MS: Final = 50.0  # a Tick that is so late comes from a process that stood still
+LATE_MS: Final = 50.0  # a Tick this late indicates that the process stalled
 CATCH_BREATH_S: Final = 0.002
-GOODBYE_S: Final = 0.3  # a removed member goes on so long, for others to learn of it
+GOODBYE_S: Final = 0.3  # how long a removed member keeps running, so that the others learn of the removal
 
 _ROLES: Final = ("leader", "follower", "candidate", "learner", "removed")
 
 
 class Driver:
-    """See the module. Nothing happens before `start`."""
+    """Drives one member, as the module describes. Inactive until `start`."""
 
     def __init__(
         self, parts: EngineParts, host: StateHost, storage: Storage, transport: Transport, state: State, *, address: str
@@ -69,11 +69,11 @@ class Driver:
         self.failure: CloudlessError | None = None
         self._stopped = False
         self._inbox: list[events.Event] = []
-        self._scheduled = False  # a turn is
+        self._scheduled = False  # whether a turn is scheduled
         self._in_turn = False
         self._durable = state.durable  # the newest Persist that is on the disk
         self._held: list[effects.Send] = []
-        self._sent = False  # something, in this turn
+        self._sent = False  # whether this turn sent a message
         self._breath_taken = False
         self._known_leader = ""
         self._tasks: set[asyncio.Task[None]] = set()
@@ -175,10 +175,10 @@ class Driver:
             effects.StoreSnapshot: self.receiving.store,
         }
 
-    # Life
+    # Lifecycle
 
     def start(self) -> None:
-        """The transport brings messages from now on, and time passes."""
+        """Starts the transport and the timers."""
         start = self._storage.start
         if start is not None:
             configuration = start.configuration or encode_configuration(self.state.configuration_at(start.index))
@@ -189,7 +189,7 @@ class Driver:
         self.wake()
 
     def stop(self) -> None:
-        """No turn is taken any more."""
+        """Stops taking turns."""
         self._stopped = True
         self.timer.stop()
         self.writer.stop()
@@ -198,13 +198,13 @@ class Driver:
         self.serving.stop()
 
     async def join(self) -> None:
-        """Behind `stop`: waits for what still runs outside the event loop."""
+        """After `stop`, waits for the work that still runs outside the event loop."""
         await self.writer.close()
         while self._tasks:
             await asyncio.wait(tuple(self._tasks))
 
     def fail(self, error: CloudlessError) -> None:
-        """This member can never commit again."""
+        """Stops this member permanently because of a fatal error."""
         if self.failure is not None or self._stopped:
             return
         self.failure = error
@@ -237,21 +237,21 @@ class Driver:
         log.error("raft.bug", member=self._parts.member, exc_info=error)
         self.fail(Internal(f"bug in the replicated log: {error!r}", remedy="restart, and report this"))
 
-    # What happens
+    # Inputs
 
     def wake(self) -> None:
-        """A turn, soon."""
+        """Schedules a turn."""
         if not self._scheduled and not self._stopped:
             self._scheduled = True
             self._loop.call_soon(self._turn)
 
     def propose(self, proposal: Proposal) -> None:
-        """Adds it to the next group."""
+        """Adds a proposal to the next batch."""
         self.proposals.add(proposal)
         self.gathering.begin()
 
     def _resting(self) -> bool:
-        """Whether nothing that was proposed here is on its way through the log."""
+        """Whether none of this member's proposals is in flight."""
         return not (self.proposals.appended_count or self.forwarding.under_way)
 
     def _gathered(self) -> None:
@@ -338,9 +338,9 @@ class Driver:
             return
         if not self.writer.idle:
             if self._sent and self.state.role is Role.LEADER:
-                # What was sent leaves first, so that the others' disks work while this one does; and a majority of them
-                # may be done before it is: the loop has to hear them then, and to go on with heartbeats where this disk
-                # stands still for once.
+                # Send first, so that the peers' disks work in parallel with this one, and sync off the event loop. A
+                # majority may finish before this disk does, and the loop must handle their responses and keep sending
+                # heartbeats if this disk stalls.
                 self._transport.flush()
                 self._sent = False
                 self.writer.flush(aside=True)
@@ -369,14 +369,14 @@ class Driver:
         if late_ms < 0:
             return
         if late_ms > LATE_MS and not self._breath_taken:
-            # What the others said while this process stood still comes first.
+            # First handle the messages that arrived while this process was stalled.
             self._breath_taken = True
             self._loop.call_later(CATCH_BREATH_S, self.wake)
             return
         self._breath_taken = False
         self._step(events.Tick())
 
-    # What the core wants
+    # Effects
 
     def _persist(self, effect: effects.Persist) -> None:
         if effect.truncate_from:
@@ -416,7 +416,7 @@ class Driver:
         if self.proposals.waiting:
             self.wake()
 
-    # What became of it
+    # Completions
 
     def _on_durable(self, number: int, last_index: int, last_term: int) -> None:
         if self._stopped:
@@ -427,7 +427,7 @@ class Driver:
             self._held = [send for send in self._held if send.after > number]
             for send in released:
                 self.replication.send(send)
-            self._transport.flush()  # others wait for this, and nobody for what follows here
+            self._transport.flush()  # peers wait for these messages; the rest of this method is not urgent
         self.sync_ms.add(self._storage.wal.last_sync_s * 1000)
         self._step(events.Persisted(number, last_index, last_term))
         if self.cache.crowded:
@@ -442,12 +442,12 @@ class Driver:
         self.wake()
 
     def _on_applied(self, entry_term: int) -> None:
-        """The first entry of a term, applied: the state is current, if this member leads in it."""
+        """Called when the first entry of a term is applied. The state of that term's leader is then up to date."""
         if entry_term == self.state.term:
             self._check_leading()
 
     def _on_configuration_applied(self) -> None:
-        """A change of members is committed."""
+        """Called when a membership change is committed."""
         leaves = self._parts.member in self.state.configuration_at(self.applying.index).removed
         self._loop.call_later(GOODBYE_S, self._removed if leaves else self._reconnect)
 
@@ -460,7 +460,7 @@ class Driver:
         self.fail(removed(self._parts.member))
 
     def _on_installed(self, event: events.SnapshotInstalled) -> None:
-        """The host has the state of a snapshot, which is durable. From here to the step nothing may come between."""
+        """Called when the host has installed a durable snapshot. No other event may reach the core before this one."""
         if self._stopped:
             return
         index, term = event.index, event.last_term

@@ -46,13 +46,13 @@ __all__ = ["RaftEngine", "RaftOptions", "open_raft"]
 
 log = structlog.get_logger(__name__)
 
-# Of the entries between two snapshots, the part that stays in the log although the newer one covers it: a member that
-# was away for a short time gets those instead of the whole snapshot.
+# One in this many of the entries between two snapshots stays in the log although the newer snapshot covers it. A member
+# that was briefly unreachable then gets entries instead of the whole snapshot.
 TRAILING_PART: Final = 4
 
-TRANSFER_S: Final = 1.0  # for another one to take over before this member closes
-FINISH_S: Final = 2.0  # for proposals under way
-READY_S: Final = 2.0  # for a sole voter to lead
+TRANSFER_S: Final = 1.0  # how long `close` waits for a leadership transfer
+FINISH_S: Final = 2.0  # how long `close` waits for proposals in flight
+READY_S: Final = 2.0  # how long `open_raft` waits for a sole voter to become leader
 
 
 async def open_raft(
@@ -64,13 +64,13 @@ async def open_raft(
     on_recovered: Callable[[RaftEngine], None] = lambda engine: None,
 ) -> RaftEngine:
     """Recovers the host from the newest snapshot, the log's shape and the configuration, starts the transport, and
-    returns a member that takes part. `functools.partial(open_raft, transport=..., options=...)` is an `OpenEngine`.
+    returns a running member. `functools.partial(open_raft, transport=..., options=...)` is an `OpenEngine`.
 
-    `on_recovered` gets the engine before the transport is started: who may be let in depends on its cluster.
+    `on_recovered` gets the engine before the transport is started: the transport needs the cluster id to admit peers.
 
-    The transport is the engine's from then on: it is closed with the engine, or when this raises. What is committed is
-    known only from a leader; so the host catches up with the log after this returned. A sole voter needs no other: it
-    has applied its whole log and leads, unless its disk is full.
+    The engine owns the transport: it is closed with the engine, or when this raises. Only a leader can supply the
+    commit index, so the host catches up with the log after this returns. A sole voter is the exception: on return it
+    has applied its whole log and is leader, unless its disk is full.
 
     Raises Corrupt, DiskFull, FailedPrecondition (MemberRemoved, NotEmpty), Unavailable.
     """
@@ -120,7 +120,8 @@ class RaftEngine:
         driver.proposals.check(data)
         if term is not None and (state.role is not Role.LEADER or state.term != term):
             raise leadership_lost(term)
-        if driver.writer.full is not None and len(state.voters) < 2:  # with others, it waits for another leader
+        # with more voters, the proposal waits for a new leader
+        if driver.writer.full is not None and len(state.voters) < 2:
             raise copy_of(driver.writer.full)
         future: asyncio.Future[Committed] = self._loop.create_future()
         driver.propose(Proposal(data, since_s=self._parts.seconds(), future=future, fence=term))
@@ -150,12 +151,12 @@ class RaftEngine:
 
     @property
     def state(self) -> State:
-        """The core's, for tests and diagnosis."""
+        """The core's state, for tests and diagnosis."""
         return self._driver.state
 
     @property
     def cluster_id(self) -> str:
-        """Of the configuration in force; "" on a member that has not heard of its cluster yet."""
+        """The current configuration's cluster id; "" on a member that has not learned it yet."""
         return self._driver.state.configuration.cluster_id
 
     def on_leadership(self, listener: Callable[[bool], None]) -> None:
@@ -234,7 +235,7 @@ class RaftEngine:
             return self._storage.wal.compact(to_index)
 
     def _needed_behind(self, snapshot_index: int) -> int:
-        """Up to here no member needs the log that is not too far behind anyway."""
+        """The index up to which the log may be compacted: only members that lag too far anyway need those entries."""
         state = self._driver.state
         if len(state.configuration.members) <= 1:
             return snapshot_index
@@ -266,10 +267,10 @@ class RaftEngine:
         self._check_usable()
         return await self._driver.changes.change("transfer", member)
 
-    # Life
+    # Lifecycle
 
     async def wait_ready(self) -> None:
-        """Until this member leads, if that can be soon."""
+        """Waits up to READY_S for this member to become leader."""
         give_up_s = self._loop.time() + READY_S
         while not self.leading and self.failure is None and self._driver.writer.full is None:
             if self._loop.time() >= give_up_s:
@@ -309,7 +310,7 @@ class RaftEngine:
                 log.info("raft.handed_over", member=state.id, reason=reason, leader=leader)
 
     async def _finish(self) -> None:
-        """What was proposed is settled by whoever leads now, if that is soon."""
+        """Waits briefly for the current leader to settle the pending proposals."""
         driver = self._driver
         give_up_s = self._loop.time() + FINISH_S
         while driver.failure is None and (driver.proposals.held or not driver.applying.done):

@@ -13,12 +13,12 @@ from cloudless.errors import CloudlessError, Unavailable, from_code
 
 ENTRIES_MAX: Final = 1024
 BYTES_MAX: Final = 2**20
-# An answer that is not here by then will not come. As long as callers wait: on a slow link, to ask again what is only
-# late doubles what makes it late.
+# A response that takes longer is considered lost. This is as long as callers wait: on a slow link, retrying a request
+# that is merely late would double the load that delays it.
 ANSWER_S: Final = 10.0
-REMEMBERED: Final = 4096  # ids of each member whose repetition is recognised
+REMEMBERED: Final = 4096  # request ids kept per member to detect duplicates
 
-# The leader says so of proposals that will never be in the log by its doing.
+# The leader's reasons for proposals that it will definitely never commit, which are safe to retry.
 NOT_ACCEPTED: Final = frozenset({"NotLeader", "NotCommitted"})
 
 
@@ -49,7 +49,7 @@ class _Received:
 
 
 class Forwarding:
-    """`first_id`: random, so that an answer to this member's last life is never taken for one to this."""
+    """`first_id` is random, so that a response to the previous process is never matched with a new request."""
 
     def __init__(
         self,
@@ -66,14 +66,14 @@ class Forwarding:
         self._under_way: dict[int, _UnderWay] = {}
         self._seen: dict[str, tuple[deque[int], set[int]]] = {}
 
-    # Of a follower
+    # Follower side
 
     @property
     def under_way(self) -> int:
         return len(self._under_way)
 
     def forward(self, leader: str) -> bool:
-        """All that waits. False: the leader cannot be reached now."""
+        """Forwards all queued proposals. Returns False if the leader is unreachable."""
         while self._proposals.waiting:
             taken = self._proposals.take(entries_max=ENTRIES_MAX, bytes_max=BYTES_MAX, term=None)
             if not taken:
@@ -87,7 +87,7 @@ class Forwarding:
         return True
 
     def answered(self, sender: str, answer: Forwarded, *, applied_index: int) -> bool:
-        """Returns whether some of them have to be forwarded anew."""
+        """Handles the leader's response. Returns whether any proposal must be forwarded again."""
         found = self._under_way.get(answer.id)
         if found is None or found.leader != sender or len(answer.results) != len(found.proposals):
             return False
@@ -107,7 +107,7 @@ class Forwarding:
         return bool(again)
 
     def leader_is(self, leader: str) -> None:
-        """What is under way to another one may be lost."""
+        """Fails the requests in flight to a former leader, which may be lost."""
         if leader:
             self._give_up(lambda sent: sent.leader != leader, "the leader changed")
 
@@ -127,10 +127,10 @@ class Forwarding:
             for proposal in self._under_way.pop(number).proposals:
                 self._proposals.refuse(proposal, outcome_unknown(why))
 
-    # Of the leader
+    # Leader side
 
     def received(self, sender: str, message: Forward, *, leading: bool) -> None:
-        """One message of another member; a repeated one is passed over."""
+        """Queues another member's proposals. Ignores a duplicate message."""
         count = len(message.entries)
         if not count or self._repeated(sender, message.id):
             return
@@ -152,7 +152,7 @@ class Forwarding:
             self._proposals.add(Proposal(data, since_s=now_s, batch=received, place=place))
 
     def _answer(self, sender: str, number: int, results: tuple[ForwardResult, ...]) -> None:
-        self._send(sender, Forwarded(number, results))  # where it is lost, the sender sees the connection break
+        self._send(sender, Forwarded(number, results))  # if this is lost, the sender sees the connection break
 
     def _repeated(self, sender: str, number: int) -> bool:
         order, known = self._seen.setdefault(sender, (deque(), set()))

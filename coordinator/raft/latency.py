@@ -8,24 +8,24 @@ from typing import Final
 from cloudless.coordinator.raft.core.messages import RequestVote
 
 SAMPLES: Final = 128
-SAMPLES_KEPT: Final = 8  # however old: the first one of a member that returns says little
+SAMPLES_KEPT: Final = 8  # kept regardless of age: a single sample from a reconnected member is unreliable
 PERCENTILE: Final = 0.95
-ROUND_TRIPS_KEPT_MS: Final = 30_000.0  # a link that was slow for a while is not slow for ever
-PING: Final = RequestVote(0, 0, 0, pre=True)  # refused by whoever has seen any term, and changes nothing there
+ROUND_TRIPS_KEPT_MS: Final = 30_000.0  # samples expire, so that the estimate recovers after a slow period
+PING: Final = RequestVote(0, 0, 0, pre=True)  # a member with any term rejects this, without side effects
 
 
 class Slowness:
-    """A high percentile of the newest samples, in milliseconds. One sample alone never counts among others: it may be
-    of a member that stood still."""
+    """A high percentile of the newest samples, in milliseconds. A single outlier among several samples is ignored: the
+    member may have stalled."""
 
     def __init__(self) -> None:
-        self._samples: deque[tuple[float, float]] = deque(maxlen=SAMPLES)  # when, and how long
+        self._samples: deque[tuple[float, float]] = deque(maxlen=SAMPLES)  # (time, duration)
 
     def add(self, sample_ms: float, now_ms: float = 0.0) -> None:
         self._samples.append((now_ms, sample_ms))
 
     def forget(self, before_ms: float) -> None:
-        """What was measured before that, as far as there is enough that is newer."""
+        """Drops the samples from before `before_ms`, but keeps at least SAMPLES_KEPT."""
         while len(self._samples) > SAMPLES_KEPT and self._samples[0][0] < before_ms:
             self._samples.popleft()
 
@@ -39,9 +39,9 @@ class Slowness:
 
 
 class RoundTrips:
-    """Of a leader, from a broadcast to its answers; of the others, from a request for a vote to its answer (round 0). A
-    follower sends some that nobody can grant (`PING`), now and then: it has to know how far the others are before it
-    needs them. One sample is under way per member."""
+    """Measures round trips, with one sample in flight per member. A leader times its broadcasts, and other members
+    their vote requests (round 0). A follower periodically sends a request that nobody can grant (`PING`), because it
+    must know the latency before an election."""
 
     def __init__(self) -> None:
         self._sent: dict[str, tuple[int, float]] = {}
@@ -61,7 +61,7 @@ class RoundTrips:
             slowness.add(now_ms - sent[1], now_ms)
 
     def forget(self) -> None:
-        """Another term: rounds are counted anew."""
+        """Drops the samples in flight when the term changes, because round numbers restart."""
         self._sent.clear()
 
     def lost(self, member: str) -> None:
@@ -73,7 +73,7 @@ class RoundTrips:
         return 0.0 if slowness is None else slowness.value_ms
 
     def slowest_ms(self, members: tuple[str, ...], now_ms: float) -> float:
-        """Of these members, the slowest usual round trip of late."""
+        """The highest recent `usual_ms` among `members`."""
         for slowness in self._slowness.values():
             slowness.forget(now_ms - ROUND_TRIPS_KEPT_MS)
         return max((self._slowness[m].value_ms for m in members if m in self._slowness), default=0.0)

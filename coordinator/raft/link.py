@@ -18,7 +18,7 @@ from cloudless.coordinator.raft.core.messages import Message
 
 @dataclass(frozen=True, slots=True)
 class Forward:
-    """Proposals of a follower's callers, in order. `id` is the sender's own and names the answer."""
+    """A follower's proposals, in order. The sender chooses `id`, and the response echoes it."""
 
     id: int
     entries: tuple[bytes, ...]
@@ -46,8 +46,8 @@ class Forwarded:
 
 @dataclass(frozen=True, slots=True)
 class ChangeRequest:
-    """`kind`: add, promote, remove, check-removal or transfer; see `engine.interface.Membership`. Or introduce, never
-    answered: `member` is the sender, reached at `address` by whoever does not know it yet; see `connections`."""
+    """`kind`: add, promote, remove, check-removal or transfer; see `engine.interface.Membership`. The kind introduce
+    has no response: it announces that the sender, `member`, is at `address`; see `connections`."""
 
     id: int
     kind: str
@@ -57,7 +57,7 @@ class ChangeRequest:
 
 @dataclass(frozen=True, slots=True)
 class ChangeResponse:
-    """`reason` "": done; else as in `core.effects.ChangeAnswered`. `leader`: who led afterwards."""
+    """`reason` is "" on success, else as in `core.effects.ChangeAnswered`. `leader`: the leader after the change."""
 
     id: int
     reason: str = ""
@@ -73,14 +73,15 @@ class Transport(Protocol):
 
     def start(self, on_message: Callable[[str, AnyMessage], None], on_lost: Callable[[str], None]) -> None:
         """`on_message(sender, message)`: the sender's id is proved by its certificate. `on_lost(member)`: the
-        connection to it broke; what was under way may be lost."""
+        connection to it broke; messages in flight may be lost."""
         ...
 
     def connect(self, members: Mapping[str, str]) -> None:
-        """Keeps connections to exactly these members (id -> address), this one left out; closes the others.
+        """Keeps connections to exactly these members (id -> address), excluding this one; closes the others.
 
-        Members that are not in it may still connect to this one (a leader that this learner does not know yet), if
-        their certificate is of a coordinator that is not refused."""
+        Unlisted members may still connect to this one (a leader that this learner does not know yet), if their
+        certificate belongs to a coordinator that is not refused.
+        """
         ...
 
     def refuse(self, members: frozenset[str]) -> None:
@@ -88,15 +89,15 @@ class Transport(Protocol):
         ...
 
     def send(self, to: str, message: AnyMessage) -> bool:
-        """False: dropped, because there is no connection or too much waits on it already."""
+        """Returns False if the message was dropped, because there is no connection or its backlog is full."""
         ...
 
     def flush(self) -> None:
-        """What was sent in this turn of the event loop need not wait for its end. Never has to be called."""
+        """Sends buffered messages now instead of at the end of the loop iteration. Optional."""
         ...
 
     def backlog_bytes(self, to: str) -> int:
-        """What waits to be sent to it; 0 where there is no connection."""
+        """Bytes queued for `to`; 0 if there is no connection."""
         ...
 
     async def close(self) -> None: ...

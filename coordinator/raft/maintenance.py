@@ -21,9 +21,9 @@ log = structlog.get_logger(__name__)
 
 PERIOD_S: Final = 0.2
 MEASURE_S: Final = 1.0
-HAND_OVER_AGAIN_S: Final = 1.0  # of a leader with a full disk
-# It refuses writes after so many transfers in a row that found no member with free space. They are counted and not
-# timed, because a stall of this machine says nothing about the others' disks.
+HAND_OVER_AGAIN_S: Final = 1.0  # pause between the transfer attempts of a leader with a full disk
+# The leader refuses writes after so many transfers in a row that found no member with free space. They are counted and
+# not timed, because a stall of this machine says nothing about the others' disks.
 HAND_OVERS_MAX: Final = 5
 
 
@@ -38,13 +38,13 @@ class Duties:
         self._measured_s = self._loop.time()
         self._handed_over_s = self._measured_s - HAND_OVER_AGAIN_S
         self.handing_over = False  # because the disk is full
-        self._hand_overs = 0  # since the log last took a write
+        self._hand_overs = 0  # attempts since the last write to the log
         self._writes = 0  # last index minus term: each term adds at most one entry that is no write
         self._announcing = False
         self._stopped = False
 
     def arm(self) -> None:
-        """At the end of each turn: a member alone that has nothing to do is left asleep."""
+        """Called after each turn. Starts the periodic timer, except on an idle single member."""
         if self._timer is None and not self._stopped and self._needed():
             self._timer = self._loop.call_later(PERIOD_S, self._do)
 
@@ -130,7 +130,7 @@ class Duties:
             self._driver.wake()
 
     def _caught_up(self, member: str) -> bool:
-        """As far as it is worth asking the core."""
+        """A cheap pre-check; the core makes the decision."""
         state = self._driver.state
         progress = state.progress.get(member)
         return progress is not None and progress.match_index >= state.term_start > 0

@@ -14,11 +14,12 @@ from cloudless.coordinator.raft.proposals import copy_of, no_leader, outcome_unk
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, Unavailable
 
 PATIENCE_S: Final = 10.0
-BUSY_S: Final = 3.0  # another change takes a commit, as a rule; who paused is heard again
-ANSWER_S: Final = 5.0  # then the question was lost, or its answer
+# how long to retry `_PASSING` refusals: enough for another change to commit, or a paused member to respond
+BUSY_S: Final = 3.0
+ANSWER_S: Final = 5.0  # after this, the request or its response is considered lost
 PAUSE_S: Final = 0.05
-NEW_LEADER_S: Final = 2.0  # until the one that took over is heard of
-CHECK_REMOVAL: Final = "check-removal"  # a leader of an earlier version says UnknownMember: it has nothing against it
+NEW_LEADER_S: Final = 2.0  # how long to wait to hear from the new leader after a transfer
+CHECK_REMOVAL: Final = "check-removal"  # an older leader responds with UnknownMember, which counts as consent
 
 _REFUSALS: Final = {
     "ChangeUnderWay": (
@@ -47,11 +48,11 @@ _REFUSALS: Final = {
     ),
 }
 
-_PASSING: Final = ("ChangeUnderWay", "MajoritySilent")  # may be otherwise in a moment
+_PASSING: Final = ("ChangeUnderWay", "MajoritySilent")  # transient refusals
 
 
 class Changes:
-    """`feed` hands an event to the core; `leads` and `leader` say what this member knows; `wake` asks for a turn."""
+    """`feed` passes an event to the core. `leads` and `leader` return this member's view of the leadership."""
 
     def __init__(
         self,
@@ -70,7 +71,7 @@ class Changes:
         self._leader = leader
         self._next_id = first_id
         self._loop = asyncio.get_running_loop()
-        self._asked: dict[int, asyncio.Future[str]] = {}  # of this member's core
+        self._asked: dict[int, asyncio.Future[str]] = {}  # pending requests to the local core
         self._sent: dict[int, tuple[str, asyncio.Future[ChangeResponse]]] = {}
         self._under_way: set[asyncio.Task[None]] = set()
         self._role_changed: asyncio.Event = asyncio.Event()
@@ -78,13 +79,13 @@ class Changes:
 
     @property
     def under_way(self) -> bool:
-        """The core was asked for one and has not answered."""
+        """Whether a request to the local core is pending."""
         return bool(self._asked)
 
     # For callers on this member
 
     async def change(self, kind: str, member: str, address: str = "") -> str:
-        """Returns who leads afterwards. Raises as `Membership`."""
+        """Returns the leader after the change. Raises the errors of `Membership`."""
         give_up_s = self._loop.time() + PATIENCE_S
         busy_until_s = self._loop.time() + BUSY_S
         while True:
@@ -102,14 +103,14 @@ class Changes:
             if reason in _REFUSALS and not (reason in _PASSING and self._loop.time() < busy_until_s):
                 message, remedy = _REFUSALS[reason]
                 raise FailedPrecondition(message.format(member=member), reason=reason, remedy=remedy)
-            if reason == "OutcomeUnknown" and kind == "transfer":  # the others may be repeated
+            if reason == "OutcomeUnknown" and kind == "transfer":  # the other kinds are safe to retry
                 raise outcome_unknown("the connection to the leader broke")
             if reason not in _REFUSALS and self._loop.time() >= give_up_s:
                 raise no_leader()
             await self._pause()
 
     async def _try(self, kind: str, member: str, address: str) -> tuple[str, str]:
-        """A reason and who leads."""
+        """Makes one attempt. Returns (reason, leader)."""
         if self._leads():
             return await self.here(kind, member, address)
         leader = self._leader()
@@ -131,7 +132,7 @@ class Changes:
         return response.reason, response.leader
 
     async def here(self, kind: str, member: str, address: str = "") -> tuple[str, str]:
-        """By this member, if it leads: a reason and who leads afterwards."""
+        """Performs the change on this member, which must be leader. Returns (reason, leader afterwards)."""
         self._next_id += 1
         number = self._next_id
         future: asyncio.Future[str] = self._loop.create_future()
@@ -182,7 +183,7 @@ class Changes:
             future.set_result(reason)
 
     def received(self, sender: str, request: ChangeRequest) -> None:
-        """Another member asks."""
+        """Handles a request from another member."""
         task = self._loop.create_task(self._answer(sender, request))
         self._under_way.add(task)
         task.add_done_callback(self._under_way.discard)
@@ -191,7 +192,7 @@ class Changes:
         if not self._leads():
             reason, leader = "NotLeader", self._leader()
         elif request.kind not in ("add", "promote", "remove", "transfer", CHECK_REMOVAL):
-            reason, leader = "UnknownMember", self._leader()  # a newer version's: nothing that this one could do
+            reason, leader = "UnknownMember", self._leader()  # a kind from a newer version, unsupported here
         else:
             reason, leader = await self.here(request.kind, request.member, request.address)
         self._send(sender, ChangeResponse(request.id, reason, leader))
@@ -207,7 +208,7 @@ class Changes:
                 future.set_result(ChangeResponse(0, "OutcomeUnknown"))
 
     def fail(self, error: CloudlessError) -> None:
-        """The engine is closed, or dead."""
+        """Fails all pending requests, because the engine closed or failed."""
         self._failure = error
         for future in self._asked.values():
             if not future.done():

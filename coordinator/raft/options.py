@@ -9,10 +9,9 @@ from dataclasses import dataclass
 class RaftOptions:
     """`address`: host:port at which the other members reach this one's member listener.
 
-    `bootstrap`: where the log holds no configuration yet (it is empty, or the single engine wrote it), begin a cluster
-    of this one member, called `cluster_id`; everything in the log stays. Without it such a member is joining: it waits
-    for a leader that adds it, and never stands for election. A log with a configuration goes on with it, whatever is
-    given here.
+    `bootstrap`: if the log has no configuration yet (it is empty, or the single engine wrote it), start a one-member
+    cluster named `cluster_id`, keeping the log. Without it, such a member is joining: it waits for a leader to add it,
+    and never starts an election. A configuration in the log overrides these options.
     """
 
     address: str

@@ -16,19 +16,19 @@ from cloudless.coordinator.raft.writer import STALL_S, Writer
 from cloudless.coordinator.wal.record import LogEntry
 from cloudless.errors import DiskFull
 
-ENTRIES_MAX: Final = 4096  # that become entries in one turn
+ENTRIES_MAX: Final = 4096  # proposals appended per turn
 BYTES_MAX: Final = 8 * 2**20
-UNREACHABLE_S: Final = 0.02  # until something is forwarded again
+UNREACHABLE_S: Final = 0.02  # pause before forwarding is retried
 BOUNCED_S: Final = 0.005
 
-# Room that is left on the disk for term and vote, a log segment's head, and what was accepted already.
+# Disk space reserved for the term and vote, a segment header, and entries that were already accepted.
 RESERVE_BYTES: Final = 8 * 2**10
-RECORD_BYTES: Final = 64  # of an entry's record, beside its data
+RECORD_BYTES: Final = 64  # record overhead per entry
 
 
 class Intake:
-    """`step` hands the core an event and carries out what it wants. `hand_over` says whether leadership may still pass
-    to a member whose disk has room."""
+    """`step` passes an event to the core and executes its effects. `hand_over` returns whether leadership may still
+    pass to a member with free disk space."""
 
     def __init__(
         self,
@@ -49,13 +49,14 @@ class Intake:
         self._wake = wake
         self._hand_over = hand_over
         self._loop = asyncio.get_running_loop()
-        self._taken: list[Proposal] = []  # of the Propose that is being stepped
-        self._resting = False  # nothing is forwarded for a moment
-        self._looking = False  # soon, whether the disk stands still
+        self._taken: list[Proposal] = []  # the proposals of the Propose event being stepped
+        self._resting = False  # forwarding is paused
+        self._looking = False  # a check for a stalled disk is scheduled
 
     def pass_on(self, state: State) -> None:
-        """Once in a turn. What is proposed while a group is being written makes up the next one, which leaves for the
-        others at once: they may commit it before this member's disk is done with the first. What comes behind waits."""
+        """Called once per turn. Proposals that arrive while a group is being written form the next group, which is sent
+        to the peers at once: they may commit it before the local disk finishes the first. Later proposals stay queued.
+        """
         if state.role is Role.LEADER:
             if state.hand_over is not None:
                 return
@@ -71,13 +72,13 @@ class Intake:
             self._proposals.refuse_fenced()
 
     def rest(self, seconds: float) -> None:
-        """Forwards nothing for so long."""
+        """Pauses forwarding for `seconds`."""
         if not self._resting:
             self._resting = True
             self._loop.call_later(seconds, self._rested)
 
     def entries(self, effect: Persist) -> list[LogEntry]:
-        """Those that the core made of what it was offered."""
+        """Turns the offered proposals into the entries that `effect` describes."""
         assert effect.proposals == len(self._taken), (effect, len(self._taken))
         taken, self._taken = self._taken, []
         return self._proposals.appended(taken, first_index=effect.first_index, term=effect.term)
@@ -91,7 +92,7 @@ class Intake:
         self._wake()
 
     def _append(self, term: int) -> None:
-        """Makes what waits the next entries of the log, if the disk has room for them."""
+        """Appends the queued proposals to the log, if the disk has space for them."""
         taken = self._proposals.take(entries_max=ENTRIES_MAX, bytes_max=BYTES_MAX, term=term)
         if not taken:
             return
@@ -104,12 +105,12 @@ class Intake:
             return
         self._taken = taken
         self._step(Propose(len(taken), forwarded=any(proposal.batch is not None for proposal in taken)))
-        if self._taken:  # the core takes none now
+        if self._taken:  # the core did not accept them
             self._proposals.again(self._taken)
             self._taken = []
 
     def _full(self, taken: list[Proposal]) -> DiskFull | None:
-        """Asked before they are in the log: a refusal is certain then."""
+        """Checks the free space before the append, while a refusal is still definite."""
         if self._writer.full is not None:
             return self._writer.full
         needed = RESERVE_BYTES + self._writer.unwritten_bytes

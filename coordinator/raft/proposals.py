@@ -20,25 +20,25 @@ from cloudless.coordinator.raft.link import ForwardResult
 from cloudless.coordinator.wal.record import PAYLOAD_BYTES_MAX, LogEntry
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, ResourceExhausted, Unavailable
 
-# Bounds of what is on its way; behind them a caller is told to come back.
+# Limits on unsettled proposals. Above them, callers are told to retry.
 QUEUE_ENTRIES_MAX: Final = 16_384
 QUEUE_BYTES_MAX: Final = 128 * 2**20
 ENTRY_BYTES_MAX: Final = 16 * 2**20
 assert ENTRY_BYTES_MAX <= PAYLOAD_BYTES_MAX
 
 OUTCOMES_KEPT: Final = 16_384  # for answers that come after this member has applied the entry
-PATIENCE_S: Final = 10.0  # for a leader, and for what became of an entry of a former leader
+PATIENCE_S: Final = 10.0  # how long to wait for a leader, or for the outcome of a former leader's entry
 
 
 class Batch(Protocol):
-    """Whoever forwarded proposals to this member."""
+    """A batch of proposals that another member forwarded."""
 
     def settle(self, place: int, result: ForwardResult) -> None: ...
 
 
 class Proposal:
-    """Exactly one of `future` and `batch` is there. `fence`: only to be appended in this term. `index`, `term`: where
-    it was appended. `until_s`: when to give up, unless this member leads."""
+    """Exactly one of `future` and `batch` is set. `fence`: the only term in which it may be appended. `index`, `term`:
+    its position once appended. `until_s`: its deadline, which does not apply while this member is leader."""
 
     __slots__ = ("batch", "data", "fence", "future", "index", "place", "since_s", "term", "until_s")
 
@@ -114,16 +114,17 @@ class Proposals:
     def __init__(self, *, seconds: Callable[[], float]) -> None:
         self._seconds = seconds
         self._waiting: deque[Proposal] = deque()
-        self._appended: deque[Proposal] = deque()  # by this member in the term that it leads, by index
-        self._orphans: dict[tuple[int, int], Proposal] = {}  # by (index, term), of terms in which it led before
+        self._appended: deque[Proposal] = deque()  # appended in this leader's current term, in index order
+        # by (index, term), from this member's earlier terms as leader
+        self._orphans: dict[tuple[int, int], Proposal] = {}
         self._oldest_orphan_term = 0
-        self._awaited: dict[int, Proposal] = {}  # committed at this index as the leader said, not applied here yet
+        self._awaited: dict[int, Proposal] = {}  # by index: committed according to the leader, but not applied here yet
         self._outcomes: list[tuple[int, int, Any]] = [(0, 0, None)] * OUTCOMES_KEPT
         self._held_entries = 0
         self._held_bytes = 0
-        self.term = 0  # in which the appended ones were
+        self.term = 0  # the term of `_appended`
 
-    # Taking in
+    # Queueing
 
     @property
     def held(self) -> int:
@@ -156,14 +157,14 @@ class Proposals:
         self._held_bytes += len(proposal.data)
 
     def again(self, proposals: list[Proposal]) -> None:
-        """These were not accepted after all: they wait in front."""
+        """Returns proposals that were not accepted to the front of the queue."""
         self._waiting.extendleft(reversed(proposals))
 
-    # On their way
+    # In flight
 
     def take(self, *, entries_max: int, bytes_max: int, term: int | None) -> list[Proposal]:
-        """The next ones, at least one where there is one. `term`: in which this member appends them; None: they go to
-        another member, which those with a fence cannot."""
+        """Dequeues the next proposals, at least one if any is queued. `term`: the term in which this member appends
+        them; None if they are forwarded, in which case fenced proposals are refused."""
         taken: list[Proposal] = []
         size = 0
         waiting = self._waiting
@@ -182,7 +183,7 @@ class Proposals:
         return taken
 
     def appended(self, proposals: list[Proposal], *, first_index: int, term: int) -> list[LogEntry]:
-        """They are entries of the log now, from this index on."""
+        """Records that `proposals` were appended from `first_index` on, and returns their entries."""
         entries = []
         for index, proposal in enumerate(proposals, first_index):
             proposal.index = index
@@ -193,7 +194,7 @@ class Proposals:
         return entries
 
     def deposed(self, *, leads: bool) -> None:
-        """This member no longer leads in the term that it appended in; `leads`: but in another one."""
+        """Called when the term of the appended proposals is over. `leads`: this member is leader of a later term."""
         until_s = self._seconds() + PATIENCE_S
         for proposal in self._appended:
             proposal.until_s = until_s
@@ -205,7 +206,7 @@ class Proposals:
                 self._bounce(proposal, "NotLeader")
 
     def refuse_fenced(self) -> None:
-        """No member leads, so that nothing fenced will be appended."""
+        """Refuses the fenced proposals, which cannot be appended because there is no leader."""
         for proposal in self._drop_waiting(lambda proposal: proposal.fence is not None):
             assert proposal.fence is not None
             self.refuse(proposal, leadership_lost(proposal.fence))
@@ -213,7 +214,7 @@ class Proposals:
     # Settling
 
     def applied(self, entry: LogEntry, outcome: Any) -> None:
-        """For every entry, in order."""
+        """Called for every applied entry, in order."""
         index = entry.index
         self._outcomes[index % OUTCOMES_KEPT] = (index, entry.term, outcome)
         appended = self._appended
@@ -234,7 +235,7 @@ class Proposals:
                 self._commit(proposal, index, entry.term, outcome)
 
     def installed(self, index: int, term: int) -> None:
-        """A snapshot took the place of the entries up to this one."""
+        """Called when a snapshot has replaced the entries up to `index`."""
         for key in [key for key in self._orphans if key[0] <= index]:
             self.refuse(self._orphans.pop(key), outcome_unknown("this coordinator fell behind and was sent a snapshot"))
         for at in [at for at in self._awaited if at <= index]:
@@ -242,7 +243,7 @@ class Proposals:
         self._lose_before(term)
 
     def committed_at(self, proposal: Proposal, *, index: int, term: int, applied_index: int) -> None:
-        """The leader says that this one is committed there."""
+        """Called when the leader reports that `proposal` was committed at `index`."""
         if index > applied_index:
             self._awaited[index] = proposal
             proposal.until_s = self._seconds() + PATIENCE_S
@@ -264,13 +265,13 @@ class Proposals:
             proposal.batch.settle(proposal.place, result)
 
     def refuse_waiting(self, error: CloudlessError) -> None:
-        """Certainly not accepted."""
+        """Refuses the queued proposals, which were definitely not accepted."""
         for proposal in self._drop_waiting(lambda _: True):
             self.refuse(proposal, error)
 
     def refuse_appended(self, error: CloudlessError, *, behind: int) -> None:
-        """Callers of this member need not wait for entries behind this one, which may still be committed. What another
-        member's callers wait for is answered when it is known."""
+        """Fails the local callers of entries after index `behind`, although those may still be committed. Forwarded
+        proposals are answered once their outcome is known."""
         for proposal in self._appended:
             if proposal.index > behind and proposal.future is not None and not proposal.future.done():
                 proposal.future.set_exception(copy_of(error))
@@ -285,7 +286,7 @@ class Proposals:
         self._awaited.clear()
 
     def sweep(self, *, leading: bool) -> None:
-        """Gives up what waited too long; to be called now and then."""
+        """Expires overdue proposals. Called periodically."""
         now_s = self._seconds()
         if not leading:
             for proposal in self._drop_waiting(lambda p: p.until_s <= now_s or p.abandoned):
@@ -295,7 +296,7 @@ class Proposals:
         for index in [index for index, proposal in self._awaited.items() if proposal.until_s <= now_s]:
             self.refuse(self._awaited.pop(index), outcome_unknown("this coordinator is behind"))
 
-    # Inside
+    # Internals
 
     def _commit(self, proposal: Proposal, index: int, term: int, outcome: Any) -> None:
         self._held_entries -= 1
@@ -332,7 +333,7 @@ class Proposals:
         self._oldest_orphan_term = min((term for _, term in self._orphans), default=0)
 
     def _bounce(self, proposal: Proposal, reason: str) -> None:
-        """Back to the member that it came from, which knows then that it was not accepted here."""
+        """Returns a forwarded proposal to its sender as not accepted."""
         self.refuse(proposal, Unavailable("this coordinator is not the leader", reason=reason))
 
     def _drop_waiting(self, which: Callable[[Proposal], bool]) -> list[Proposal]:

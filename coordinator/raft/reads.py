@@ -9,13 +9,13 @@ from typing import Final
 from cloudless.coordinator.raft.proposals import copy_of, no_leader
 from cloudless.errors import CloudlessError
 
-PATIENCE_S: Final = 5.0  # for a leader: longer than any election on good links takes
+PATIENCE_S: Final = 5.0  # how long to wait for a leader; longer than any election on good links
 RETRY_S: Final = 0.02  # after "no leader could confirm it"
-ASK_AGAIN_S: Final = 1.0  # where no answer came at all
+ASK_AGAIN_S: Final = 1.0  # pause before an unanswered request is repeated
 
 
 class _Group:
-    """Reads that share one question."""
+    """Reads that share one ReadIndex request."""
 
     __slots__ = ("asked_s", "futures", "since_s")
 
@@ -32,7 +32,7 @@ class Reads:
         self._seconds = seconds
         self._wake = wake
         self._loop = asyncio.get_running_loop()
-        self._next_id = 0  # between this and the core; what travels is the core's own
+        self._next_id = 0  # identifies requests to the local core, which uses its own ids on the wire
         self._new: _Group | None = None
         self._asked: dict[int, _Group] = {}
         self._again: list[_Group] = []  # to be asked in the next turn
@@ -51,7 +51,7 @@ class Reads:
         return future
 
     def ask(self) -> list[int]:
-        """Ids of the questions that the core has to be asked now."""
+        """The ids of the read requests to pass to the core now."""
         groups, self._again = self._again, []
         if self._new is not None:
             groups.append(self._new)
@@ -72,7 +72,7 @@ class Reads:
         if group is None:
             return
         if not index:
-            if group in self._asked.values():  # it was asked again, which has no answer yet
+            if group in self._asked.values():  # a retry is still pending
                 return
             if not self._resting:
                 self._loop.call_later(RETRY_S, self._rested)
@@ -90,13 +90,14 @@ class Reads:
             self._confirmed = [waiting for waiting in self._confirmed if waiting[0] > applied_index]
 
     def leader_is(self, leader: str) -> None:
-        """Who leads is another one, or not known."""
+        """Called when the leader changes; `leader` is "" if unknown."""
         if leader and self._resting:
             self._rested()
 
     def sweep(self) -> None:
         now_s = self._seconds()
-        for group in self._asked.values():  # the answer may be only late: whichever comes first will do
+        # keep the first request too: it may just be late, and either response will do
+        for group in self._asked.values():
             if group.asked_s + ASK_AGAIN_S <= now_s:
                 group.asked_s = now_s
                 self._again.append(group)

@@ -28,12 +28,12 @@ from cloudless.errors import Corrupt, FailedPrecondition
 
 log = structlog.get_logger(__name__)
 
-DEFER_MS: Final = 10.0  # see `core.sending`; longer saved no more
+DEFER_MS: Final = 10.0  # see `core.sending`; longer delays gave no further gain
 
 
 def recover(parts: EngineParts, storage: Storage, internal: Sequence[LogEntry], options: RaftOptions) -> State:
-    """`internal`: the engine's own entries in the log. A cluster begins here, durably, where there is none yet and the
-    options say so. Raises Corrupt, DiskFull, FailedPrecondition (MemberRemoved, NotEmpty)."""
+    """`internal`: the engine's own entries in the log. Durably bootstraps a cluster if there is none yet and the
+    options ask for it. Raises Corrupt, DiskFull, FailedPrecondition (MemberRemoved, NotEmpty)."""
     start = storage.start
     configurations = _configurations(storage, internal)
     if not configurations:
@@ -55,7 +55,7 @@ def recover(parts: EngineParts, storage: Storage, internal: Sequence[LogEntry], 
     if start is not None and parts.member in state.configuration_at(start.index).removed:
         raise removed(parts.member)
     if state.voters == (parts.member,):
-        # Nobody else's vote is needed: whatever its log holds, this member will commit.
+        # A sole voter is its own quorum, so its whole log is committed.
         state = replace(state, commit_index=state.log.last_index, verified_index=state.log.last_index)
     return state
 
@@ -69,7 +69,7 @@ def removed(member: str) -> FailedPrecondition:
 
 
 def _configurations(storage: Storage, internal: Sequence[LogEntry]) -> list[Configuration]:
-    """That of the snapshot, and those behind it in the log."""
+    """The snapshot's configuration, followed by the later ones in the log."""
     start = storage.start
     known: list[Configuration] = []
     try:
@@ -89,8 +89,9 @@ def _configurations(storage: Storage, internal: Sequence[LogEntry]) -> list[Conf
 def _first(parts: EngineParts, storage: Storage, options: RaftOptions) -> list[Configuration]:
     wal = storage.wal
     if not options.bootstrap:
-        # A log from a leader may not have reached the first configuration yet. Then the term is that leader's, later
-        # than all of it; in a log of its own, this member has voted for itself in the last term.
+        # A log replicated from a leader may not have reached the first configuration yet. The current term is then that
+        # leader's, and later than every entry's. If this member wrote the log itself, it voted for itself in the last
+        # term.
         received = wal.hard_state.term > wal.last_term and wal.hard_state.vote != parts.member
         if wal.last_index and not received:
             raise FailedPrecondition(

@@ -26,8 +26,8 @@ from cloudless.errors import Compacted
 
 MESSAGE_ENTRIES_MAX: Final = 1024
 MESSAGE_BYTES_MAX: Final = 2**20
-LATER_S: Final = 0.010  # a remote caller that was answered proposes again in less, on a busy machine, too
-BACKLOG_BYTES_MAX: Final = 8 * 2**20  # of a member: nothing is built for it while so much waits already
+LATER_S: Final = 0.010  # longer than a remote caller takes to send its next proposal, even on a busy machine
+BACKLOG_BYTES_MAX: Final = 8 * 2**20  # per member: no entries are sent while its backlog is larger
 
 
 class Replication:
@@ -55,15 +55,15 @@ class Replication:
         self._feed = feed
         self._leads_in = leads_in
         self._now_ms = now_ms
-        self._rounds: dict[str, tuple[int, int]] = {}  # term and round that each member was told last
+        self._rounds: dict[str, tuple[int, int]] = {}  # the last (term, round) sent to each member
         self._later: dict[str, AppendEntries] = {}
         self._later_due_s = 0.0
         self._later_armed = False
         self._loop = asyncio.get_running_loop()
-        self._reading: dict[str, deque[Send]] = {}  # members for which the log is read; what comes after it, in order
+        self._reading: dict[str, deque[Send]] = {}  # members with a log read in progress, and the sends queued after it
 
     def send(self, effect: Send) -> bool:
-        """False: it waits for a moment."""
+        """Returns False if the message was deferred."""
         message, to = effect.message, effect.to
         if type(message) is not AppendEntries:
             if self.tell(to, message) and type(message) is RequestVote:
@@ -93,7 +93,8 @@ class Replication:
         return True
 
     def tell(self, to: str, message: AnyMessage) -> bool:
-        """Anything else, behind what this member knows to be committed: the other side may wait for both."""
+        """Sends any other message, after the deferred commit index if there is one: the peer may be waiting for
+        both."""
         later = self._later.pop(to, None)
         if later is not None:
             self._transport.send(to, later)
@@ -103,7 +104,8 @@ class Replication:
         self._later_armed = False
         if not self._later:
             return
-        if self._loop.time() < self._later_due_s:  # others waited when this was armed, and left
+        # the timer was set for earlier messages, which are no longer deferred
+        if self._loop.time() < self._later_due_s:
             self._later_armed = True
             self._loop.call_at(self._later_due_s, self._send_later)
             return
@@ -113,7 +115,7 @@ class Replication:
                 self._transport.send(to, message)
 
     def _fill(self, effect: Send) -> None:
-        """In several messages where one would be too large."""
+        """Adds the entries and sends them, split into several messages if necessary."""
         message = effect.message
         assert isinstance(message, AppendEntries)
         to, last = effect.to, effect.fill_to
@@ -142,7 +144,8 @@ class Replication:
         return False
 
     async def _from_log(self, effect: Send, previous: int, previous_term: int) -> None:
-        """While this member leads in one term its log only grows; so what was read is right as long as it does."""
+        """Sends entries from disk. A leader's log only grows within a term, so the entries read are valid while this
+        member leads that term."""
         message = effect.message
         assert isinstance(message, AppendEntries)
         to, last = effect.to, effect.fill_to
@@ -173,7 +176,7 @@ class Replication:
 
 
 def _by_size(entries: list[LogEntry]) -> list[tuple[LogEntry, ...]]:
-    """In groups that fit into a message each."""
+    """Splits `entries` into groups that each fit in a message."""
     groups: list[list[LogEntry]] = [[]]
     size = 0
     for entry in entries:

@@ -19,7 +19,7 @@ def role_name(state: State) -> str:
 
 
 class Leadership:
-    """Alternates strictly between leading and not."""
+    """Notifies listeners of changes only, so the values they see alternate."""
 
     def __init__(self) -> None:
         self.leading = False

@@ -31,7 +31,7 @@ from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition
 
 log = structlog.get_logger(__name__)
 
-HELD_S: Final = 60.0  # a snapshot that is being sent is kept so long after its last piece
+HELD_S: Final = 60.0  # how long a snapshot is retained after its last chunk was sent
 COPY_RETRY_S: Final = 5.0  # after the tables could not be copied
 
 
@@ -45,7 +45,7 @@ class Newest:
 
 
 class Serving:
-    """Of the leader. `term` is the current one while this member leads, else 0."""
+    """The leader's side. `term` returns the current term while this member is leader, else 0."""
 
     def __init__(
         self,
@@ -69,8 +69,8 @@ class Serving:
         self._term = term
         self._known: dict[int, Newest] = {}
         self._held: dict[str, tuple[int, float]] = {}  # receiver -> (index, until)
-        self._pieces: dict[str, Pieces] = {}  # by receiver, of those that are held
-        self._copies: dict[int, TableCopy | None] = {}  # by snapshot, of those that are held
+        self._pieces: dict[str, Pieces] = {}  # by receiver, for held snapshots
+        self._copies: dict[int, TableCopy | None] = {}  # by index, for held snapshots
         self._copying = ""  # the receiver for which the tables are being copied; one copy is made at a time
         self._copy_after_s = seconds()
         self._stopped = False
@@ -80,7 +80,7 @@ class Serving:
         return self._known[max(self._known)] if self._known else None
 
     def stored(self, snapshot: Newest) -> None:
-        """A durable one, saved or received."""
+        """Registers a durable snapshot, saved locally or received."""
         self._known[snapshot.index] = snapshot
         held = [index for index, _ in self._held.values()]
         for index in sorted(self._known)[:-2]:
@@ -143,7 +143,7 @@ class Serving:
             log.info("snapshot.sending", to=effect.to, index=found.index, bytes=total)
 
     def sweep(self) -> None:
-        """Lets go of what nobody asked for lately; to be called now and then."""
+        """Releases the snapshots that were not requested recently. Called periodically."""
         now_s = self._seconds()
         for receiver in [r for r, (_, until_s) in self._held.items() if until_s <= now_s or not self._term()]:
             if receiver != self._copying:
@@ -172,15 +172,15 @@ class Serving:
 
 
 class Receiver(Protocol):
-    """What installs a snapshot: the engine."""
+    """Installs snapshots. The engine implements it."""
 
     async def install(self, snapshot: StoredSnapshot, chunk: SnapshotChunk, leader: str) -> None:
-        """It is durable: makes it the state. Raises Corrupt, ValueError."""
+        """Installs a durable snapshot as the state. Raises Corrupt, ValueError."""
         ...
 
 
 class Receiving:
-    """Of a follower: one snapshot at a time, its pieces in order."""
+    """The follower's side: receives one snapshot at a time, in chunk order."""
 
     def __init__(
         self,
@@ -215,7 +215,7 @@ class Receiving:
             self._spawn(self._work())
 
     async def close(self) -> None:
-        """Finishes the piece under way; what arrived of a snapshot is thrown away."""
+        """Finishes the current chunk, then discards the partial snapshot."""
         self._stopped = True
         await self._idle.wait()
         await self._discard()
@@ -227,7 +227,7 @@ class Receiving:
                 try:
                     offset = await self._store(effect)
                 except FailedPrecondition:
-                    raise  # this member must not go on: see `StateHost.install`
+                    raise  # fatal for this member: see `StateHost.install`
                 except (CloudlessError, OSError, ValueError) as error:
                     log.warning("snapshot.not_stored", leader=effect.leader, index=effect.chunk.index, cause=str(error))
                     await self._discard()
@@ -239,9 +239,9 @@ class Receiving:
             self._idle.set()
 
     async def _store(self, effect: StoreSnapshot) -> int | None:
-        """Bytes that are here now; None when it was the last piece and the snapshot is installed."""
+        """Returns the bytes received so far, or None once the last chunk is stored and the snapshot installed."""
         chunk = effect.chunk
-        of = (effect.leader, chunk.term, chunk.index, chunk.total)  # it may save the same one anew
+        of = (effect.leader, chunk.term, chunk.index, chunk.total)  # the leader may save the same index again
         if self._incoming is None or of != self._of:
             if chunk.offset:
                 return 0
@@ -253,7 +253,7 @@ class Receiving:
         assert incoming is not None
         offset = incoming.offset + (table_part.offset if table_part else 0)
         if chunk.offset != offset:
-            return offset  # a repeated one
+            return offset  # a duplicate chunk
         if not chunk.data:
             raise Corrupt(f"received an empty chunk of snapshot {chunk.index}")
 

@@ -9,8 +9,8 @@ from cloudless.aio.clock import Clock
 
 
 class Timer:
-    """`on_due` is called when the clock's monotonic time has come, perhaps a little early: the caller looks. A due time
-    that moves away costs nothing: the timer that was set stays and is set anew when it ends."""
+    """Calls `on_due` at the due time on the monotonic clock, possibly a little early, so the caller must check.
+    Postponing the due time is free: the running timer is kept, and set again after it fires."""
 
     def __init__(self, clock: Clock, *, on_due: Callable[[], None]) -> None:
         self._clock = clock

@@ -27,22 +27,21 @@ log = structlog.get_logger(__name__)
 GROUP_ENTRIES_MAX: Final = 4096
 GROUP_BYTES_MAX: Final = 8 * 2**20
 
-# Bounds of what is written on the event loop (see `sync_policy`). Messages of other members wait meanwhile, so they
-# are about what building it costs.
+# Limits on writes that run on the event loop (see `sync_policy`). Messages from other members wait meanwhile, so a
+# write may take only about as long as building it.
 INLINE_SYNC_S: Final = 0.001
-INLINE_APPEND_S: Final = 0.005  # of a sync: on a slower disk even a write to its cache may have to wait
+INLINE_APPEND_S: Final = 0.005  # sync latency limit: on a slower disk, even a write to its cache may block
 INLINE_ENTRIES_MAX: Final = 128
 INLINE_BYTES_MAX: Final = 64 * 2**10
 
-STALL_S: Final = 0.03  # a write that takes longer is worth no wait for a larger group
+STALL_S: Final = 0.03  # once a write takes longer, proposals stop waiting to form a larger group
 RETRY_S: Final = 0.05
 RETRY_S_MAX: Final = 1.0
 
 
 @dataclass(slots=True)
 class _Write:
-    """A cut of the log, then a hard state and entries; or `work` of another kind, alone. `number`: of the newest
-    Persist in it."""
+    """A truncation, then a hard state and entries; or else only `work`. `number`: the newest Persist that it covers."""
 
     number: int = 0
     truncate_from: int = 0
@@ -53,10 +52,12 @@ class _Write:
 
 
 class Writer:
-    """`on_durable(number, last_index, last_term)`: everything up to this Persist is on the disk; the log ends there.
-    `on_full` is called when a group does not fit, again with each attempt, `on_room` when it did at last. `on_error`:
-    the disk failed, or a bug; nothing is written any more. All are called on the event loop. `syncer` is the writer's
-    from now on; without one, syncs beside the loop go through `run_blocking`."""
+    """`on_durable(number, last_index, last_term)`: all writes up to this Persist are durable, and the log ends at that
+    entry. `on_full`: a group does not fit, called on every attempt. `on_room`: it finally did. `on_error`: a disk
+    failure or a bug, after which nothing is written. All are called on the event loop.
+
+    The writer takes ownership of `syncer`. Without one, syncs off the loop use `run_blocking`.
+    """
 
     def __init__(
         self,
@@ -82,8 +83,8 @@ class Writer:
         self._queue: deque[_Write] = deque()
         self._group: list[_Write] = []  # under way; done ones are taken off its front
         self._busy = False
-        self._began_s = 0.0  # with the group under way
-        self._number = 0  # newest Persist of what is done
+        self._began_s = 0.0  # when the group in flight started
+        self._number = 0  # the newest Persist written
         self._reported = 0
         self._full: DiskFull | None = None
         self._retry_s = RETRY_S
@@ -94,20 +95,21 @@ class Writer:
 
     @property
     def busy(self) -> bool:
-        """A group is being written: what comes now is for the next one."""
+        """Whether a group is being written. New writes then join the next one."""
         return self._busy
 
     @property
     def behind(self) -> bool:
-        """A group is being written, and another one waits already. A disk that stands still (a memory card, for most of
-        a second) holds up nobody: the others may commit meanwhile, as long as what waits here is not too much."""
+        """Whether proposals should wait, because one group is being written and another is queued. False during a disk
+        stall (up to a second on a memory card), so that the peers can keep committing, unless the queue is too large.
+        """
         if not self._busy or not self._queue:
             return False
         return self._loop.time() - self._began_s < STALL_S or self.unwritten_bytes > GROUP_BYTES_MAX
 
     @property
     def unwritten_bytes(self) -> int:
-        """Of the records of what was put and may not be in the file yet."""
+        """The size of the queued records that may not be in the file yet."""
         size = 0
         for write in (*self._group, *self._queue):
             size += write.size_bytes + len(write.entries) * HEADER_BYTES
@@ -119,7 +121,7 @@ class Writer:
 
     @property
     def written_index(self) -> int:
-        """Up to here the log can be read, as it will be when all that was put is written."""
+        """The index up to which the log is readable and no queued write will change it."""
         index = self._wal.last_index
         for write in (*self._group, *self._queue):
             if write.truncate_from:
@@ -130,18 +132,18 @@ class Writer:
 
     @property
     def full(self) -> DiskFull | None:
-        """The disk had no room for the newest group."""
+        """The error, if the newest group did not fit on the disk."""
         return self._full
 
     def put(
         self, number: int, *, truncate_from: int, hard_state: HardState | None, entries: Sequence[LogEntry]
     ) -> None:
-        """Behind all that was put before. Nothing is written before `flush`."""
+        """Queues a write after all earlier ones. Nothing is written until `flush`."""
         size = sum([len(entry.data) for entry in entries])
-        if self._queue:  # one write for several
+        if self._queue:  # merge with the previous write if possible
             last = self._queue[-1]
             if last.work is None and not truncate_from and len(last.entries) + len(entries) <= GROUP_ENTRIES_MAX:
-                # The newer term stands before the entries then: harmless, nothing rests on either yet.
+                # The newer term then precedes the earlier entries. That is harmless: nothing depends on either yet.
                 last.number = number
                 last.hard_state = hard_state or last.hard_state
                 last.entries = [*last.entries, *entries] if last.entries else entries
@@ -150,12 +152,12 @@ class Writer:
         self._queue.append(_Write(number, truncate_from, hard_state, entries, None, size))
 
     def put_work(self, work: Callable[[], None]) -> None:
-        """Something else that changes the log, in its turn; repeated while it raises DiskFull."""
+        """Queues another operation on the log, in order with the writes. It is retried while it raises DiskFull."""
         self._queue.append(_Write(work=work))
 
     def flush(self, *, aside: bool = False) -> None:
-        """Begins with what was put, unless a group is under way: its end goes on by itself. `on_durable` may be called
-        before this returns, unless it is to be synced `aside`, in a thread, however quick the disk is."""
+        """Starts writing the queue, unless a group is in flight, whose completion flushes again. `on_durable` may be
+        called before this returns. `aside` prevents that by syncing in a thread, however fast the disk is."""
         while self._queue and not self._busy and self._retry is None and not self._stopped:
             small = self._take_group()
             self._busy = True
@@ -175,22 +177,23 @@ class Writer:
                 self._done()
 
     def stop(self) -> None:
-        """Begins nothing any more."""
+        """Starts no further writes."""
         self._stopped = True
         if self._retry is not None:
             self._retry.cancel()
 
     async def close(self) -> None:
-        """Behind `stop`: waits for the syncer, and ends it. What was spawned is its owner's to wait for."""
+        """After `stop`, waits for the syncer and closes it. The owner must wait for the spawned tasks."""
         syncer, self._syncer = self._syncer, None
         if syncer is not None:
             with closing(syncer):
                 await syncer.join()
 
-    # Inside
+    # Internals
 
     def _take_group(self) -> bool:
-        """Makes the first that wait the group under way. Returns whether it is small enough for the event loop."""
+        """Moves the next group from the queue to `_group`. Returns whether it is small enough to write on the event
+        loop."""
         group = self._group = [self._queue.popleft()]
         count, size = len(group[0].entries), group[0].size_bytes
         if group[0].work is not None:
@@ -204,7 +207,7 @@ class Writer:
         return count <= INLINE_ENTRIES_MAX and size <= INLINE_BYTES_MAX
 
     def _sync_aside(self) -> None:
-        """The sync alone: two threads that both need the interpreter keep each other waiting."""
+        """Runs only the sync in a thread: appending there too would contend with the event loop for the GIL."""
         if self._syncer is None:
             self._spawn(self._outside(self._wal.sync))
         else:
@@ -214,7 +217,7 @@ class Writer:
         try:
             self._wal.synced(error, took_s)
             self._done()
-            self.flush(aside=True)  # what came meanwhile
+            self.flush(aside=True)  # writes queued meanwhile
         except Exception as failure:
             self.stop()
             self._on_error(failure)
@@ -226,10 +229,10 @@ class Writer:
             self._failed(error)
         else:
             self._done()
-        self.flush(aside=True)  # what came meanwhile
+        self.flush(aside=True)  # writes queued meanwhile
 
     def _write(self) -> None:
-        """In a thread."""
+        """Runs in a thread."""
         self._append()
         self._wal.sync()
 
@@ -254,7 +257,7 @@ class Writer:
         self._busy = False
         self._retry_s = RETRY_S
         full, self._full = self._full, None
-        self._report()  # first: others wait for it
+        self._report()  # first, because peers wait for it
         took_s = self._wal.last_sync_s
         self._pace.took(took_s)
         self._append_pace.took(took_s)

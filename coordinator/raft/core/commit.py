@@ -11,9 +11,9 @@ from cloudless.coordinator.raft.core.sending import broadcast, defer_spare, tell
 
 
 def advance_leader(step: Step) -> None:
-    """Commits what a majority of the voters has on its disk, if it is of the leader's own term: an entry of an earlier
-    one is committed with it, never by counting (§3.6.2, figure 3.7). The leader counts itself where it is a voter
-    (§4.2.2), and only with what is on its own disk (§10.2.1)."""
+    """Commits the newest entry that is durable on a majority of the voters, if it is from the current term. Entries of
+    earlier terms commit with it, never by counting replicas (§3.6.2, figure 3.7). The leader counts itself only if it
+    is a voter (§4.2.2), and only up to its own durable index (§10.2.1)."""
     voters = step.voters
     if not voters:
         return
@@ -46,9 +46,8 @@ def advance_leader(step: Step) -> None:
 
 
 def advance_follower(step: Step) -> None:
-    """A follower commits what the leader says is committed, as far as its own log is known to agree with the leader's
-    and is on its own disk. The last is stricter than §3.5 asks for: then what was applied never runs ahead of the own
-    log after a crash."""
+    """Advances to the leader's commit index, as far as the local log is known to match the leader's and is durable.
+    Durability is stricter than §3.5 requires: it keeps the applied state from being ahead of the log after a crash."""
     index = min(step.leader_commit, step.verified_index, step.durable_index)
     if index > step.commit_index:
         step.commit_index = index

@@ -10,8 +10,8 @@ from cloudless.coordinator.raft.core.model import Role
 
 
 def persisted(step: Step, event: Persisted) -> None:
-    """What was on the disk before the log was cut last says nothing about the log of now, even where index and term are
-    the same again: the cut may be on the disk and what came after it not."""
+    """Advances the durable index. A write from before the last truncation does not count, even if its index and term
+    match again: the truncation may be durable while the entries appended after it are not."""
     number = event.number
     if not step.durable < number <= step.written:
         return

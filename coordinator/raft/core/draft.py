@@ -25,7 +25,7 @@ from cloudless.coordinator.wal.record import HardState, LogEntry
 
 @dataclass
 class Draft:
-    """The fields of `State`; what they mean is said there."""
+    """A mutable copy of the fields of `State`, which documents them."""
 
     id: str
     term: int
@@ -67,10 +67,10 @@ class Draft:
 
 
 class Step(Draft):
-    """One step: the draft, the time, and what the shell will have to do.
+    """One step: the draft, the time, and the effects for the shell.
 
-    Every message is a step, so that no field is copied by itself: the draft begins with a copy of the state's
-    dictionary, and leaves it to the next state. What only the step knows is in slots.
+    Every message causes a step, so fields are not copied one by one: the draft copies the state's `__dict__` and hands
+    it to the next state. Attributes that belong only to the step are in slots.
     """
 
     __slots__ = (
@@ -117,14 +117,14 @@ class Step(Draft):
         self._copied = True
 
     def remember(self, term: int, vote: str) -> None:
-        """Term and vote become these, and durable with this step's Persist."""
+        """Sets the term and vote. They become durable with this step's Persist."""
         self.term = term
         self.vote = vote
         self._hard = True
         self.hard_by = self._persist()
 
     def truncate(self, from_index: int) -> None:
-        """Cuts the log, which holds that entry."""
+        """Removes the entry at `from_index`, which must exist, and all later ones."""
         self.log = self.log.truncated(from_index)
         self._truncate = from_index
         self.cut_by = self._persist()
@@ -133,13 +133,13 @@ class Step(Draft):
             self.configure(tuple(c for c in self.configurations if c.index < from_index))
 
     def reset_log(self, log: LogShape) -> None:
-        """The shell put a snapshot, durably, in the log's place."""
+        """Replaces the log after the shell has durably installed a snapshot."""
         self.log = log
         self.durable_index = log.last_index
-        self.cut_by = self.written + 1  # what is under way belongs to the old one
+        self.cut_by = self.written + 1  # writes in flight belong to the old log
 
     def append(self, entries: tuple[LogEntry, ...], log: LogShape) -> None:
-        """Puts these behind the log, which becomes `log`."""
+        """Appends `entries`. `log` is the resulting shape."""
         self.log = log
         self._entries = entries
         self._persist()
@@ -151,21 +151,21 @@ class Step(Draft):
         self._persist()
 
     def configure(self, configurations: tuple[Configuration, ...]) -> None:
-        """The last of these is in force (§4.1)."""
+        """Sets the known configurations. The last one is in effect (§4.1)."""
         self.configurations = configurations
         self.configuration = configurations[-1]
         self.voters = self.configuration.voters
 
     @property
     def hard_durable(self) -> bool:
-        """Term and vote are on the disk."""
+        """Whether the term and vote are on disk."""
         return self.hard_by <= self.durable
 
     def majority(self, count: int) -> bool:
         return count > len(self.voters) // 2
 
     def majority_of(self, test: Callable[[Progress], bool]) -> bool:
-        """Whether a majority of the voters passes; a leader itself does where it is one."""
+        """Whether a majority of the voters passes `test`. The leader always passes, if it is a voter."""
         count = 0
         for voter in self.voters:
             progress = self.progress.get(voter)
@@ -180,7 +180,7 @@ class Step(Draft):
         return self.written
 
     def finish(self) -> tuple[State, tuple[Effect, ...]]:
-        """The state that this step leads to, and its effects. The step is over."""
+        """Returns the next state and the effects. The step must not be used afterwards."""
         before, todo = self.before, self.effects
         if self.configuration is not before.configuration:
             todo.insert(0, ConfigurationChanged())
@@ -194,7 +194,7 @@ class Step(Draft):
             todo.insert(0, Persist(self.written, hard, self._truncate, self._entries, self._first, term, self._count))
         after = State.__new__(State)
         after.__dict__ = self.__dict__
-        self.__dict__ = {}  # whoever went on with this step would change a state
+        self.__dict__ = {}  # further use of this step would otherwise mutate the new state
         return after, tuple(todo)
 
 

@@ -12,11 +12,12 @@ from cloudless.core.quick import quick_frozen
 
 @quick_frozen
 class Persist:
-    """Write this and sync it, in the order of `number`; then feed `Persisted`. Several may share one sync.
+    """Write and sync this, in the order of `number`, then feed `Persisted`. Several may share one sync.
 
-    First the log is cut from `truncate_from` on (0: not), then `hard_state` (None: as it is) and the entries are
-    appended: `entries` as they are, or, of a leader, its next `proposals` proposals as entries `first_index`... of
-    `term`. Never both."""
+    First truncate the log from `truncate_from` (0: no truncation), then write `hard_state` (None: unchanged) and append
+    the entries. Those are either `entries` or, on a leader, the next `proposals` queued proposals, numbered from
+    `first_index` in `term`; never both.
+    """
 
     number: int
     hard_state: HardState | None = None
@@ -29,11 +30,15 @@ class Persist:
 
 @quick_frozen
 class Send:
-    """`after`: hold it back until Persist of this number is on the disk (0: send now): no vote and no acknowledgement
-    leaves before what it promises is durable. `fill_to`: of an AppendEntries, the shell puts in the entries from
-    `previous_index + 1` up to and with this one (0: none). What is too much for one message goes into further ones
-    right behind it (each with its own `previous_index` and `previous_term`); what was left out, or lost, is noticed by
-    the next heartbeat and sent again."""
+    """Send `message` to the member `to`.
+
+    `after`: hold the message until the Persist with this number is durable (0: send now), so that no vote or
+    acknowledgement precedes the write that it promises.
+
+    `fill_to`: for an AppendEntries, the shell adds the entries from `previous_index + 1` to this index inclusive (0:
+    none). Entries that do not fit follow in further messages, each with its own `previous_index` and `previous_term`.
+    The next heartbeat detects omitted or lost entries, which are then resent.
+    """
 
     to: str
     message: Message
@@ -43,7 +48,7 @@ class Send:
 
 @quick_frozen
 class Commit:
-    """Entries up to and with `index` are committed: apply them."""
+    """Entries up to and including `index` are committed: apply them."""
 
     index: int
 
@@ -55,7 +60,7 @@ class RoleChanged:
 
 @dataclass(frozen=True, slots=True)
 class ConfigurationChanged:
-    """The configuration in force is another one (appended, §4.1, or truncated away again): connect accordingly."""
+    """The current configuration changed, by an append (§4.1) or a truncation: update the connections."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,9 +73,9 @@ class ReadAnswered:
 
 @dataclass(frozen=True, slots=True)
 class ChangeAnswered:
-    """A change of members is committed, or leadership was transferred (`reason` ""); else why not, as the reasons of
-    `engine.interface.Membership` say: NotLeader, ChangeUnderWay, UnknownMember, NotCaughtUp, LastVoter,
-    MajoritySilent, TransferFailed."""
+    """The result of a membership change or leadership transfer. `reason` is "" on success, else one of those in
+    `engine.interface.Membership`: NotLeader, ChangeUnderWay, UnknownMember, NotCaughtUp, LastVoter, MajoritySilent,
+    TransferFailed."""
 
     id: int
     reason: str = ""
@@ -78,8 +83,8 @@ class ChangeAnswered:
 
 @dataclass(frozen=True, slots=True)
 class SendSnapshot:
-    """Send the piece of the newest durable snapshot that starts at `offset` (the shell knows file and configuration).
-    `index` 0: a new transfer, take the newest; else the one of this index. With no such snapshot: feed Unreachable."""
+    """Send the snapshot chunk at `offset`; the shell knows the file and its configuration. `index` identifies the
+    snapshot, and 0 starts a new transfer of the newest durable one. If there is no such snapshot, feed Unreachable."""
 
     to: str
     index: int
@@ -89,11 +94,13 @@ class SendSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class StoreSnapshot:
-    """Keep this piece, then feed SnapshotStored; when it was the last, verify, install and feed SnapshotInstalled.
-    `keep_log`, of the last piece: the log contains (`index`, `last_term`), so that what follows it stays (§5.1); else
-    nothing is appended until the shell has answered, and the log has to be empty behind the snapshot then.
+    """Store this chunk, then feed SnapshotStored. After the last chunk, verify and install the snapshot, and feed
+    SnapshotInstalled.
 
-    Pieces come in order and without gaps; one with `offset` 0 begins a new file."""
+    `keep_log`, on the last chunk: the log contains (`index`, `last_term`), so later entries are kept (§5.1). Otherwise
+    nothing is appended until the shell responds, and the log must then be empty after the snapshot. Chunks arrive in
+    order and without gaps; `offset` 0 starts a new file.
+    """
 
     leader: str
     chunk: SnapshotChunk

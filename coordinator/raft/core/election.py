@@ -13,7 +13,7 @@ from cloudless.coordinator.raft.core.sending import broadcast, replicate_to_all,
 from cloudless.coordinator.raft.core.timing import heartbeat_ms, restart_election_timer
 from cloudless.coordinator.wal.record import LogEntry
 
-_LATE_HEARTBEATS: Final = 2  # a Tick that is later than so many intervals comes from a stalled loop
+_LATE_HEARTBEATS: Final = 2  # a Tick that is more than this many intervals late indicates a stalled loop
 
 
 def tick(step: Step) -> None:
@@ -47,7 +47,7 @@ def request_vote(step: Step, sender: str, message: RequestVote) -> None:
         step.send(sender, VoteResponse(step.term, False))
         return
     if loyal:
-        return  # not even the term: a member that was cut off or removed must not end a good leadership
+        return  # ignore the term too: a partitioned or removed member must not depose a healthy leader
     if term > step.term:
         follow(step, term)
     granted = up_to_date and step.vote in ("", sender) and step.role is Role.FOLLOWER
@@ -75,13 +75,13 @@ def timeout_now(step: Step, sender: str, message: TimeoutNow) -> None:
 
 
 def vote_durable(step: Step) -> None:
-    """The own vote counts like any other once it is on the disk: before, a crash would forget it."""
+    """Counts the candidate's own vote once it is durable. Until then, a crash would lose it."""
     if step.role is Role.CANDIDATE and step.hard_durable and _count(step, step.id):
         _lead(step)
 
 
 def campaign(step: Step, *, transfer: bool = False) -> None:
-    """A new term (§3.4). The requests leave when term and own vote are on the disk."""
+    """Starts an election in a new term (§3.4). The requests are sent once the term and vote are durable."""
     step.remember(step.term + 1, step.id)
     step.verified_index = step.commit_index
     step.role = Role.CANDIDATE
@@ -95,8 +95,7 @@ def campaign(step: Step, *, transfer: bool = False) -> None:
 
 
 def _leader_lost(step: Step) -> None:
-    """Asks first whether the others would vote for it, so that a member that was cut off does not come back with a high
-    term (§9.6)."""
+    """Starts a pre-vote, so that a partitioned member does not rejoin with an inflated term (§9.6)."""
     step.leader = ""
     restart_election_timer(step)
     if not _may_stand(step):
@@ -127,7 +126,7 @@ def _may_stand(step: Step) -> bool:
 
 
 def _count(step: Step, voter: str) -> bool:
-    """Counts a vote; True: that is a majority."""
+    """Counts a vote, and returns whether there is a majority."""
     if voter not in step.voters:
         return False
     if voter not in step.votes:
@@ -136,8 +135,8 @@ def _count(step: Step, voter: str) -> bool:
 
 
 def _lead(step: Step) -> None:
-    """Begins its term with an entry of it: only with that can it commit what earlier leaders left, and know what is
-    committed (§3.6.2, §6.4)."""
+    """Becomes leader and appends a no-op. Only an entry of its own term lets it commit the entries of earlier leaders
+    and learn the commit index (§3.6.2, §6.4)."""
     step.role = Role.LEADER
     step.leader = step.id
     step.votes = ()
@@ -158,8 +157,8 @@ def _lead(step: Step) -> None:
 
 
 def _lead_on(step: Step) -> None:
-    """A leader that a majority has not answered for an election timeout stands down (§6.2): there may be another one.
-    The time during which this member itself was stalled does not count, up to once the timeout."""
+    """Sends heartbeats, or steps down if no majority has responded for an election timeout (CheckQuorum, §6.2): there
+    may be another leader. Time for which this member was stalled does not count, up to one extra timeout."""
     late_ms = step.now_ms - step.heartbeat_due_ms
     if late_ms <= _LATE_HEARTBEATS * heartbeat_ms(step.timing):
         late_ms = 0.0
@@ -171,6 +170,6 @@ def _lead_on(step: Step) -> None:
     if step.commit_index >= step.term_start:
         reads.join_round(step)
     if step.reads.round:
-        reads.confirm(step)  # fewer voters may be enough by now
+        reads.confirm(step)  # the quorum may have shrunk
     snapshots.resend(step)
     leadership_transfer.caught_up(step)

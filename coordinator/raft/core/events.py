@@ -25,9 +25,9 @@ class Received:
 
 @quick_frozen
 class Propose:
-    """The shell has `count` entries to append; only while `state.role` is LEADER and no transfer is under way (the core
-    then answers with one Persist that says from which index on; else with nothing). `forwarded`: callers of another
-    member wait for some of them, and are answered when that member has them."""
+    """The shell has `count` entries to append. A leader with no transfer in progress responds with one Persist that
+    gives their first index; otherwise the event is ignored. `forwarded`: some came from another member, whose callers
+    are answered once that member has the entries."""
 
     count: int
     forwarded: bool = False
@@ -35,8 +35,8 @@ class Propose:
 
 @quick_frozen
 class Persisted:
-    """Everything up to and with Persist `number` is on the disk. `last_index`, `last_term`: the end of the log as it
-    was then; a log that was truncated since is recognised by its term."""
+    """All writes up to and including Persist `number` are durable. `last_index` and `last_term` are the end of the log
+    at that time; a different term at that index reveals a later truncation."""
 
     number: int
     last_index: int
@@ -45,7 +45,7 @@ class Persisted:
 
 @dataclass(frozen=True, slots=True)
 class AddLearner:
-    """§4.2.1: replicate to it, without a vote. `id` names the answer (ChangeAnswered)."""
+    """§4.2.1: adds a non-voting member. `id` identifies the ChangeAnswered."""
 
     id: int
     member: Member
@@ -61,8 +61,8 @@ class Promote:
 
 @dataclass(frozen=True, slots=True)
 class Remove:
-    """§4.2.2: also the leader itself, which goes on until the entry is committed and then stands down. `check`: whether
-    it can be is all that is asked, and nothing changes."""
+    """§4.2.2: removes a member. A leader that removes itself leads until the entry is committed, then steps down.
+    `check`: a dry run."""
 
     id: int
     member: str
@@ -95,15 +95,15 @@ class Compacted:
 
 @dataclass(frozen=True, slots=True)
 class Unreachable:
-    """The connection to a member broke: what was under way to it may be lost (so go back to probing)."""
+    """The connection to a member broke. Messages in flight may be lost, so the leader returns to probing."""
 
     member: str
 
 
 @dataclass(frozen=True, slots=True)
 class SnapshotStored:
-    """The receiver's shell has `offset` bytes of the leader's snapshot of `index` on its disk; 0: it could not (disk
-    full, other snapshot): the leader begins anew later."""
+    """The receiver's shell has stored `offset` bytes of the leader's snapshot at `index`. 0 means failure (a full disk,
+    or a different snapshot), and the leader restarts the transfer later."""
 
     leader: str
     term: int
@@ -113,8 +113,8 @@ class SnapshotStored:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotInstalled:
-    """The receiver's shell verified the snapshot, made it durable and made it its state. The log was kept where it
-    contains (`index`, `last_term`) and is otherwise empty behind it (§5.1)."""
+    """The receiver's shell verified, persisted and installed the snapshot. The log was kept if it contains (`index`,
+    `last_term`), and is otherwise empty after the snapshot (§5.1)."""
 
     leader: str
     index: int
@@ -124,8 +124,8 @@ class SnapshotInstalled:
 
 @dataclass(frozen=True, slots=True)
 class Measured:
-    """What the shell measured lately, in milliseconds: the slowest usual round trip to a member and the slowest usual
-    sync of this disk (a high percentile). Election timeouts grow with them and shrink back (§9.3)."""
+    """Recent latencies in milliseconds, as high percentiles: the round trip to the slowest member, and a sync of the
+    local disk. The election timeout adapts to them in both directions (§9.3)."""
 
     round_trip_ms: float
     sync_ms: float

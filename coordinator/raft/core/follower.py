@@ -12,12 +12,13 @@ from cloudless.coordinator.wal.record import LogEntry
 
 
 def append_entries(step: Step, sender: str, message: AppendEntries) -> None:
-    """Appends what is new. What is there already stays: the log is cut only at an entry of another term, and never at a
-    committed one. `verified_index` is how far the log agrees with this leader's, and nothing behind it is acknowledged
-    or committed: an old tail may differ there.
+    """Appends the new entries. The log is truncated only at an entry with a conflicting term, and never at a committed
+    one. `verified_index` is how far the log matches this leader's. Nothing after it is acknowledged or committed,
+    because a stale tail may differ.
 
-    Heartbeats are answered at once with what is on the disk already; entries when they are on the disk, which the
-    shell sees to (`Send.after`)."""
+    A heartbeat is answered at once, with the durable index. Entries are acknowledged once they are durable, which the
+    shell ensures (`Send.after`).
+    """
     previous = message.previous_index
     if message.term < step.term:
         step.send(sender, AppendResponse(step.term, False, 0, message.round, previous))
@@ -29,7 +30,7 @@ def append_entries(step: Step, sender: str, message: AppendEntries) -> None:
         _refuse(step, sender, message)
         return
     if previous < 0 or (previous == log.base_index and log.base_term != message.previous_term):
-        return  # never so: what is compacted is committed
+        return  # cannot happen: compacted entries are committed
     entries = message.entries
     if entries and not replacing_log(step):
         if not _append(step, message):
@@ -49,13 +50,13 @@ def append_entries(step: Step, sender: str, message: AppendEntries) -> None:
     elif step.hard_by <= step.durable:
         step.send(sender, AppendResponse(step.term, True, min(verified, step.durable_index), message.round))
     else:
-        # The term is not on the disk yet: after a crash this member might follow an older leader again, so that it can
-        # answer, but promise nothing.
+        # The term is not durable yet, so after a crash this member might follow an older leader again. It responds, but
+        # acknowledges no entries.
         step.send(sender, AppendResponse(step.term, True, 0, message.round))
 
 
 def _append(step: Step, message: AppendEntries) -> bool:
-    """False: no leader sends such entries; nothing was done."""
+    """Returns False, without changing anything, for entries that no correct leader would send."""
     entries = message.entries
     previous = message.previous_index
     term = message.previous_term
@@ -101,7 +102,7 @@ def _append(step: Step, message: AppendEntries) -> bool:
 
 
 def _present(step: Step, entries: tuple[LogEntry, ...]) -> int:
-    """How many of these the log has already."""
+    """How many of `entries` are already in the log."""
     log = step.log
     count = 0
     for entry in entries:

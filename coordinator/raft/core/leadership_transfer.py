@@ -27,7 +27,7 @@ def transfer(step: Step, event: Transfer) -> None:
 
 
 def caught_up(step: Step) -> None:
-    """Tells the target to stand, if it has everything."""
+    """Sends TimeoutNow to the target if it has the whole log."""
     hand_over = step.hand_over
     if hand_over is None or step.role is not Role.LEADER:
         return

@@ -20,12 +20,12 @@ from cloudless.coordinator.raft.core.model import (
 from cloudless.coordinator.raft.core.sending import resume
 from cloudless.coordinator.wal.record import LogEntry
 
-# How far behind the log's end a learner may be to become a voter (§4.2.1): about what is under way under load.
+# Maximum lag, in entries, at which a learner can be promoted (§4.2.1): about the number in flight under load.
 PROMOTION_LAG_MAX: Final = 4096
 
 
 def add_learner(step: Step, event: AddLearner) -> None:
-    """A member that is there gets the new address, if it is another one; whether it votes stays."""
+    """Adds a learner. For an existing member, only updates the address: a voter stays a voter."""
     if _not_leading(step, event.id):
         return
     configuration = step.configuration
@@ -57,7 +57,7 @@ def promote(step: Step, event: Promote) -> None:
 
 
 def remove(step: Step, event: Remove) -> None:
-    """Its id may never come back: it may have forgotten what it voted and acknowledged."""
+    """Removes a member. Its id can never be reused, because it may have lost its votes and acknowledged entries."""
     if _not_leading(step, event.id):
         return
     configuration = step.configuration
@@ -86,9 +86,9 @@ def _not_leading(step: Step, change: int) -> bool:
 
 
 def _free(step: Step, change: int) -> bool:
-    """The change before is committed, and so is an entry of this term: else two leaders could change the same
-    configuration in different ways, with majorities that do not meet (D. Ongaro, "bug in single-server membership
-    changes", raft-dev, 10 July 2015)."""
+    """Whether a change may start; refuses it if not. The previous change and an entry of this term must be committed.
+    Otherwise two leaders could change the same configuration in different ways, with disjoint majorities (D. Ongaro,
+    "bug in single-server membership changes", raft-dev, 10 July 2015)."""
     busy = step.configuration.index > step.commit_index or step.commit_index < step.term_start
     if busy or step.hand_over is not None:
         _refuse(step, change, "ChangeUnderWay")
@@ -97,15 +97,16 @@ def _free(step: Step, change: int) -> bool:
 
 
 def _majority_without(step: Step, member: str) -> bool:
-    """Whether those who are heard could commit anything, the change itself first of all, once `member` is gone. Who is
-    silent can always be removed: a majority of more voters is heard already."""
+    """Whether the responsive voters would form a quorum without `member`, which they need to commit the removal itself.
+    An unresponsive member can always be removed: a majority of the larger set already responds."""
     voters = [voter for voter in step.voters if voter != member]
     heard = sum(voter == step.id or _heard(step, voter) for voter in voters)
     return heard > len(voters) // 2
 
 
 def _heard(step: Step, member: str) -> bool:
-    """Lately, and in this term: a new leader counts everybody's silence from its election on, also that of the dead."""
+    """Whether `member` responded recently and in this term. `contact_ms` alone is not enough: a new leader initialises
+    it to its election time, even for dead peers."""
     progress = step.progress.get(member)
     return progress is not None and progress.round > 0 and step.now_ms - progress.contact_ms < step.election_ms
 
@@ -126,7 +127,7 @@ def _refuse(step: Step, change: int, reason: str) -> None:
 
 
 def _done(step: Step, change: int) -> None:
-    """It is so already, or will be when the change under way is committed."""
+    """Acknowledges a change that the configuration already reflects, once that configuration is committed."""
     index = step.configuration.index
     if index <= step.commit_index:
         step.effects.append(ChangeAnswered(change))

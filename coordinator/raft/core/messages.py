@@ -14,8 +14,8 @@ from cloudless.core.quick import quick_frozen
 
 @dataclass(frozen=True, slots=True)
 class RequestVote:
-    """§3.4, §9.6. `pre`: would you vote for me? Then `term` is the one that the sender would stand in. `transfer`: the
-    leader told the sender to stand (§3.10), so that having heard of a leader is no reason to refuse (§4.2.3)."""
+    """§3.4, §9.6. `pre`: a pre-vote, whose `term` is the one that the sender would campaign in. `transfer`: the leader
+    asked the sender to campaign (§3.10), so contact with a leader is no reason to refuse (§4.2.3)."""
 
     term: int
     last_index: int
@@ -26,7 +26,7 @@ class RequestVote:
 
 @dataclass(frozen=True, slots=True)
 class VoteResponse:
-    """`term` of a granted pre-vote is the term that was asked about; else the sender's own."""
+    """`term` is the requested term for a granted pre-vote, and otherwise the sender's term."""
 
     term: int
     granted: bool
@@ -35,8 +35,9 @@ class VoteResponse:
 
 @quick_frozen
 class AppendEntries:
-    """§3.5. Without entries: a heartbeat, or a probe. `round` counts the leader's broadcasts of one term; the answer
-    repeats it, which proves for ReadIndex (§6.4) and CheckQuorum (§6.2) that the sender led after the round began."""
+    """§3.5. Without entries, it is a heartbeat or a probe. `round` numbers the leader's broadcasts within a term. The
+    response echoes it, which proves for ReadIndex (§6.4) and CheckQuorum (§6.2) that the sender was still leader after
+    the round began."""
 
     term: int
     previous_index: int
@@ -48,9 +49,9 @@ class AppendEntries:
 
 @quick_frozen
 class AppendResponse:
-    """`match_index`: on success the newest entry that is known to agree with this leader and is on the sender's disk.
-    On refusal (no agreement at `previous_index`): `refused_index` is that index, `hint_index` and `hint_term` are where
-    the sender's log may agree (its newest entry of a term not above `previous_term`; §3.5 last paragraph)."""
+    """On success, `match_index` is the newest entry that is known to match the leader's and is durable on the sender.
+    On a mismatch, `refused_index` is the request's `previous_index`, and `hint_index` and `hint_term` give the sender's
+    newest entry with a term of at most `previous_term`, where the logs may match (§3.5, last paragraph)."""
 
     term: int
     success: bool
@@ -63,15 +64,15 @@ class AppendResponse:
 
 @dataclass(frozen=True, slots=True)
 class TimeoutNow:
-    """§3.10: stand for election at once."""
+    """§3.10: start an election at once."""
 
     term: int
 
 
 @dataclass(frozen=True, slots=True)
 class SnapshotChunk:
-    """§5. One piece of the snapshot of (`index`, `last_term`), `total` bytes long, from `offset` on. `configuration` is
-    the encoded configuration (`model.encode_configuration`) as of `index`. The one whose end is `total` is the last."""
+    """§5. The chunk at `offset` of the snapshot at (`index`, `last_term`), which has `total` bytes. `configuration` is
+    the encoded configuration (`model.encode_configuration`) as of `index`. The last chunk ends at `total`."""
 
     term: int
     index: int
@@ -85,8 +86,8 @@ class SnapshotChunk:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotResponse:
-    """`offset`: bytes of the snapshot of `index` that are stored, in order; send on from there. 0 also means: begin
-    anew. `installed`: the snapshot is the sender's state now (then it also answers with an AppendResponse)."""
+    """`offset`: how many bytes of the snapshot at `index` are stored; the leader continues from there, or restarts if
+    it is 0. `installed`: the sender has installed the snapshot, and also sends an AppendResponse."""
 
     term: int
     index: int
@@ -97,7 +98,7 @@ class SnapshotResponse:
 
 @dataclass(frozen=True, slots=True)
 class ReadRequest:
-    """§6.4, from a follower: up to where do I have to apply before I may answer? `id` is the sender's own."""
+    """§6.4: a follower asks for the index that it must apply before it serves a read. The sender chooses `id`."""
 
     term: int
     id: int

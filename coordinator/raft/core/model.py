@@ -11,7 +11,7 @@ from typing import Final
 
 from cloudless.core.quick import quick_frozen
 
-CONFIGURATION: Final = b"\x00c"  # how an entry that changes the members begins (see `wal.record.INTERNAL`)
+CONFIGURATION: Final = b"\x00c"  # the prefix of a membership change entry (see `wal.record.INTERNAL`)
 NO_OP: Final = b"\x00n"  # the first entry of a term (§6.4)
 
 
@@ -33,12 +33,12 @@ class Member:
 
 @dataclass(frozen=True, slots=True)
 class Configuration:
-    """Who takes part (§4). `cluster_id` keeps two clusters apart that share an authority (one restored from a backup of
-    the other). `index`: the entry that it stands in; 0: it was given, not replicated. `removed`: ids that were members
-    once; none of them may come back."""
+    """The cluster's membership (§4). `cluster_id` distinguishes clusters that share a CA, as when one was restored from
+    a backup of the other. `index`: the entry that holds it; 0 if it was supplied instead of replicated. `removed`: the
+    ids of former members, which cannot be reused."""
 
     cluster_id: str = ""
-    members: tuple[Member, ...] = ()  # by id
+    members: tuple[Member, ...] = ()  # sorted by id
     removed: tuple[str, ...] = ()
     index: int = 0
 
@@ -51,7 +51,7 @@ class Configuration:
 
 
 def encode_configuration(configuration: Configuration) -> bytes:
-    """As an entry's data; `index` is where it stands and is not part of it."""
+    """Encodes it as an entry's data. `index` is the entry's position, and is not encoded."""
     document = {
         "cluster": configuration.cluster_id,
         "members": [[m.id, m.address, m.voter] for m in configuration.members],
@@ -61,7 +61,7 @@ def encode_configuration(configuration: Configuration) -> bytes:
 
 
 def decode_configuration(data: bytes, *, index: int) -> Configuration:
-    """Raises ValueError for what `encode_configuration` did not make."""
+    """Raises ValueError if `data` did not come from `encode_configuration`."""
     if not data.startswith(CONFIGURATION):
         raise ValueError("no member configuration")
     try:
@@ -88,7 +88,7 @@ class LogShape:
         return self.runs[-1][1] if self.runs else self.base_term
 
     def term_at(self, index: int) -> int | None:
-        """None: compacted away, or not there."""
+        """None if the entry is compacted or does not exist."""
         runs = self.runs
         if runs and index >= runs[-1][0]:
             return runs[-1][1] if index <= self.last_index else None
@@ -99,7 +99,7 @@ class LogShape:
         return runs[bisect_right(runs, index, key=lambda run: run[0]) - 1][1]
 
     def appended(self, first_index: int, term: int, count: int = 1) -> LogShape:
-        """With `count` more entries of `term`, which continue it."""
+        """A copy with `count` more entries of `term` at the end."""
         assert first_index == self.last_index + 1, (self, first_index, term)
         assert term >= self.last_term, (self, first_index, term)
         runs = self.runs if self.runs and self.runs[-1][1] == term else (*self.runs, (first_index, term))
@@ -112,7 +112,7 @@ class LogShape:
         return LogShape(self.base_index, self.base_term, from_index - 1, runs)
 
     def compacted(self, to_index: int) -> LogShape:
-        """Without the entries up to and with this one, which is there."""
+        """A copy without the entries up to and including `to_index`, which must exist."""
         if to_index <= self.base_index:
             return self
         term = self.term_at(to_index)
@@ -135,7 +135,7 @@ class LogShape:
 
     @classmethod
     def of(cls, base_index: int, base_term: int, terms: Iterable[int]) -> LogShape:
-        """From the terms of all entries behind the base."""
+        """Builds a shape from the terms of all entries after the base."""
         shape = cls(base_index, base_term, base_index)
         for term in terms:
             shape = shape.appended(shape.last_index + 1, term)
@@ -144,9 +144,9 @@ class LogShape:
 
 @dataclass(frozen=True, slots=True)
 class Timing:
-    """Milliseconds. An election timeout is drawn evenly from `election_ms` to twice that; `election_ms` is stretched to
-    what the measured round trips and syncs need, up to `stretch_max` times. `defer_ms`: how long new entries wait for
-    peers that the last commit did not need (see `sending`); 0: they never do."""
+    """Times are in milliseconds. An election timeout is uniform between `election_ms` and twice that. `election_ms`
+    grows with the measured round trips and syncs, by a factor of at most `stretch_max`. `defer_ms`: how long new
+    entries are withheld from peers that the last commit did not need (see `sending`); 0 disables that."""
 
     heartbeat_ms: int = 50
     election_ms: int = 250
@@ -155,8 +155,9 @@ class Timing:
 
 
 class Mode(enum.Enum):
-    """How a leader sends to a peer (§10.2.1). PROBE: it is not known where the logs agree, or what was sent may be
-    lost: one batch at a time. REPLICATE: several are under way. SNAPSHOT: what the peer needs was compacted away."""
+    """How a leader sends to a peer (§10.2.1). PROBE: one batch at a time, because the match point is unknown or
+    messages may have been lost. REPLICATE: pipelined batches. SNAPSHOT: the entries that the peer needs were compacted.
+    """
 
     PROBE = enum.auto()
     REPLICATE = enum.auto()
@@ -167,11 +168,15 @@ class Mode(enum.Enum):
 class Progress:
     """A leader's view of one peer.
 
-    `match_index`: up to there it agrees and is on the peer's disk; never goes back. `next_index`: the next to send,
-    ahead of what was answered. `in_flight`: the last index of each batch that is under way. `round`: the newest that
-    the peer answered, `contact_ms` when it answered last. `probe_round`: answers to older rounds say nothing about the
-    probe. `sent_commit`: the commit index that it was told. `snapshot_*`: the transfer under way: of which snapshot (0:
-    not known yet), what is acknowledged, when the last piece was asked for."""
+    - `match_index`: the peer's log matches and is durable up to here; never decreases.
+    - `next_index`: the next entry to send, which runs ahead of the responses.
+    - `in_flight`: the last index of each unacknowledged batch.
+    - `round`, `contact_ms`: the newest round that the peer responded to, and the time of its last response.
+    - `probe_round`: responses to older rounds do not answer the current probe.
+    - `sent_commit`: the last commit index sent to the peer.
+    - `snapshot_*`: the current transfer's snapshot (0: not known yet), its acknowledged offset, and when the last chunk
+      was requested.
+    """
 
     match_index: int = 0
     next_index: int = 1
@@ -186,11 +191,11 @@ class Progress:
     snapshot_ms: float = 0.0
 
     def answered(self, round_: int, now_ms: float) -> Progress:
-        """The peer answered, at least to this round."""
+        """A copy that records a response to `round_`."""
         return replace(self, round=max(round_, self.round), contact_ms=now_ms)
 
     def told(self, commit_index: int) -> Progress:
-        """The peer was told this commit index."""
+        """A copy that records `commit_index` as sent."""
         return Progress(  # written out: `replace` costs three times as much, and this is done for each commit
             self.match_index,
             self.next_index,
@@ -206,7 +211,7 @@ class Progress:
         )
 
     def transferring(self, index: int, offset: int, now_ms: float) -> Progress:
-        """The snapshot's piece at `offset` was asked for."""
+        """A copy that records the request for the snapshot chunk at `offset`."""
         return replace(
             self,
             mode=Mode.SNAPSHOT,
@@ -219,8 +224,8 @@ class Progress:
 
 @dataclass(frozen=True, slots=True)
 class PendingRead:
-    """`origin`: the follower that asked, "" for this member's own. It is refused when `deadline_ms` has come. Answered
-    with `index` once a majority answered `round` (0: it waits for one to begin)."""
+    """A read on the leader. `origin`: the follower that asked, or "" for a local read. It is answered with `index` once
+    a majority has responded to `round` (0: waiting for a round to begin), and refused at `deadline_ms`."""
 
     origin: str
     id: int
@@ -231,8 +236,8 @@ class PendingRead:
 
 @dataclass(frozen=True, slots=True)
 class Reads:
-    """A leader's reads (§6.4). `asked` are in the order of their rounds, the first of which is `round` (0: there are
-    none); `waiting` join the next one."""
+    """A leader's reads (§6.4). `asked` is ordered by round, and `round` is its oldest (0 if it is empty). `waiting`
+    joins the next round."""
 
     round: int = 0
     asked: tuple[PendingRead, ...] = ()
@@ -250,7 +255,7 @@ class ForwardedRead:
 
 @dataclass(frozen=True, slots=True)
 class PendingChange:
-    """A change of members, in the entry `index`, is answered when that is committed."""
+    """A membership change that is answered when its entry, at `index`, is committed."""
 
     id: int
     index: int
@@ -258,7 +263,7 @@ class PendingChange:
 
 @dataclass(frozen=True, slots=True)
 class HandOver:
-    """A transfer of leadership under way (§3.10). `any`: the target was this member's choice."""
+    """A leadership transfer in progress (§3.10). `any`: the caller named no target, so this member chose one."""
 
     id: int
     target: str
@@ -268,8 +273,8 @@ class HandOver:
 
 @dataclass(frozen=True, slots=True)
 class Receiving:
-    """A snapshot that comes in. `end`: bytes handed to the shell, `stored`: bytes that it has. `installing`: all of it
-    is with the shell; until the shell has answered the log stays as it is, unless `keep_log`."""
+    """An incoming snapshot. `end`: bytes passed to the shell. `stored`: bytes that the shell has stored. `installing`:
+    the shell has every chunk; unless `keep_log` is set, the log must not change until the shell responds."""
 
     leader: str
     term: int
@@ -284,7 +289,7 @@ class Receiving:
 
     @property
     def name(self) -> tuple[str, int, int, int, int]:
-        """Tells two transfers apart."""
+        """Identifies the transfer."""
         return self.leader, self.term, self.index, self.last_term, self.total
 
 
@@ -293,11 +298,13 @@ NO_READS: Final = Reads()
 
 @dataclass(unsafe_hash=True)
 class State:
-    """One member. Never changed, as if `quick_frozen`; without slots, for the sake of `draft`.
+    """One member's state. Immutable by convention, like a `quick_frozen` class, but without slots, which `draft`
+    requires.
 
-    `leader`: whom it follows in this term, itself when it leads, or "". `due_ms`: when it wants the next Tick. What the
-    log holds and what is on the disk differ by the Persists under way: `written` is the number of the newest one,
-    `durable` of the newest that came back."""
+    `leader`: the leader of this term, possibly this member, or "". `due_ms`: when the next Tick is due. `written` is
+    the number of the newest Persist issued, and `durable` of the newest one completed; the log and the disk differ by
+    those in between.
+    """
 
     id: str
     term: int
@@ -311,15 +318,15 @@ class State:
     written: int = 0
     durable: int = 0
     due_ms: float = 0.0
-    # The disk. `durable_index`: the log up to there is on it. `cut_by`: the newest Persist that cut the log; `hard_by`:
-    # the newest that carries term and vote.
+    # The disk. `durable_index`: the last durable entry. `cut_by`: the newest Persist that truncated the log. `hard_by`:
+    # the newest one that carries the term and vote.
     durable_index: int = 0
     cut_by: int = 0
     hard_by: int = 0
     snapshot_index: int = 0
     snapshot_term: int = 0
-    # All configurations that the log may fall back to: the newest one at or below the log's base, and those in the log,
-    # by index. `configuration` is the last, `voters` are its.
+    # The configurations that a truncation could restore, ordered by index: the newest one at or below the log's base,
+    # and those in the log. `configuration` is the last of them, and `voters` its voters.
     configurations: tuple[Configuration, ...] = ()
     voters: tuple[str, ...] = ()
     # Time. `election_ms`: the timeout as stretched by what was measured (§9.3).
@@ -334,7 +341,7 @@ class State:
     receiving: Receiving | None = None
     # A candidate.
     votes: tuple[str, ...] = ()
-    # A leader. `progress`: by member, in the order of their ids; also a removed one until its removal is committed.
+    # A leader. `progress`: by member, sorted by id; includes a removed member until its removal is committed.
     # `term_start`: the index of its term's first entry. `deferred`: peers that get no entries before `resume_ms`.
     progress: Mapping[str, Progress] = field(default_factory=dict)
     round: int = 0
@@ -344,8 +351,9 @@ class State:
     resume_ms: float = 0.0
     reads: Reads = NO_READS
     changes: tuple[PendingChange, ...] = ()
-    hand_over: HandOver | None = None  # also of a former leader, until another leads
+    hand_over: HandOver | None = None  # kept after stepping down, until a new leader is known
 
     def configuration_at(self, index: int) -> Configuration:
-        """The one that a snapshot of `index` has to hold: the newest at or below it. `index` is not below the base."""
+        """The newest configuration at or below `index`, for a snapshot of that index. `index` must not be below the
+        base."""
         return next((c for c in reversed(self.configurations) if c.index <= index), self.configurations[0])

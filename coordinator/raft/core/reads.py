@@ -34,7 +34,7 @@ def read_request(step: Step, sender: str, message: ReadRequest) -> None:
 
 
 def read_response(step: Step, sender: str, message: ReadResponse) -> None:
-    """Good whatever the terms are now: the answering leader led after the read was asked for."""
+    """The response is valid even if the term has changed: its sender was leader after the read was requested."""
     for position, forwarded in enumerate(step.forwarded):
         if forwarded.serial == message.id:
             step.forwarded = step.forwarded[:position] + step.forwarded[position + 1 :]
@@ -43,7 +43,7 @@ def read_response(step: Step, sender: str, message: ReadResponse) -> None:
 
 
 def begin_round(step: Step) -> None:
-    """A new one, which those that wait join."""
+    """Starts a heartbeat round for the waiting reads."""
     reads = step.reads
     if step.voters == (step.id,):
         step.reads = NO_READS
@@ -55,9 +55,9 @@ def begin_round(step: Step) -> None:
 
 
 def join_round(step: Step) -> None:
-    """A round has just begun, of a leader that knows what is committed. All that wait are answered with that, once a
-    majority has answered the round. On a long way several are under way: a read waits for one round trip and a
-    heartbeat's interval, not for the end of the round before."""
+    """Adds the waiting reads to the round that just began. The leader must know the commit index, which they return
+    once a majority has responded. On a high-latency link several rounds overlap, so a read waits for one round trip and
+    one heartbeat interval, not for the previous round to end."""
     reads = step.reads
     if reads.waiting:
         joined = [replace(pending, round=step.round, index=step.commit_index) for pending in reads.waiting]
@@ -65,7 +65,7 @@ def join_round(step: Step) -> None:
 
 
 def confirm(step: Step) -> None:
-    """A peer answered: rounds may have their majority. Those that came since then join the next one."""
+    """Answers the reads whose round has reached a majority. Reads that arrived meanwhile join the next round."""
     reads = step.reads
     confirmed = 0
     left = reads.asked
@@ -80,7 +80,7 @@ def confirm(step: Step) -> None:
 
 
 def expire(step: Step) -> None:
-    """Refuses what nobody could confirm in time."""
+    """Refuses the reads whose deadline has passed."""
     now_ms = step.now_ms
     while step.forwarded and step.forwarded[0].deadline_ms <= now_ms:
         step.effects.append(ReadAnswered(step.forwarded[0].id, 0))

@@ -12,7 +12,7 @@ from cloudless.coordinator.raft.core.sending import heartbeat, probe, replicate,
 
 
 def propose(step: Step, event: Propose) -> None:
-    """The entries leave for the peers before they are on the leader's own disk (§10.2.1)."""
+    """Appends proposals, and sends them to the peers before they are durable on the leader (§10.2.1)."""
     if step.role is Role.LEADER and step.hand_over is None and event.count > 0:
         step.append_proposals(event.count)
         if event.forwarded:
@@ -39,18 +39,19 @@ def append_response(step: Step, sender: str, message: AppendResponse) -> None:
 
 
 def unreachable(step: Step, event: Unreachable) -> None:
-    """What was under way may be lost. The next heartbeat probes. Of who has not answered in this term nothing is known:
-    it is asked where the newest entries would fit, not as if it had none."""
+    """Returns the peer to probing, because messages in flight may be lost; the next heartbeat probes. If the peer has
+    not responded in this term, its match index is unknown, so probing resumes at `next_index` instead of at the start
+    of the log."""
     progress = step.progress.get(event.member)
     if step.role is Role.LEADER and progress is not None:
         next_index = progress.match_index + 1 if progress.round else min(progress.next_index, step.log.last_index + 1)
-        if step.deferred:  # they may be needed now
+        if step.deferred:  # the quorum may need the deferred peers now
             resume(step)
         step.put(event.member, probe(step, progress, next_index))
 
 
 def _agreed(step: Step, sender: str, progress: Progress, message: AppendResponse) -> None:
-    """Nothing goes back on a success, whatever order the answers come in."""
+    """Handles a successful response. Progress never decreases, even if responses are reordered."""
     match_index = progress.match_index
     in_flight = progress.in_flight
     next_index = progress.next_index
@@ -97,8 +98,8 @@ def _agreed(step: Step, sender: str, progress: Progress, message: AppendResponse
 
 
 def _refused(step: Step, sender: str, progress: Progress, message: AppendResponse) -> None:
-    """Goes back to where the logs may agree, whole terms at a time: to this leader's newest entry that is neither newer
-    nor of a newer term than the peer's hint (§3.5, last paragraph). Old refusals count as contact only."""
+    """Moves `next_index` back, whole terms at a time, to the leader's newest entry whose index and term do not exceed
+    the peer's hint (§3.5, last paragraph). A stale rejection only counts as contact."""
     rejected = message.refused_index
     stale = (
         message.round < progress.probe_round
@@ -113,7 +114,7 @@ def _refused(step: Step, sender: str, progress: Progress, message: AppendRespons
     hint = max(min(message.hint_index, rejected - 1), 0)
     if hint >= log.base_index:
         agrees = log.newest_at_most(hint, message.hint_term)
-        # At the base the search ends without an answer: the entry may be of a newer term than the hint.
+        # The search stops at the base without checking it: that entry's term may be newer than the hint.
         next_index = agrees + 1 if agrees > log.base_index or log.base_term <= message.hint_term else agrees
     else:
         next_index = hint + 1

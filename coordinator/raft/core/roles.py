@@ -10,7 +10,7 @@ from cloudless.coordinator.raft.core.timing import restart_election_timer
 
 
 def follow(step: Step, term: int, leader: str = "") -> None:
-    """Becomes a follower in `term`, which is not below the own one (§3.3). `leader`: "" while it is unknown."""
+    """Becomes a follower in `term`, which must be at least the current term (§3.3). `leader` is "" if unknown."""
     if term > step.term:
         step.remember(term, "")
         step.verified_index = step.commit_index
@@ -25,7 +25,8 @@ def follow(step: Step, term: int, leader: str = "") -> None:
 
 
 def heard_from_leader(step: Step, sender: str, term: int) -> bool:
-    """Follows the one that leads in `term`, not below the own one. False: there cannot be such a leader."""
+    """Follows `sender` as the leader of `term`, which must be at least the current term. Returns False if that term
+    already has a different leader."""
     if term > step.term or step.role is not Role.FOLLOWER or not step.leader:
         if term == step.term and step.role is Role.LEADER:
             return False
@@ -55,7 +56,7 @@ def refuse_read(step: Step, read: PendingRead) -> None:
 
 
 def refuse_forwarded_reads(step: Step) -> None:
-    """The leader that was asked leads no more, as far as this follower knows."""
+    """Refuses the reads that were forwarded to a former leader."""
     for read in step.forwarded:
         step.effects.append(ReadAnswered(read.id, 0))
     step.forwarded = ()

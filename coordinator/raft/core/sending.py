@@ -25,8 +25,8 @@ BATCHES_IN_FLIGHT: Final = 8
 
 
 def replicate(step: Step, peer: str, progress: Progress) -> bool:
-    """Sends the next batch to it, if there is one and the window is open; stores its progress in either case. True: it
-    was told the commit index by this."""
+    """Sends the peer its next batch, if there is one and the window is open, and stores `progress` either way. Returns
+    whether it sent a batch, which also carries the commit index."""
     log = step.log
     previous = progress.next_index - 1
     if progress.mode is Mode.SNAPSHOT or peer in step.deferred:
@@ -71,7 +71,7 @@ def replicate_to_all(step: Step) -> None:
 
 
 def defer_spare(step: Step) -> None:
-    """Behind a commit: defers the peers that it did without. Never one that has to catch up."""
+    """After a commit, defers the peers that it did not need, except those that are catching up."""
     if step.timing.defer_ms and step.hand_over is None:
         step.resume_ms = step.now_ms + step.timing.defer_ms
         step.deferred = tuple(
@@ -84,13 +84,13 @@ def defer_spare(step: Step) -> None:
 
 
 def resume(step: Step) -> None:
-    """Nobody is deferred any more, and all get what they lack."""
+    """Ends all deferrals, and sends each peer its missing entries."""
     step.deferred = ()
     replicate_to_all(step)
 
 
 def probe(step: Step, progress: Progress, next_index: int) -> Progress:
-    """Goes back to `next_index`, one batch at a time until it is answered. Sends nothing and stores nothing."""
+    """Returns `progress` reset to probing at `next_index`, one batch at a time. Neither sends nor stores anything."""
     step.round += 1
     return Progress(
         progress.match_index,
@@ -105,12 +105,12 @@ def probe(step: Step, progress: Progress, next_index: int) -> Progress:
 
 
 def heartbeat(step: Step, peer: str, progress: Progress) -> None:
-    """An AppendEntries without entries, which says what is committed."""
+    """Sends an empty AppendEntries, which carries the commit index."""
     log = step.log
     previous = progress.next_index - 1
     previous_term = log.term_at(previous)
     if progress.mode is Mode.SNAPSHOT or previous_term is None:
-        # Where the logs meet is not known: this agrees with every log, and proves contact and nothing else.
+        # The match point is unknown. Index 0 matches every log, so the response only proves contact.
         previous = previous_term = 0
     step.send(peer, AppendEntries(step.term, previous, previous_term, step.commit_index, step.round))
     if progress.sent_commit != step.commit_index:
@@ -118,7 +118,8 @@ def heartbeat(step: Step, peer: str, progress: Progress) -> None:
 
 
 def broadcast(step: Step) -> None:
-    """Begins a round: a heartbeat to every peer. A read at any of them may wait for what is committed by now."""
+    """Starts a round with a heartbeat to every peer. Ends deferrals first, because a read on any peer may be waiting
+    for committed entries."""
     if step.deferred:
         resume(step)
     step.round += 1
@@ -128,15 +129,15 @@ def broadcast(step: Step) -> None:
 
 
 def tell_commit(step: Step) -> None:
-    """Tells those who wait for nothing else; whoever has a batch under way learns it after answering that."""
+    """Sends the commit index to idle peers. A peer with a batch in flight gets it after it responds."""
     commit = step.commit_index
     for peer, progress in step.progress.items():
-        news = progress.sent_commit < commit and progress.sent_commit < progress.next_index - 1  # of entries it has
+        news = progress.sent_commit < commit and progress.sent_commit < progress.next_index - 1  # for entries it has
         if news and progress.mode is Mode.REPLICATE and not progress.in_flight:
             heartbeat(step, peer, progress)
 
 
 def send_snapshot(step: Step, peer: str, progress: Progress, *, index: int, offset: int) -> None:
-    """Asks the shell for the piece at `offset`."""
+    """Asks the shell for the chunk at `offset`."""
     step.effects.append(SendSnapshot(peer, index, offset, step.round))
     step.put(peer, progress.transferring(index, offset, step.now_ms))

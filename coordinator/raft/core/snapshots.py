@@ -24,12 +24,12 @@ from cloudless.coordinator.raft.core.sending import probe, replicate, send_snaps
 _RESEND_MS_MIN: Final = 500.0
 
 
-# The leader's side: one piece, its acknowledgement, the next.
+# The leader's side: each chunk is acknowledged before the next is sent.
 
 
 def resend(step: Step) -> None:
-    """Asks again for what was not acknowledged in time, with each heartbeat; for nothing while the peer is silent: each
-    piece is read from the disk."""
+    """On each heartbeat, resends chunks whose acknowledgement timed out. Skips unresponsive peers, because each chunk
+    costs a disk read."""
     since_ms = step.now_ms - max(_RESEND_MS_MIN, 2 * step.election_ms)
     for peer, progress in step.progress.items():
         if step.now_ms - progress.contact_ms >= step.election_ms:
@@ -53,7 +53,7 @@ def snapshot_response(step: Step, sender: str, message: SnapshotResponse) -> Non
     if progress.mode is not Mode.SNAPSHOT or message.index > step.commit_index or message.offset < 0:
         return
     if message.installed:
-        # What it has is the peer's word for (`match_index` comes with its AppendResponse); where to go on is known.
+        # Only `next_index` advances here. `match_index` comes with the peer's AppendResponse.
         next_index = max(message.index + 1, progress.next_index)
         if next_index > step.log.base_index:
             replicate(step, sender, probe(step, progress, next_index))
@@ -62,13 +62,13 @@ def snapshot_response(step: Step, sender: str, message: SnapshotResponse) -> Non
     elif progress.snapshot_index not in (0, message.index):
         return
     elif message.offset == 0:
-        step.put(sender, progress.transferring(0, 0, step.now_ms))  # begins anew when `resend` is due
+        step.put(sender, progress.transferring(0, 0, step.now_ms))  # restarts when `resend` is due
     elif message.offset != progress.snapshot_offset:
         send_snapshot(step, sender, progress, index=message.index, offset=message.offset)
 
 
 def compacted(step: Step, event: Compacted) -> None:
-    """The log begins later now. Configurations stay as far as the log may fall back to them."""
+    """Advances the log's base. Keeps the configurations that a truncation could restore."""
     if event.snapshot_index > step.snapshot_index:
         step.snapshot_index = event.snapshot_index
         step.snapshot_term = event.snapshot_term
@@ -84,7 +84,7 @@ def compacted(step: Step, event: Compacted) -> None:
 
 
 def snapshot_chunk(step: Step, sender: str, message: SnapshotChunk) -> None:
-    """Hands the pieces to the shell in order. Each is a sign of life of the leader."""
+    """Passes chunks to the shell in order. Each also counts as a heartbeat."""
     if message.term < step.term:
         step.send(sender, AppendResponse(step.term, False, round=message.round))
         return
@@ -132,8 +132,8 @@ def snapshot_stored(step: Step, event: SnapshotStored) -> None:
 
 
 def snapshot_installed(step: Step, event: SnapshotInstalled) -> None:
-    """The snapshot is the state now. What follows it in the log stays if the log held the snapshot's last entry when
-    the last piece was handed over; else the log is empty behind it (§5.1)."""
+    """Adopts the installed snapshot. Later entries are kept if the log contained the snapshot's last entry when the
+    last chunk went to the shell; otherwise the log is emptied (§5.1)."""
     index = event.index
     receiving = step.receiving
     if receiving is not None and receiving.index == index and receiving.installing:
@@ -158,7 +158,7 @@ def snapshot_installed(step: Step, event: SnapshotInstalled) -> None:
 
 
 def replacing_log(step: Step) -> bool:
-    """A snapshot is about to take the log's place: until the shell is done the log stays as it is."""
+    """Whether a snapshot is about to replace the log, which must not change until the shell is done."""
     receiving = step.receiving
     return receiving is not None and receiving.installing and not receiving.keep_log
 

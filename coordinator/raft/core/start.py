@@ -20,11 +20,12 @@ def initial(
     now_ms: float,
     jitter: float,
 ) -> State:
-    """From what is on the disk, all of which has to be synced: term and vote, the log, and every configuration that may
-    come into force again: the newest snapshot's (or the one that was given) and then those in the log, by index. What
-    the snapshot holds is committed; the rest waits for a leader to say so (§3.8).
+    """Builds the state from the disk's contents, which must all be synced: the term and vote, the log, and every
+    configuration that could take effect again. Those are the newest snapshot's (or the supplied one), then the log's,
+    by index. The snapshot is committed; later entries wait for a leader's commit index (§3.8).
 
-    `jitter` (0 to 1) also keeps the numbers of this start's reads apart from those of the start before."""
+    `jitter` (0 to 1) also seeds the read ids, so that they differ from those of the previous process.
+    """
     known = tuple(sorted(configurations, key=lambda c: c.index)) or (Configuration(),)
     while len(known) > 1 and known[1].index <= log.base_index:
         known = known[1:]

@@ -26,8 +26,8 @@ from cloudless.coordinator.raft.core.roles import refuse_forwarded_reads
 
 
 def step(state: State, event: Event, *, now_ms: float, jitter: float) -> tuple[State, tuple[Effect, ...]]:
-    """The next state, and what has to be done, in that order. `now_ms`: a clock that never goes back; `jitter`: evenly
-    drawn from 0 to 1, anew for each step. Any message in any order is taken; none raises."""
+    """Returns the next state and the effects to execute in order. `now_ms` is monotonic. `jitter` is uniform in 0 to 1,
+    and drawn for each step. Accepts any message in any order without raising."""
     draft = Step(state, now_ms, jitter)
     if type(event) is Received:
         _receive(draft, event)
@@ -87,5 +87,6 @@ _MESSAGES: Final[dict[type, Callable[[Step, str, Any], None]]] = {
     messages.ReadRequest: reads.read_request,
     messages.ReadResponse: reads.read_response,
 }
-# A removed member is not asked and not counted. That of a leader is heard: it may still have to say what is committed.
+# Messages that are ignored from a removed member. A removed leader's are accepted: it may still have to send the commit
+# index.
 _OF_MEMBERS: Final = frozenset(_MESSAGES) - {messages.AppendEntries, messages.SnapshotChunk}

@@ -11,12 +11,12 @@ from cloudless.coordinator.raft.core.model import Role, Timing
 # An election takes two round trips (pre-vote, vote) and the sync of a vote on both sides, and the first heartbeat half
 # a round trip: an election timeout has to be well above that.
 _ROUNDS_PER_ELECTION: Final = 5
-_SHRINK: Final = 0.8  # per measurement: one good one among bad ones does not bring the short timeout back
+_SHRINK: Final = 0.8  # per measurement, so that one fast sample among slow ones does not restore the short timeout
 _HEARTBEATS_PER_ELECTION: Final = 5
 
 
 def measured(step: Step, event: Measured) -> None:
-    """The election timeout grows at once and shrinks by and by."""
+    """Adapts the election timeout, which grows at once and shrinks gradually."""
     timing = step.timing
     needed = _ROUNDS_PER_ELECTION * (max(event.round_trip_ms, 0.0) + max(event.sync_ms, 0.0))
     wanted = min(max(timing.election_ms, needed), timing.election_ms * max(timing.stretch_max, 1.0))
@@ -24,7 +24,7 @@ def measured(step: Step, event: Measured) -> None:
 
 
 def heartbeat_ms(timing: Timing) -> float:
-    """Never so long that a few lost ones make an election."""
+    """The heartbeat interval, capped so that a few lost heartbeats do not cause an election."""
     return min(timing.heartbeat_ms, timing.election_ms / _HEARTBEATS_PER_ELECTION)
 
 
@@ -39,7 +39,7 @@ def restart_election_timer(step: Step) -> None:
 
 
 def schedule(step: Step) -> None:
-    """Says when the next Tick matters."""
+    """Sets when the next Tick is due."""
     due = step.heartbeat_due_ms if step.role is Role.LEADER else step.election_due_ms
     if step.deferred and step.resume_ms < due:
         due = step.resume_ms

@@ -12,21 +12,22 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Final, cast
 
-HELLO_BYTES_MAX: Final = 4_096  # nobody has proved who it is before its hello was read
+HELLO_BYTES_MAX: Final = 4_096  # a small limit, because a peer is unauthenticated until its hello is read
 WRITE_BYTES: Final = 256 * 1024  # handed to TLS at once
 _LENGTH: Final = struct.Struct(">I")
 _LENGTH_BYTES: Final = _LENGTH.size
 
 
 class FrameError(Exception):
-    """What came is not a frame of this protocol."""
+    """The received bytes are not a valid frame."""
 
 
 class FrameConnection(asyncio.Protocol):
-    """`frame_bytes_max` holds for what comes in and may be raised later. `on_frame` takes every frame; while it is None
-    they wait for `first_frame`. An exception of `on_frame` ends the connection.
+    """`frame_bytes_max` limits incoming frames, and may be raised later. `on_frame` receives every frame; while it is
+    None, frames are buffered for `first_frame`. An exception from `on_frame` closes the connection.
 
-    `on_closed` is called once, with what broke the connection: None when either side closed it in good order."""
+    `on_closed` is called once, with the cause, or with None if either side closed the connection gracefully.
+    """
 
     def __init__(self, on_closed: Callable[[BaseException | None], None]) -> None:
         self.frame_bytes_max = HELLO_BYTES_MAX
@@ -60,13 +61,14 @@ class FrameConnection(asyncio.Protocol):
 
     @property
     def socket(self) -> Any:
-        """For its options; None before the handshake is over."""
+        """The socket, for setting options; None until the handshake completes."""
         return self._transport.get_extra_info("socket") if self._transport else None
 
     @property
     def backlog_bytes(self) -> int:
-        """What waits here and in TLS; the kernel's buffer does not count."""
-        if self._transport is None or self._transport.is_closing():  # asyncio's has no buffer to ask any more
+        """Bytes buffered here and in TLS, excluding the kernel's buffer."""
+        # a closing asyncio transport has no buffer to query
+        if self._transport is None or self._transport.is_closing():
             return self._out_bytes
         return self._out_bytes + self._transport.get_write_buffer_size()
 
@@ -82,12 +84,12 @@ class FrameConnection(asyncio.Protocol):
             self._loop.call_soon(self._flush_soon)
 
     def flush(self) -> None:
-        """Hands what was sent to TLS now, not at the end of the turn."""
+        """Passes buffered messages to TLS now instead of at the end of the loop iteration."""
         if self._out:
             self._flush()
 
     async def first_frame(self) -> bytes:
-        """The next frame, while nobody takes them. Raises FrameError, ConnectionError, OSError."""
+        """Returns the next frame; only valid before `listen`. Raises FrameError, ConnectionError, OSError."""
         self._first = self._loop.create_future()
         self._parse()
         if self.closed and not self._first.done():
@@ -101,12 +103,12 @@ class FrameConnection(asyncio.Protocol):
         return frame
 
     def listen(self, on_frame: Callable[[bytes], None], *, frame_bytes_max: int) -> None:
-        """From now on every frame goes to `on_frame`, those that wait at once."""
+        """Delivers the buffered frames, and all later ones, to `on_frame`."""
         self.on_frame, self.frame_bytes_max = on_frame, frame_bytes_max
         self._parse()
 
     def abort(self, cause: BaseException | None = None) -> None:
-        """Ends it at once; `on_closed` comes later."""
+        """Closes the connection immediately. `on_closed` is called later."""
         self._cause = self._cause or cause
         self._finishing = True
         self._clear()
@@ -114,7 +116,7 @@ class FrameConnection(asyncio.Protocol):
             self._transport.abort()
 
     async def finish(self, *, timeout_s: float) -> None:
-        """Sends what waits, then closes; after the timeout without."""
+        """Flushes the buffer, then closes. Aborts after `timeout_s`."""
         if self._transport is None or self.closed:
             return
         self._finishing = True
@@ -127,7 +129,7 @@ class FrameConnection(asyncio.Protocol):
             await self._ended
 
     async def wait_closed(self) -> None:
-        """Returns at once where it never came to a connection."""
+        """Returns at once if the connection was never established."""
         if self._transport is not None:
             await self._ended
 
@@ -137,7 +139,7 @@ class FrameConnection(asyncio.Protocol):
         # Not every loop's transports derive from asyncio's.
         self._transport = typed = cast(asyncio.Transport, transport)
         typed.set_write_buffer_limits(high=WRITE_BYTES)
-        if self._finishing:  # given up meanwhile
+        if self._finishing:  # aborted during the handshake
             typed.abort()
 
     def data_received(self, data: bytes) -> None:
@@ -162,8 +164,8 @@ class FrameConnection(asyncio.Protocol):
             self._first.set_exception(cause or ConnectionResetError("the connection was closed"))
         if not self._ended.done():
             self._ended.set_result(None)
-        # The owner has this connection: the two would keep each other, and the buffers of TLS, until the garbage
-        # collector runs, and a coordinator hardly ever has it look through old objects.
+        # Break the reference cycle with the owner. It would keep both objects and the TLS buffers alive until a full
+        # garbage collection, which a coordinator rarely runs.
         on_closed, self._on_closed, self.on_frame = self._on_closed, _nothing, None
         on_closed(cause)
 
@@ -174,7 +176,7 @@ class FrameConnection(asyncio.Protocol):
         self._paused = False
         self._flush()
 
-    # inside
+    # internals
 
     def _parse(self) -> None:
         received = self._received
@@ -186,7 +188,7 @@ class FrameConnection(asyncio.Protocol):
             del received[:used]
 
     def _frames(self, data: bytes | memoryview) -> int:
-        """Hands on the whole frames at the start; returns their length."""
+        """Delivers the complete frames at the start of `data`. Returns the number of bytes consumed."""
         at, end = 0, len(data)
         while end - at >= _LENGTH_BYTES and not self._finishing:
             start = at + _LENGTH_BYTES

@@ -22,15 +22,15 @@ from cloudless.identity.tls import MutualTls, failure_reason
 
 PROTOCOL: Final = 1
 PROTOCOL_OLDEST: Final = 1
-_TEXT_MAX: Final = 200  # of what others claim, in reports
+_TEXT_MAX: Final = 200  # limit on peer-supplied text in reports
 _EXPIRY_CHECK_S: Final = 30.0  # the wall clock may jump
 
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """`reason` is CamelCase and one of a fixed set, `detail` is for people. `peer`: host:port. `claimed`: the member id
-    that it gave itself, or that was dialled; `certificate`: the SPIFFE id that it proved; each "" where it did not come
-    to that. `dialled`: this member had dialled it."""
+    """A rejected connection. `reason` is CamelCase and from a fixed set; `detail` is human-readable. `peer`: host:port.
+    `claimed`: the member id that the peer claimed, or that was dialled. `certificate`: its verified SPIFFE id. Both are
+    "" if the handshake did not get that far. `dialled`: the connection was outbound."""
 
     reason: str
     detail: str
@@ -42,9 +42,10 @@ class Refusal:
 
 @dataclass(frozen=True, slots=True)
 class TransportTiming:
-    """Seconds. `hello_s`: TLS and hello together may take so long. `silence_s`: unanswered packets for so long break a
-    connection (whole seconds, but for TCP's user timeout). `retry_*`: the pause between two attempts to reach a member,
-    doubling. `pending_max`: callers that have not said hello yet; with one more the oldest is dropped."""
+    """Times are in seconds. `hello_s`: the timeout for TLS and the hello together. `silence_s`: a connection breaks
+    when packets stay unacknowledged this long (rounded to whole seconds, except for TCP's user timeout). `retry_*`:
+    bounds of the exponential backoff between dials. `pending_max`: the limit on inbound connections without a hello;
+    above it, the oldest is dropped."""
 
     hello_s: float = 5.0
     connect_s: float = 3.0
@@ -61,7 +62,7 @@ class Refused(Exception):
 
 
 class Greeter:
-    """What this member shows, and what it demands of others. `cluster_id` returns "" as long as it is not known."""
+    """Presents this member's identity and verifies its peers'. `cluster_id` returns "" while it is unknown."""
 
     def __init__(
         self, member_id: str, *, identity: ServerCertificate, trust_domain: str, cluster_id: Callable[[], str]
@@ -75,21 +76,22 @@ class Greeter:
         self._tls: tuple[object, MutualTls] | None = None
 
     def contexts(self) -> MutualTls:
-        """Of the certificate as it is now. Raises ssl.SSLError, OSError."""
+        """The TLS contexts for the current certificate. Raises ssl.SSLError, OSError."""
         current = self._identity.current
         if self._tls is None or self._tls[0] is not current:
             self._tls = current, MutualTls.of(current)
         return self._tls[1]
 
     def identify(self, connection: FrameConnection) -> CertificateInfo:
-        """What the other side's certificate says, which TLS has verified. Raises Refused."""
+        """Parses the peer's certificate, which TLS has verified. Raises Refused."""
         try:
             return read_certificate(ssl.DER_cert_to_PEM_cert(connection.peer_certificate_der).encode())
         except Unauthenticated as error:
             raise Refused(error.reason, error.message) from None
 
     def check_coordinator(self, info: CertificateInfo) -> None:
-        """Raises Refused for everybody else; to be asked before anything is read or said."""
+        """Raises Refused unless the peer is a coordinator of this trust domain. Call it before reading or sending
+        anything."""
         who = info.spiffe_id
         if who.trust_domain != self._trust_domain or who.kind != COORDINATOR:
             raise Refused("NotACoordinator", f"{who} is not a coordinator of {self._trust_domain}")
@@ -105,7 +107,7 @@ class Greeter:
         return bytes(hello.SerializeToString())
 
     def check_hello(self, frame: bytes, info: CertificateInfo) -> tuple[str, bytes]:
-        """Of a coordinator that dialled: its proved id, and the welcome. Raises Refused."""
+        """Checks the hello on an inbound connection. Returns the verified member id and the welcome. Raises Refused."""
         hello = _parsed(pb.MemberHello, frame)
         claimed = hello.member_id
         if claimed != info.spiffe_id.name:
@@ -129,7 +131,7 @@ class Greeter:
         return claimed, bytes(welcome.SerializeToString())
 
     def check_dialled(self, member: str, info: CertificateInfo) -> None:
-        """Of the one that was dialled, before anything is said to it. Raises Refused."""
+        """Checks the certificate on an outbound connection, before anything is sent. Raises Refused."""
         self.check_coordinator(info)
         if info.spiffe_id.name != member:
             raise Refused("WrongMember", f"{member} was dialled, but the certificate belongs to {info.spiffe_id}")
@@ -147,7 +149,7 @@ class Greeter:
         self._check_membership(member, welcome.cluster_id)
 
     def refusal(self, refused: Refused) -> bytes:
-        """What a caller is told before it is hung up on."""
+        """The message that a rejected peer gets before its connection is closed."""
         welcome = pb.MemberWelcome(
             protocol=PROTOCOL, member_id=self.member_id, refused=refused.reason, message=refused.detail
         )
@@ -162,7 +164,7 @@ class Greeter:
 
 
 def claimed_id(frame: bytes) -> str:
-    """Whom a hello, sound or not, says that it is of; for reports."""
+    """The unverified member id in a hello, for reports."""
     try:
         return str(pb.MemberHello.FromString(frame).member_id)[:_TEXT_MAX]
     except DecodeError:
@@ -170,8 +172,8 @@ def claimed_id(frame: bytes) -> str:
 
 
 def failure(error: BaseException, *, secured: bool) -> tuple[str, str]:
-    """Why a connection came to nothing, as a refusal's reason and detail; reason "" where the other side only left.
-    `secured`: after the TLS handshake."""
+    """Maps a connection error to a refusal's reason and detail. The reason is "" if the peer just disconnected.
+    `secured`: the TLS handshake had completed."""
     if isinstance(error, FrameError):
         return "BadHello", str(error)
     if isinstance(error, TimeoutError) and secured:
@@ -185,7 +187,8 @@ def failure(error: BaseException, *, secured: bool) -> tuple[str, str]:
 def close_at_expiry(
     connection: FrameConnection, info: CertificateInfo, clock: Clock, again: Callable[[], None]
 ) -> asyncio.TimerHandle | None:
-    """Ends the connection if the peer's certificate has ended; else calls `again` then, or earlier."""
+    """Closes the connection if the peer's certificate has expired. Otherwise schedules `again` for the expiry, or
+    earlier."""
     left_s = (info.expires_at_ms - clock.now_ms()) / 1000
     if left_s <= 0:
         connection.abort(ConnectionAbortedError("its certificate has expired"))
@@ -194,7 +197,7 @@ def close_at_expiry(
 
 
 def tune(sock: Any, timing: TransportTiming) -> None:
-    """Small messages leave at once; a way that fell silent is noticed."""
+    """Disables Nagle's algorithm, and enables keepalives to detect a dead link."""
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for name, value in (  # not every system has each

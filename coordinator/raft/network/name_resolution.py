@@ -9,8 +9,8 @@ from cloudless.aio.waiting import outcome
 
 
 class Lookup:
-    """An unfinished question is waited for again instead of being put once more: a name server that does not answer
-    holds one of the system's few resolving threads, and the other members' names are found by the rest."""
+    """Reuses a pending lookup instead of starting another. Each unanswered lookup blocks one of the few resolver
+    threads, and the rest must stay free for the other members' names."""
 
     def __init__(self) -> None:
         self._name: tuple[str, int] = ("", 0)

@@ -92,8 +92,8 @@ class TlsTransport:
         self._on_message: Callable[[str, AnyMessage], None] | None = None
         self._on_lost: Callable[[str], None] | None = None
         self._peers: dict[str, _Peer] = {}
-        self._callers: dict[str, _Caller] = {}  # by proved id: the newest connection of each
-        self._pending: dict[asyncio.Task[None], _Caller] = {}  # who have not said hello yet, the oldest first
+        self._callers: dict[str, _Caller] = {}  # the newest inbound connection per verified member id
+        self._pending: dict[asyncio.Task[None], _Caller] = {}  # connections without a hello yet, oldest first
         self._tasks: set[asyncio.Task[None]] = set()
         self._socket = bind(listen)
         host, port = self._socket.getsockname()[:2]
@@ -156,7 +156,7 @@ class TlsTransport:
         return peer.connection.backlog_bytes if peer is not None and peer.connection is not None else 0
 
     async def close(self) -> None:
-        """What was sent is given a second to leave. May be called twice; no callback is called afterwards."""
+        """Allows one second to flush pending messages. May be called twice; no callback is called afterwards."""
         if self.closing:
             return
         self.closing = True
@@ -186,7 +186,7 @@ class TlsTransport:
             self._on_lost(member)
 
     def received(self, member: str, frame: bytes) -> None:
-        """Raises ValueError for what is no message."""
+        """Raises ValueError if the frame is not a valid message."""
         message = wire.decode(frame)
         BYTES.add(len(frame), "in")
         if not self.closing and self._on_message is not None:
@@ -202,7 +202,7 @@ class TlsTransport:
         task.add_done_callback(self._tasks.discard)
         return task
 
-    # those who dial this member
+    # inbound connections
 
     async def _accept(self) -> None:
         loop = asyncio.get_running_loop()
@@ -215,7 +215,7 @@ class TlsTransport:
                 await asyncio.sleep(self.timing.retry_s_min)
                 continue
             if len(self._pending) >= self.timing.pending_max:
-                # A member needs milliseconds: whoever takes longest is none.
+                # A real member needs only milliseconds, so the slowest handshake is unlikely to be one.
                 task, slowest = next(iter(self._pending.items()))
                 slowest.evicted = True
                 del self._pending[task]
@@ -229,7 +229,7 @@ class TlsTransport:
         self._pending.pop(task, None)
 
     def admit(self, caller: _Caller) -> None:
-        """Its newest connection stands: a member knows best which of its own still live."""
+        """Replaces the member's previous connection: it would not have dialled again if that one still worked."""
         before = self._callers.get(caller.member)
         self._callers[caller.member] = caller
         if before is not None:
@@ -246,7 +246,7 @@ class TlsTransport:
 
 
 class _Caller:
-    """One connection that somebody else dialled; the messages of `member` come in here, once that is proved."""
+    """An inbound connection. It carries the messages of `member` once that is authenticated."""
 
     def __init__(self, transport: TlsTransport, address: str) -> None:
         self.connection = FrameConnection(self._closed)
@@ -259,7 +259,7 @@ class _Caller:
         self._expiry: asyncio.TimerHandle | None = None
 
     async def enter(self, accepted: socket.socket) -> None:
-        """From the accepted socket to a member that is heard, or a refusal. Raises CancelledError."""
+        """Authenticates the accepted socket, then admits or rejects the peer. Raises CancelledError."""
         timing = self._transport.timing
         try:
             async with asyncio.timeout(timing.hello_s):
@@ -332,7 +332,7 @@ class _Caller:
 
 
 class _Peer:
-    """The connection to one member: dialled, and dialled again whenever it broke."""
+    """The outbound connection to one member, which is redialled whenever it breaks."""
 
     def __init__(self, transport: TlsTransport, member: str, address: str) -> None:
         self.address = address
@@ -353,7 +353,7 @@ class _Peer:
             self._task = self._transport.spawn(self._keep(), f"raft.dial.{self._member}")
 
     def stop(self) -> None:
-        """For good; nobody is told."""
+        """Stops permanently, without calling `on_lost`."""
         self._stopped = True
         if self._task is not None:
             self._task.cancel()
@@ -364,7 +364,7 @@ class _Peer:
             self.connection.abort(cause)
 
     def wake(self) -> None:
-        """It lives: the next attempt need not wait."""
+        """Skips the current backoff, because the member is known to be up."""
         self._awake.set()
 
     async def _keep(self) -> None:
@@ -382,7 +382,7 @@ class _Peer:
             pause_s = min(2 * pause_s, timing.retry_s_max)
 
     async def _dial(self) -> bool:
-        """Whether there was a connection; `_broken` is set when it is over."""
+        """Returns whether it connected. `_broken` is set when that connection closes."""
         transport, timing = self._transport, self._transport.timing
         connection = FrameConnection(self._closed)
         self._info = None
@@ -400,7 +400,7 @@ class _Peer:
             connection.abort()
             reason, detail = failure(error, secured=connection.secured)
             if reason in ("", "HelloTimeout", "HandshakeTimeout") or (connection.secured and reason != "BadHello"):
-                # It is away, or slow, or it refused this member.
+                # The peer is down or slow, or it rejected this member.
                 self._log_failure(reason or type(error).__name__, detail)
             else:
                 self._report(reason, detail)
@@ -419,7 +419,7 @@ class _Peer:
         return True
 
     async def _connect(self, connection: FrameConnection) -> None:
-        """To the first of the member's addresses that answers. Raises OSError, InvalidArgument."""
+        """Connects to the first of the member's addresses that responds. Raises OSError, InvalidArgument."""
         greeter, timing = self._transport.greeter, self._transport.timing
         host, port = split_address(self.address)
         *others, last = await self._lookup.find(host, port)
@@ -452,7 +452,7 @@ class _Peer:
         self._transport.report(Refusal(reason, detail, self.address, self._member, certificate, dialled=True))
 
     def _log_failure(self, reason: str, detail: str) -> None:
-        if f"{reason} {detail}" != self._failure:  # the next attempt follows at once
+        if f"{reason} {detail}" != self._failure:  # retries are frequent, so log only changes
             self._failure = f"{reason} {detail}"
             log.info("raft.member_unreachable", member=self._member, peer=self.address, reason=reason, cause=detail)
 
@@ -464,7 +464,7 @@ class _Peer:
         if self._expiry is not None:
             self._expiry.cancel()
         if self.connection is None or not self.connection.closed:
-            return  # of an attempt that came to nothing
+            return  # a failed attempt, not the established connection
         self.connection = None
         self._broken.set()
         self._transport.count_connections()

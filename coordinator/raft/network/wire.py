@@ -27,18 +27,18 @@ from cloudless.coordinator.wal.record import LogEntry
 
 
 def gives_up(*_: Any) -> Any:
-    """What the parts in C return for what they leave to protobuf."""
+    """Stands in for the C functions, which return None to fall back to protobuf."""
     return None
 
 
 try:
     from cloudless.api.v1._codec import read_append, write_append, write_response
-except ImportError:  # no compiler, or no headers of Python, where this was installed
+except ImportError:  # the installation had no compiler or no Python headers
     read_append = write_append = write_response = gives_up
 
 MESSAGE_BYTES_MAX: Final = 32 * 2**20
-ENTRIES_MAX: Final = 65_536  # of one message
-TEXT_CHARACTERS_MAX: Final = 4_096  # of a reason for people; ids and addresses are far shorter
+ENTRIES_MAX: Final = 65_536  # per message
+TEXT_CHARACTERS_MAX: Final = 4_096  # for human-readable reasons; ids and addresses are far shorter
 _INDEX_MAX: Final = 2**64 - 1
 _RECENT_KEPT: Final = 2  # one that all followers get, and one for a follower that is behind
 
@@ -46,7 +46,7 @@ _recent: tuple[tuple[m.AppendEntries, bytes], ...] = ()
 
 
 def encode(message: AnyMessage) -> bytes:
-    """Raises ValueError for a message that no member could take: too large, or against the rules that `decode` has."""
+    """Raises ValueError for a message that `decode` would reject as too large or invalid."""
     try:
         encoder = _ENCODERS[type(message)]
     except KeyError:
@@ -58,8 +58,8 @@ def encode(message: AnyMessage) -> bytes:
 
 
 def decode(data: bytes | memoryview) -> AnyMessage:
-    """What `encode` made. Raises ValueError, which says why, for anything else. What a message promises about itself
-    holds then: entries are contiguous and their terms ascend up to the sender's, a chunk lies within its snapshot."""
+    """The inverse of `encode`. Raises a descriptive ValueError for invalid input. The result is self-consistent:
+    entries are contiguous, their terms ascend to at most the sender's, and a chunk lies within its snapshot."""
     if len(data) > MESSAGE_BYTES_MAX:
         raise ValueError(f"{len(data)} bytes are more than {MESSAGE_BYTES_MAX}")
     message: AnyMessage | None = read_append(data, m.AppendEntries, LogEntry, m.AppendResponse)
@@ -67,7 +67,7 @@ def decode(data: bytes | memoryview) -> AnyMessage:
 
 
 def decode_any(data: bytes | memoryview) -> AnyMessage:
-    """As `decode`, with protobuf's own messages."""
+    """Like `decode`, but always uses protobuf."""
     try:
         outer = pb.RaftMessage.FromString(data)
     except DecodeError:
@@ -121,7 +121,7 @@ def _encode_any_append(message: m.AppendEntries) -> bytes:
         inner.runs.add(term=first.term, count=len(entries))
     else:
         _add_runs(inner, entries)
-    # Two encodings of a message one behind the other are the encoding of both merged (protobuf's encoding rules).
+    # Protobuf decodes two concatenated encodings as the two messages merged.
     return _wrapped(append_entries=head) + _wrapped(append_entries=inner)
 
 
@@ -262,7 +262,7 @@ def _decode_forwarded(inner: pb.RaftForwarded) -> Forwarded:
 
 
 def _plain(kind: type[Any], field: str, proto: type[Any]) -> None:
-    """Registers a message whose fields are numbers, truth values and texts, with the same names on both sides."""
+    """Registers a message whose fields are numbers, booleans and strings, with the same names on both sides."""
     names = tuple(kind.__dataclass_fields__)
     assert names == tuple(proto.DESCRIPTOR.fields_by_name), (kind, proto)
     texts = tuple(name for name in names if proto.DESCRIPTOR.fields_by_name[name].type == _STRING)
