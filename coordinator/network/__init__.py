@@ -1,4 +1,15 @@
-"""Services, network policies, ingresses with their certificates, and the overlay's relay."""
+"""The coordinator's side of networking. Nodes route the traffic; this package computes what they need to know.
+
+services      the Service kind, with its virtual IPs and node ports
+policies      the NetworkPolicy kind, which nodes evaluate
+core          pure: the endpoints of services, the subnets of nodes, and access to tunnels and images
+ingress       the Ingress kind; `ingress.table` builds the routes, and `ingress.feed` sends them to the ingress nodes
+certificates  the stored certificates of ingresses, which `ingress.issuance` orders and renews on the leader
+relay         serves STUN, and relays overlay packets between nodes that have no direct path
+
+Endpoints and policies reach the nodes through the coordinator's `sessions`. On a node, see `agent.network`,
+`agent.overlay` and `agent.ingress`.
+"""
 
 from typing import Final
 

@@ -1,4 +1,15 @@
-"""The object store: buckets, object metadata, the nodes that hold chunks, and repair."""
+"""The object store's metadata and maintenance. The chunks and the S3 gateway are on the nodes, in `agent.storage`.
+
+In the order in which an upload needs them:
+
+buckets  the Bucket kind, its data key, and the S3 access keys that gateways verify
+holders  the sessions of the nodes' storage processes, and the map of holders that each one receives
+objects  commits and reads the metadata of objects and chunks, which is in the on-disk tables
+repair   the leader's loop that restores missing copies, recodes chunks and collects garbage
+
+`core` has the records of the in-memory state that other packages read, such as usage and the list of holders.
+docs/architecture.md follows one object from a PUT to its deletion.
+"""
 
 from typing import Final
 

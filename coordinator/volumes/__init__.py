@@ -1,4 +1,13 @@
-"""Persistent volumes, their snapshots, and their moves between nodes."""
+"""Persistent volumes, their snapshots, and their moves between nodes.
+
+persistent  the Volume kind: the commands and RPCs of users
+core        pure rules that the scheduler, the reconciler and apply share
+snapshots   the VolumeSnapshot kind, and the leader's loop for snapshots, moves, restores and failovers
+
+In `core`, start at `attachments`, which attaches a volume in the entry that places its replica, and `fencing`, which
+prevents a second writer. `at_stake` decides which data a change would destroy, and `tasks` lists the captures and
+restores that a node must run. On a node, see `agent.volumes` and `agent.snapshots`.
+"""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""Starts the loops of workflows on one coordinator. It is above all packages of `resources`, so it may name any."""
+"""Starts the loops of workflows on one coordinator."""
 
 from __future__ import annotations
 

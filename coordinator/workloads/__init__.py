@@ -1,4 +1,16 @@
-"""Workloads: scheduling, reconciliation, autoscalers, disruption budgets and config maps."""
+"""Workloads: which replicas should exist, and on which nodes.
+
+The decisions are pure, and live in `core`. Start at `core.reconcile.workload`, which compares one workload with its
+replicas and returns a plan. It calls `core.scheduler` to select a node for each new replica. `core.assignments` lists
+the replicas that a node must run, and `core.views` derives the status that users read.
+
+autoscalers  the Autoscaler kind, and the leader's loop that carries out `core.autoscaling`
+budgets      the DisruptionBudget kind; `core.disruption_budgets` enforces it in drains and moves
+config_maps  the ConfigMap kind; `core.config_maps` selects those that go into an assignment
+
+Workloads and replicas are built into the state, so their other parts are in the coordinator's shared packages:
+`rpc.services` has the RPCs, `controllers.workloads` the reconcile loop, and `fsm.apply` the apply functions.
+"""
 
 from typing import Final
 
