@@ -16,7 +16,7 @@ _CONTAINERS = {stage: metrics.CONTAINERS.labels(stage.value) for stage in m.Stag
 
 
 def labels_of(replica_id: str, assignment: Assignment | None) -> dict[str, str]:
-    """What names a replica in the log."""
+    """The log fields that identify a replica."""
     if assignment is None:
         return {"replica": replica_id}
     return {"replica": replica_id, "workload": assignment.workload, "namespace": assignment.namespace}
@@ -48,7 +48,7 @@ def announce(announcement: m.Announcement, labels: dict[str, str]) -> None:
 
 
 def count_containers(states: Iterable[m.ReplicaState]) -> None:
-    """Sets the gauges to what there is now."""
+    """Sets the container gauges to the current counts."""
     counts = dict.fromkeys(m.Stage, 0)
     for state in states:
         for track in state.containers:

@@ -38,7 +38,7 @@ _EVICTABLE: Final = (ReplicaPhase.STARTING, ReplicaPhase.RUNNING, ReplicaPhase.R
 
 
 class Evictor(Protocol):
-    """What this needs of the supervisor."""
+    """The supervisor, as used by this module."""
 
     reports: ReportBook
 
@@ -48,14 +48,15 @@ class Evictor(Protocol):
 
 
 class Stats(Protocol):
-    """What this needs of the runtime."""
+    """The runtime, as used by this module."""
 
     async def stats(self, replica_id: str, container: str) -> ContainerStats: ...
     def log_path(self, replica_id: str, container: str) -> Path: ...
 
 
 class PressureWatch:
-    """Event loop only. `said`: the words for the next heartbeat. `battery_floor_percent`: the owner's, now."""
+    """Event loop only. `said`: the pressure conditions for the next heartbeat. `battery_floor_percent` returns the
+    owner's current floor."""
 
     def __init__(
         self,
@@ -71,8 +72,8 @@ class PressureWatch:
         clock: Clock,
         reclaim: Callable[[Callable[[], bool]], Awaitable[int]] | None = None,
     ) -> None:
-        """`reclaim` frees disk space without ending anything that runs, until what it is given says that it is enough,
-        and returns how many images it removed, 0: none is left to remove."""
+        """`reclaim` frees disk space without stopping anything, until its argument returns True. It returns the number
+        of images removed; 0: none is left to remove."""
         self._reclaim = reclaim
         self._config = config
         self._folders = tuple(folders)
@@ -84,20 +85,20 @@ class PressureWatch:
         self._runtime = runtime
         self._clock = clock
         self._state = pressure.State()
-        self._clearing = False  # at the last look, evicted replicas still held something on the disk
+        self._clearing = False  # at the last check, evicted replicas still used disk space
 
     @property
     def said(self) -> tuple[str, ...]:
         return self._state.said
 
     async def run(self) -> None:
-        """Looks every second, until cancelled."""
+        """Checks every second, until cancelled."""
         while True:
             await self.look()
             await asyncio.sleep(_INTERVAL_S)
 
     async def look(self) -> None:
-        """One look: what is short now, and whether a replica has to go for it."""
+        """Measures pressure once, and evicts a replica if necessary."""
         reading = await asyncio.to_thread(self._read)
         before = self._state.said
         decision = pressure.step(self._state, reading, self._limits(), now_ms=self._clock.monotonic_ms())
@@ -119,14 +120,14 @@ class PressureWatch:
             await self._evict(Word.MEMORY, story)
 
     def _clears(self) -> bool:
-        """Whether those that had to go for the disk give back what they had: nobody else has to until a look after
-        that shows how much it was."""
+        """Whether replicas evicted for disk pressure are still being removed. No other is evicted until a later check
+        shows how much space that freed."""
         before, self._clearing = self._clearing, Word.DISK.value in self.said and self._supervisor.clear_evicted()
         return before or self._clearing
 
     async def _made_room(self) -> bool:
-        """Whether something that nobody uses was removed from the disk, or there is room again, as where a pull left
-        something half done: then no replica has to go for now."""
+        """Removes unused images. True if any was removed or the disk is no longer short, as after the cleanup of a
+        partial pull; no replica is then evicted for now."""
         if self._reclaim is None:
             return False
         limits = self._limits()
@@ -168,7 +169,7 @@ class PressureWatch:
         )
 
     def _ending(self) -> bool:
-        """Whether one that was told to go still holds what it has: the next one waits for what that gives back."""
+        """Whether an evicted replica is still running. The next eviction waits until it has released its resources."""
         for observation in self._supervisor.reports.everything():
             status = observation.status
             if (
@@ -218,11 +219,11 @@ class PressureWatch:
                 async with asyncio.timeout(_STATS_TIMEOUT_S):
                     total += (await self._runtime.stats(replica_id, container.name)).memory_bytes
             except (CloudlessError, TimeoutError, OSError):
-                continue  # it has just ended, or cannot be asked: it counts as what is known of it
+                continue  # it has just exited, or the runtime does not respond
         return total
 
     async def _disk_of(self, replica_id: str, assignment: Assignment) -> int:
-        """Of its logs: what it wrote elsewhere no runtime tells cheaply."""
+        """The size of a replica's logs. No runtime reports its other disk usage cheaply."""
         return await asyncio.to_thread(self._log_bytes, replica_id, assignment)
 
     def _log_bytes(self, replica_id: str, assignment: Assignment) -> int:
@@ -246,8 +247,8 @@ def _uses(word: Word, chosen: Candidate) -> str:
 
 
 def volumes(folders: Sequence[Path], system: System) -> tuple[Volume, ...]:
-    """The file systems of these folders, each once. The first folder may not exist yet; others that do not are left
-    out."""
+    """The distinct file systems of these directories. The first directory need not exist yet; other missing ones are
+    skipped."""
     found: dict[int, Volume] = {}
     for at, folder in enumerate(folders):
         if at and not folder.exists():

@@ -40,25 +40,26 @@ _HOOK_MARGIN_S: Final = 1.0
 
 @dataclass(slots=True)
 class LocalReplica:
-    """A replica on this node: its state in the core, and what goes with it here."""
+    """A replica on this node: its core state and the supervisor's bookkeeping."""
 
     # Written by the supervisor
     state: m.ReplicaState
-    assigned: bool  # by the present set; False: it is being removed
+    assigned: bool  # in the current assignment set; False: it is being removed
     timer: asyncio.TimerHandle | None = None
     trace: ReplicaTrace = field(default_factory=ReplicaTrace)
     # Written by its effects
     operations_ended: int = 0
     preparing: set[asyncio.Future[Any]] = field(default_factory=set)  # waiting for an image
-    reported: ReplicaStatus | None = None  # the newest status, told or about to be
+    reported: ReplicaStatus | None = None  # the latest status, reported or about to be
 
 
 class Effects:
-    """Of one agent. Event loop only.
+    """Executes effects for one agent. Event loop only.
 
-    `replicas` are those on the node, as they are at any moment. `post` takes what happened to a replica, `remember`
-    what must outlive the agent. `drop` is told of a replica of which nothing is left and that is not assigned. For
-    `runtime_name` and `withdrawn` see `Supervisor`."""
+    `replicas` is a live view of the node's replicas. `post` delivers an event to a replica, and `remember` journals its
+    facts. `drop` is called for an unassigned replica that has been removed. For `runtime_name` and `withdrawn`, see
+    `Supervisor`.
+    """
 
     def __init__(
         self,
@@ -91,7 +92,7 @@ class Effects:
         self._tasks: set[asyncio.Task[Any]] = set()
 
     def carry_out(self, replica_id: str, local: LocalReplica, effects: Iterable[m.Effect]) -> None:
-        """Does, or begins, what the step that led to the replica's present state decided."""
+        """Executes or starts the effects of the replica's latest step."""
         state = local.state
         if state.assignment is not None and has_host_ports(state.assignment):
             self._serving.put(
@@ -107,7 +108,7 @@ class Effects:
             self._carry_out(replica_id, local, effect)
 
     async def close(self) -> None:
-        """Gives up what is under way; what runs goes on running."""
+        """Cancels the work in progress. Containers keep running."""
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -173,14 +174,15 @@ class Effects:
         count_containers(each.state for each in self._replicas.values())
 
     def _is_yet_to_serve(self, replica_id: str, local: LocalReplica) -> bool:
-        """Whether the world knows it as a replica that is not ready, and its host ports do not lead to it yet."""
+        """Whether the replica was last reported as not ready, and its host ports do not forward to it yet."""
         if not has_host_ports(local.state.assignment) or self._serving.is_told(replica_id):
             return False
         known = self._reports.get(replica_id)
         return known is not None and known.status is not None and known.status.phase is not ReplicaPhase.READY
 
     async def _report_when_served(self, replica_id: str, local: LocalReplica, status: ReplicaStatus) -> None:
-        """Who is told that it is ready sends requests at once. What was reported meanwhile is newer."""
+        """Reports Ready once the host ports forward, as clients then send requests immediately. Skipped if a newer
+        status was reported meanwhile."""
         await self._serving.admitted(replica_id)
         if local.reported is status and self._replicas.get(replica_id) is local:
             self._report(replica_id, local, status)
@@ -188,7 +190,7 @@ class Effects:
     # Operations and checks -------------------------------------------------------------------------------
 
     async def _operate(self, replica_id: str, local: LocalReplica, operation: m.Operation) -> None:
-        if isinstance(operation, m.StopContainer):  # first no new connection, then the request to stop
+        if isinstance(operation, m.StopContainer):  # withdraw it from traffic before stopping it
             await self._serving.withdrawn(replica_id)
             if self._withdrawn is not None:
                 await self._withdrawn(replica_id)
@@ -202,7 +204,8 @@ class Effects:
             self._post(replica_id, event)
 
     async def _prepare_image(self, replica_id: str, local: LocalReplica, operation: m.StartContainer) -> m.Event | None:
-        """None: the image and the volumes are ready. What is stopped, held or failed meanwhile does not wait for it."""
+        """Returns None once the image and the volumes are ready. The wait is cancelled if the replica is stopped, held
+        or fails meanwhile."""
 
         def tell(reason: str, message: str) -> None:
             if self._replicas.get(replica_id) is local:
@@ -245,7 +248,7 @@ class Effects:
         secrets = redaction.known(replica=replica_id)
         ok: bool | None = False
         detail = "no time was left to run the hook"
-        with contextlib.suppress(TimeoutError):  # of waiting for a turn; its own is the prober's
+        with contextlib.suppress(TimeoutError):  # bounds the wait for a slot; the prober times the hook itself
             async with asyncio.timeout(hook.probe.timeout_ms / 1000 + _HOOK_MARGIN_S):
                 ok, detail = await self._prober(replica_id, assignment, hook)
         self._post(replica_id, m.PreStopFinished(hook.container, hook.attempt, ok, detail), secrets)

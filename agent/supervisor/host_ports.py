@@ -34,21 +34,22 @@ def has_host_ports(assignment: Assignment | None) -> bool:
 
 
 class Serving:
-    """Event loop only. Replicas without host ports do not matter here."""
+    """Tracks which replicas serve their host ports. Event loop only. Replicas without host ports are not tracked."""
 
     def __init__(self, runtime: Runtime) -> None:
         self._runtime = runtime
         self._ready: set[str] = set()
-        self._leaving: dict[str, str] = {}  # were ready, and are not asked to stop yet: workload by replica
+        # the workload of each stopping replica that was ready and is not yet withdrawn
+        self._leaving: dict[str, str] = {}
         self._workloads: dict[str, str] = {}
         self._told: frozenset[str] | None = None
         self._again = False
         self._changed = asyncio.Event()
-        self._changed.set()  # that nobody is ready must be told, too
+        self._changed.set()  # an empty set must be sent too
         self._was_told = asyncio.Condition()
 
     def put(self, replica_id: str, *, workload: str, ready: bool, stopping: bool = False) -> None:
-        """What is so now of a replica with host ports; `workload` is namespace/name. Repeatable."""
+        """Records the current state of a replica with host ports; `workload` is namespace/name. Idempotent."""
         if ready:
             self._leaving.pop(replica_id, None)
             if replica_id in self._ready:
@@ -69,16 +70,16 @@ class Serving:
         return frozenset(self._ready | last)
 
     def refresh(self) -> None:
-        """Tells it all again: the runtime may have begun anew."""
+        """Sends the whole set again, as the runtime may have restarted."""
         self._again = True
         self._changed.set()
 
     def is_told(self, replica_id: str) -> bool:
-        """Whether the runtime leads new connections to this replica."""
+        """Whether the runtime forwards new connections to this replica."""
         return self._told is not None and replica_id in self._told
 
     async def admitted(self, replica_id: str) -> None:
-        """Returns once the replica gets new connections, is no longer to get any, or cannot be given any in time."""
+        """Waits until the replica gets new connections or is no longer ready, with a timeout."""
         try:
             async with asyncio.timeout(_ADMISSION_S), self._was_told:
                 await self._was_told.wait_for(lambda: self.is_told(replica_id) or replica_id not in self._ready)
@@ -86,7 +87,7 @@ class Serving:
             log.warning("serving.not_admitted", replica=replica_id)
 
     async def withdrawn(self, replica_id: str) -> None:
-        """Returns once the replica gets no new connection, or cannot be kept from them in time."""
+        """Waits until the replica gets no new connections, with a timeout."""
         if self._leaving.pop(replica_id, None) is not None:
             self._changed.set()
         if replica_id not in self._ready and (self._told is None or replica_id not in self._told):
@@ -98,7 +99,7 @@ class Serving:
             log.warning("serving.not_withdrawn", replica=replica_id)
 
     async def run(self, all_known: asyncio.Event) -> None:
-        """Tells; once `all_known`. Ends by cancellation."""
+        """Sends changes to the runtime once `all_known` is set. Runs until cancelled."""
         await all_known.wait()
         while True:
             await self._changed.wait()

@@ -24,7 +24,7 @@ from cloudless.core.model import Assignment
 
 log = structlog.get_logger(__name__)
 
-# The loop's own clock does not count sleep, so that leases are looked at now and then.
+# The event loop's clock stops during suspend, so leases are also checked periodically.
 _LOOK_INTERVAL_S: Final = 15.0
 _LOOK_INTERVAL_S_MIN: Final = 0.01
 _SAVE_DELAY_MS_MIN: Final = 15_000
@@ -34,20 +34,21 @@ EXPIRED = Gauge("cloudless_replicas_lease_expired", "Replicas that may not run b
 
 
 def boottime_ms() -> int:
-    """Milliseconds since the device booted, sleep included; where the system does not tell, a clock that may leave
-    sleep out."""
+    """Milliseconds since boot, including suspend. Falls back to the monotonic clock, which may exclude suspend."""
     clock = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
     return time.clock_gettime_ns(clock) // 1_000_000
 
 
 class Tenure:
-    """One per supervisor. `boottime` is a clock as `boottime_ms`, `boot_id` names this boot. Event loop only.
+    """The node's lease and trusted time; one per supervisor. `boottime` is a clock like `boottime_ms`, and `boot_id`
+    identifies this boot. Event loop only.
 
-    Without a lease (an earlier coordinator sent the set, unsigned) nothing expires."""
+    Without a lease (an older coordinator sent an unsigned set) nothing expires.
+    """
 
     def __init__(self, clock: Clock, *, boottime: Callable[[], int] | None = None, boot_id: str = "") -> None:
         self.lease: Lease | None = None
-        self.rebooted = False  # the device, since the agent's last life
+        self.rebooted = False  # the device has rebooted since the agent last ran
         self._clock = clock
         self._boottime = boottime or clock.monotonic_ms
         self._boot_id = boot_id
@@ -56,10 +57,10 @@ class Tenure:
         self._changed = asyncio.Event()
         self._expired: tuple[str, ...] = ()
         self._saved_at_ms = self._boottime()
-        self._save_delay_ms = 0  # the first time at once
+        self._save_delay_ms = 0  # the first save is immediate
 
     def resume(self, lease: Lease | None, saved: TimePoint | None) -> None:
-        """What the journal had; once, before all else."""
+        """Restores the journaled lease and time. Call once, before any other method."""
         self.lease = self._saved = lease
         self.rebooted = rules.rebooted(saved, boot_id=self._boot_id)
         if lease is not None:
@@ -72,7 +73,7 @@ class Tenure:
             )
 
     def take(self, lease: Lease | None) -> None:
-        """A coordinator's word, heard just now: trusted time is the time of its issue."""
+        """Adopts a lease just received from a coordinator, and sets trusted time to its issue time."""
         self.lease = lease
         if lease is not None:
             self._time = TimePoint(lease.issued_at_ms, self._boottime(), self._boot_id)
@@ -89,12 +90,12 @@ class Tenure:
         return self.lease is not None and self.lease.digest == lease.digest
 
     def worth_saving(self, lease: Lease, assignments: Iterable[Assignment]) -> bool:
-        """Whether a renewal is so much newer than the saved lease that it is worth a write; a link that comes and goes
-        brings one each time."""
+        """Whether a renewal is enough newer than the saved lease to justify a write. A flapping link brings a renewal
+        with each reconnect."""
         return self._saved is None or rules.worth_saving(self._saved, lease, assignments)
 
     def saved(self, lease: Lease | None) -> None:
-        """The journal has it; None: its set is unsigned, or nobody knows which one is there."""
+        """Records the lease that the journal holds. None: the journaled set is unsigned, or unknown."""
         self._saved = lease
 
     def now_ms(self) -> int:
@@ -111,8 +112,8 @@ class Tenure:
         on_change: Callable[[], None],
         save: Callable[[TimePoint], Awaitable[None]],
     ) -> None:
-        """Calls `on_change` whenever other replicas than before may not run, and saves trusted time now and then.
-        Ends by cancellation, with a last save."""
+        """Calls `on_change` when the set of expired replicas changes, and saves trusted time periodically. Runs until
+        cancelled, then saves once more."""
         try:
             while True:
                 self._changed.clear()

@@ -21,7 +21,7 @@ log = structlog.get_logger(__name__)
 
 _INTERVAL_S: Final = 1.0
 _TRANSIENT: Final = (errno.EBUSY, errno.EINTR, errno.EAGAIN, errno.ENOMEM)
-_HEADROOM_BYTES: Final = 64 * 2**20  # above the present use: for the kernel's own memory, and to shut down in
+_HEADROOM_BYTES: Final = 64 * 2**20  # above the current usage: for kernel memory, and for shutting down
 
 
 class NodeLimits:
@@ -43,7 +43,7 @@ class NodeLimits:
             await self.apply()
 
     async def apply(self) -> None:
-        """Repeatable; touches no file while nothing changes."""
+        """Idempotent; touches no file while nothing changes."""
         lent = self._lent()
         await self._set("pids", self._cgroup.limit_pids, lent.pids)
         if lent.memory_bytes in (0, self._applied["memory"]):
@@ -67,7 +67,7 @@ class NodeLimits:
             if self._failures.get(resource) != str(error):
                 log.warning("node.not_limited", resource=resource, cause=str(error))
             self._failures[resource] = str(error)
-            if error.errno not in _TRANSIENT:  # as on a phone: trying every second would only cost power
+            if error.errno not in _TRANSIENT:  # permanent, as on a phone: retrying every second would waste power
                 self._applied[resource] = amount
         else:
             self._applied[resource] = amount

@@ -26,7 +26,7 @@ log = structlog.get_logger(__name__)
 _tracer = trace.get_tracer("cloudless.agent")
 
 _TIMEOUT_S: Final = 120.0
-# Waiting for a container to end costs nothing, so stops do not take the slots of starts.
+# Stops have their own limit: waiting for a container to exit costs nothing, and must not block starts.
 _STOPS_AT_ONCE: Final = 64
 
 BeforeRemoval: TypeAlias = Callable[[Assignment], Awaitable[None]]
@@ -49,7 +49,7 @@ def sandbox_of(assignment: Assignment) -> Sandbox:
 
 
 class Operator:
-    """Runs operations; at most `operations_at_once` that work, and a fixed number of stops, at a time."""
+    """Runs at most `operations_at_once` operations at a time. Stops have a separate, fixed limit."""
 
     def __init__(
         self,
@@ -68,8 +68,8 @@ class Operator:
     async def run(
         self, replica_id: str, operation: m.Operation, assignment: Assignment | None, *, parent: str | None = None
     ) -> m.Event:
-        """The event that answers the operation. Never raises but for cancellation. `parent`, here and below: see
-        `tracing.span`."""
+        """Runs the operation and returns its result as an event. Raises only on cancellation. For `parent`, here and
+        below, see `tracing.span`."""
         name = {
             m.EnsureSandbox: "prepare",
             m.StartContainer: "start",
@@ -108,8 +108,8 @@ class Operator:
     async def prepare_image(
         self, operation: m.StartContainer, *, tell: Callable[[str, str], None], parent: str | None = None
     ) -> m.OperationFailed | None:
-        """Brings the image of what will be started onto the node, however long that takes, and outside of the slots.
-        None: it is there. Never raises but for cancellation."""
+        """Fetches the container's image, without a time limit and outside the slots. Returns None on success. Raises
+        only on cancellation."""
         assignment, name = operation.assignment, operation.container
         container = next(c for c in all_containers(assignment.spec) if c.name == name)
         try:
@@ -141,7 +141,7 @@ class Operator:
                 container = next(c for c in all_containers(assignment.spec) if c.name == name)
                 if self._logbook is not None:
                     await self._logbook.starting(replica_id, name, attempt)
-                if known is not None:  # the image may have taken long
+                if known is not None:  # these may have changed during a long pull
                     assignment = replace(assignment, config_maps=known.config_maps, labels=known.labels)
                 view = await runtime.start_container(sandbox_of(assignment), container, attempt=attempt)
                 return m.ContainerStarted(view)
@@ -157,7 +157,7 @@ class Operator:
 
 def _failure(error: Exception, operation: m.Operation, container: str) -> m.Event:
     if isinstance(error, NotFound) and isinstance(operation, m.StopContainer):
-        return m.ContainerStopped(container)  # nothing to stop; the look that follows says the rest
+        return m.ContainerStopped(container)  # nothing to stop; the next observation updates the state
     if isinstance(error, VolumesRequested):
         return m.OperationFailed(container, error.reason, error.message, ambiguous=False, requested_volumes=error.paths)
     if isinstance(error, CloudlessError):

@@ -31,8 +31,8 @@ _SERVING: Final = 1
 _SERVING_STATUS: Final = ("UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN")  # of grpc.health.v1
 _STARTS_AT_ONCE: Final = 8
 _START_TIMEOUT_MS: Final = 30_000
-_DETAIL_MAX: Final = 256  # of what a program or a server said
-# The container went, or the runtime: neither tells of its health, and the next look will.
+_DETAIL_MAX: Final = 256  # of a program's output or a server's error
+# The container or the runtime is gone. That is no probe result; the next observation handles it.
 _NOT_A_VERDICT: Final = frozenset({"ContainerNotRunning", "RuntimeUnavailable", "ReplicaNotFound"})
 
 
@@ -44,7 +44,7 @@ def port_of(container: Container, port: str) -> int | None:
 
 
 def _place(container: Container, check: Check) -> str:
-    """HOST:PORT that a check goes to; empty where it goes to none."""
+    """The HOST:PORT that a check connects to; empty if it connects to none."""
     probe = check.probe
     wanted = probe.http or probe.tcp or probe.grpc
     port = port_of(container, wanted.port) if wanted is not None and probe.exec is None else None
@@ -62,7 +62,7 @@ _WORDS: Final = {
 
 
 def _words(error: OSError, place: str) -> str:
-    """What went wrong, for people: without the numbers and tuples of Python's own texts."""
+    """A readable description of the error, without Python's error numbers and tuples."""
     words = _WORDS.get(error.errno or 0)
     if place and words:
         return f"{words} {place}"
@@ -81,9 +81,8 @@ class NetworkProber:
         self._tls: ssl.SSLContext | None = None
 
     async def __call__(self, replica_id: str, assignment: Assignment, check: Check) -> tuple[bool | None, str]:
-        """Whether the check passed, and a word about it when not; None when it could not be made, because the
-        runtime does not answer or the container does not run (any more): that says nothing of its health. Raises
-        only when cancelled."""
+        """Returns whether the check passed, and details if not. The result is None if the check could not run because
+        the runtime does not respond or the container is not running. Raises only on cancellation."""
         container = next((c for c in all_containers(assignment.spec) if c.name == check.container), None)
         if container is None:
             return False, "no such container"
@@ -109,7 +108,7 @@ class NetworkProber:
             return False, _words(error, _place(container, check))
         except CloudlessError as error:
             return (None if error.reason in _NOT_A_VERDICT else False), error.message
-        except (ValueError, OverflowError) as error:  # OverflowError: a port of no network
+        except (ValueError, OverflowError) as error:  # OverflowError: a port out of range
             return False, str(error) or type(error).__name__
 
     async def _check(self, container: Container, check: Check) -> tuple[bool, str]:
@@ -155,7 +154,7 @@ class NetworkProber:
         if self._tls is None:
             import ssl
 
-            # A health check asks whether it answers, not who: the certificate is not for this address.
+            # A probe checks health, not identity, and the certificate is not issued for this address.
             self._tls = ssl.create_default_context()
             self._tls.check_hostname = False
             self._tls.verify_mode = ssl.CERT_NONE
@@ -171,7 +170,7 @@ class NetworkProber:
         *,
         start_ms: int,
     ) -> tuple[bool, str]:
-        """`start_ms`: a time limit of its own for the start of the process; 0: it counts against `limit_ms`."""
+        """`start_ms`: a separate time limit for starting the process; 0: the start counts against `limit_ms`."""
         limit.reschedule(None)
         async with self._starts:
             limit.reschedule(asyncio.get_running_loop().time() + (start_ms or limit_ms) / 1000)
@@ -189,7 +188,7 @@ class NetworkProber:
             draining = asyncio.ensure_future(drain())
             try:
                 code = await session.wait()
-                # A child that keeps the output open must not keep the check from its result.
+                # A child process that keeps the output open must not delay the result.
                 await asyncio.wait([draining], timeout=0.1)
             finally:
                 draining.cancel()
@@ -202,7 +201,7 @@ class NetworkProber:
 
 
 async def _hang_up(writer: asyncio.StreamWriter) -> None:
-    # Aborted rather than closed: a peer that never answers a TLS goodbye would cost a task.
+    # Abort instead of closing: a peer that never answers the TLS shutdown would hold up a task.
     writer.transport.abort()
     with contextlib.suppress(OSError):
         await writer.wait_closed()
@@ -227,7 +226,7 @@ async def _grpc(probe: GrpcProbe, host: str, port: int, *, place: str) -> tuple[
 
 
 def _encode_health(service: str) -> bytes:
-    """HealthCheckRequest{service}: one string field, spared the dependency on its generated code."""
+    """Encodes HealthCheckRequest, which has one string field, without depending on its generated code."""
     name = service.encode()
     if not name:
         return b""

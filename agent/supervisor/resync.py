@@ -22,16 +22,17 @@ log = structlog.get_logger(__name__)
 LIST_TIMEOUT_S: Final = 30.0
 _RETRY_DELAY_S_MIN: Final = 0.2
 _RETRY_DELAY_S_MAX: Final = 10.0
-# After subscribing, how long until what may have been missed before is looked up.
+# The delay from subscribing to events until the resync that catches those missed before.
 _SUBSCRIBED_DELAY_S: Final = 1.0
 
 
 class Looking:
-    """Of one agent. Event loop only.
+    """Observes the runtime for one agent. Event loop only.
 
-    `post` takes what happened to a replica. `operations_ended` grows with each operation of a replica; None: it is not
-    known. `surveyed` is told all that was found, by replica, and which of them went meanwhile; `resyncing`, that
-    everything is looked at again."""
+    `post` delivers an event to a replica. `operations_ended` counts a replica's finished operations; None for an
+    unknown replica. `surveyed` receives all sandboxes found, by replica, and the ids of those removed during the
+    listing. `resyncing` is called when a full resync starts.
+    """
 
     def __init__(
         self,
@@ -52,19 +53,19 @@ class Looking:
         self._marked: set[str] = set()
         self._wanted = asyncio.Event()
         self._survey_wanted = True
-        self._gone: set[str] = set()  # since the listing began
+        self._gone: set[str] = set()  # replicas removed since the listing began
 
     def mark(self, replica_id: str) -> None:
-        """It is looked at soon."""
+        """Marks the replica dirty, so that it is observed soon."""
         self._marked.add(replica_id)
         self._wanted.set()
 
     def gone(self, replica_id: str) -> None:
-        """It was removed: a listing that is under way may still show it."""
+        """Records a removal, as a listing in progress may still show the replica."""
         self._gone.add(replica_id)
 
     def resync(self) -> None:
-        """Looks at every replica again, and for sandboxes that nobody knows."""
+        """Observes every replica again, and looks for orphaned sandboxes."""
         self._survey_wanted = True
         self._wanted.set()
         self._resyncing()
@@ -86,7 +87,7 @@ class Looking:
             try:
                 async for event in self._runtime.events():
                     delay_s = _RETRY_DELAY_S_MIN
-                    if event.kind != "start":  # our own doing; a start tells nothing that its answer does not
+                    if event.kind != "start":  # the agent caused the start, and already has its result
                         self._post(event.replica_id, m.SomethingChanged())
             except CloudlessError as error:
                 cause = str(error)
@@ -104,7 +105,7 @@ class Looking:
 
     async def _look_when_wanted(self) -> None:
         delay_s = _RETRY_DELAY_S_MIN
-        rest: asyncio.TimerHandle | None = None  # when those that nothing was told of are looked at again
+        rest: asyncio.TimerHandle | None = None  # retries the replicas that a partial listing did not cover
         while True:
             await self._wanted.wait()
             self._wanted.clear()

@@ -23,18 +23,18 @@ log = structlog.get_logger(__name__)
 
 STORAGE_LIMIT_EXCEEDED: Final = "StorageLimitExceeded"
 _INTERVAL_S: Final = 5.0
-_SHARE_OF_TIME: Final = 0.05  # that measuring takes at most, however many files there are
+_SHARE_OF_TIME: Final = 0.05  # the largest fraction of time spent measuring
 
 
 class Evictor(Protocol):
-    """What this needs of the supervisor."""
+    """The supervisor, as used by this module."""
 
     def evict(self, replica_id: str, reason: str, message: str) -> bool: ...
     def running(self) -> Mapping[str, Assignment]: ...
 
 
 class Measuring(Protocol):
-    """What this needs of the runtime."""
+    """The runtime, as used by this module."""
 
     async def over_limit(self, sandbox: Sandbox) -> str: ...
 
@@ -47,20 +47,20 @@ class StorageWatch:
         self._runtime = runtime
 
     async def run(self) -> None:
-        """Looks every five seconds, or more seldom where looking takes long, until cancelled."""
+        """Checks every five seconds, or less often if measuring is slow, until cancelled."""
         while True:
             began = time.monotonic()
             await self.look()
             await asyncio.sleep(max(_INTERVAL_S, (time.monotonic() - began) / _SHARE_OF_TIME))
 
     async def look(self) -> None:
-        """One look at each replica that has a limit."""
+        """Checks each replica that has a limit once."""
         for replica_id, assignment in sorted(self._supervisor.running().items()):
             if not _is_limited(assignment.spec):
                 continue
             try:
                 message = await self._runtime.over_limit(sandbox_of(assignment))
-            except (CloudlessError, OSError) as error:  # it is not there yet, or not any more
+            except (CloudlessError, OSError) as error:  # the sandbox does not exist yet, or any more
                 log.debug("storage.not_measured", replica=replica_id, cause=str(error))
                 continue
             if message and self._supervisor.evict(replica_id, STORAGE_LIMIT_EXCEEDED, message):

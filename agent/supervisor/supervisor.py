@@ -39,12 +39,12 @@ from cloudless.core.spec import WorkloadSpec, all_containers
 log = structlog.get_logger(__name__)
 
 RESYNC_INTERVAL_S: Final = 30.0
-_REMOVALS_MAX: Final = 8  # that fail, within some minutes; then nobody waits for what they would give back
+_REMOVALS_MAX: Final = 8  # failed removals (a few minutes) after which eviction stops waiting for the space
 
 
 @dataclass(frozen=True, slots=True)
 class _Hold:
-    """Why what `applies` to may not run for now."""
+    """Why the replicas that `only` selects may not run for now."""
 
     reason: str
     message: str
@@ -52,10 +52,10 @@ class _Hold:
 
 
 class Supervisor:
-    """One per agent. `ready` is set once every replica that was found is known; `reports` tells what is so.
+    """One per agent. `ready` is set once all replicas on the node are known; `reports` holds their status.
 
-    `runtime_name` names the runtime that a spec runs on, for the reports. `jitter` gives numbers in [0, 1). `withdrawn`
-    returns once services lead no new connection to a replica, or it cannot be waited for any longer.
+    `runtime_name` names the runtime of a spec, for the reports. `jitter` returns numbers in [0, 1). `withdrawn` waits,
+    with a timeout, until services route no new connections to a replica.
     """
 
     def __init__(
@@ -115,17 +115,17 @@ class Supervisor:
         )
         self._facts: dict[str, tuple[m.ContainerFacts, ...]] = {}
         self._assignments: dict[str, Assignment] | None = None
-        self._strangers: frozenset[str] = frozenset()  # found, and nobody has said a word about them yet
+        self._strangers: frozenset[str] = frozenset()  # sandboxes found before any assignments were known
         self._inbox: deque[tuple[str, m.Event]] = deque()
         self._stepping = False
         self._assigning = asyncio.Lock()
         self._hold: _Hold | None = None
         self._tenure = tenure or Tenure(clock)
 
-    # Life ------------------------------------------------------------------------------------------------
+    # Lifecycle -------------------------------------------------------------------------------------------
 
     def load(self) -> None:
-        """Reads the journal; once, before all else. Raises OSError when its folder cannot be used."""
+        """Reads the journal. Call once, before any other method. Raises OSError if its directory is unusable."""
         remembered = self._journal.load()
         self._facts = dict(remembered.facts)
         self.revision = remembered.revision
@@ -137,7 +137,7 @@ class Supervisor:
         log.info("supervisor.loaded", revision=self.revision, assignments=assigned)
 
     async def run(self) -> None:
-        """Supervises until cancelled; what runs then goes on running."""
+        """Supervises until cancelled. Containers keep running afterwards."""
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._journal.run())
@@ -158,11 +158,11 @@ class Supervisor:
             await self._journal.close()
 
     async def assign(self, revision: int, assignments: Sequence[Assignment], granted: Granted | None = None) -> bool:
-        """Takes over what the node shall run; durable before it is acted on. False: an older set, ignored. `granted`
-        is the same set as a coordinator signed it: without, it is for this life of the agent alone.
+        """Journals a new assignment set, then acts on it. Returns False for an older set, which is ignored. `granted`
+        is the same set as signed by a coordinator; without it, the set does not survive an agent restart.
 
-        A journal that cannot be written (a full disk) does not keep the node from doing as it is told: it is written
-        when there is room."""
+        If the journal cannot be written (a full disk), the node still acts on the set, and writes it later.
+        """
         async with self._assigning:
             if revision < self.revision:
                 log.warning("assignments.stale", revision=revision, known=self.revision)
@@ -174,7 +174,7 @@ class Supervisor:
                     self.volumes.assign_tasks(granted.volume_tasks)  # a restarted agent has not resumed them
                     await self._take_renewal(Renewal(granted.lease, granted.message.lease))
                 return True
-            self._tenure.saved(None)  # a link that breaks leaves here, and the set is written all the same
+            self._tenure.saved(None)  # a broken link cancels this call, but the write continues
             try:
                 await self._journal.save_assignments(revision, assignments, granted)
                 self._tenure.saved(granted.lease if granted else None)
@@ -194,7 +194,7 @@ class Supervisor:
             return True
 
     async def renew(self, renewal: Renewal) -> bool:
-        """Lets what the node runs run for longer; durable where the disk allows. False: it is for another set."""
+        """Extends the current set's lease, and journals it if possible. False: the renewal is for another set."""
         async with self._assigning:
             if not self._tenure.renewed_by(renewal.lease):
                 log.debug("lease.of_another_set", revision=renewal.lease.revision, known=self.revision)
@@ -211,12 +211,15 @@ class Supervisor:
                 log.error("journal.write_failed", file="lease", cause=str(error))
         self._tenure.take(renewal.lease)
 
-    # The node's own needs --------------------------------------------------------------------------------
+    # Eviction and holds ----------------------------------------------------------------------------------
 
     def evict(self, replica_id: str, reason: str, message: str) -> bool:
-        """Ends a replica for good: it is Failed at once with this reason (a CamelCase word, as `Evicted`), its
-        containers get their grace, and the coordinator places another one. Outlives the agent. Repeatable.
-        False: it is not on this node, or has ended already, or is stopping."""
+        """Evicts a replica permanently, even across an agent restart. It is Failed immediately with this reason
+        (CamelCase, such as `Evicted`), its containers get their grace period, and the coordinator replaces it.
+        Idempotent.
+
+        Returns False if it is not on this node, has already ended, or is stopping.
+        """
         local = self._replicas.get(replica_id)
         if local is None or local.state.phase in (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED, ReplicaPhase.STOPPING):
             return False
@@ -224,9 +227,11 @@ class Supervisor:
         return self.phase(replica_id) is ReplicaPhase.FAILED
 
     def clear_evicted(self) -> bool:
-        """Removes what evicted replicas still hold on this node's disk, as soon as nothing of them runs, and without a
-        coordinator; what is known of them stays, and so do their logs, for a while. False: they hold nothing (any
-        more), or it cannot be removed, which goes on being tried. Repeatable."""
+        """Removes the sandboxes of evicted replicas once they have stopped, without a coordinator. Their status is
+        kept, and so are their logs for a while. Idempotent.
+
+        Returns False if no sandbox is left, or its removal keeps failing; the removal is still retried.
+        """
         holding = False
         for replica_id, local in sorted(self._replicas.items()):
             if is_evicted(local.state) and local.state.sandbox not in (m.SandboxStage.ABSENT, m.SandboxStage.GONE):
@@ -235,20 +240,22 @@ class Supervisor:
         return holding
 
     def hold(self, reason: str, message: str, *, only: Callable[[Assignment], bool] | None = None) -> None:
-        """Until `release`, what is assigned (and for which `only` says True, asked once for each replica) is not
-        started, and what runs of it is stopped in good order. It waits with this reason (a CamelCase word, as
-        `OwnerTerms`) and goes on afterwards; but what may never be started again (restart policy Never) fails with
-        it. Not remembered: call it before `run` to hold what is found after a restart. Repeatable; each call
-        replaces the last one's terms."""
+        """Stops the assigned replicas gracefully and starts none until `release`. `only` selects the replicas, and is
+        called once for each.
+
+        A held replica waits with this reason (CamelCase, such as `OwnerTerms`) and resumes afterwards. One with the
+        restart policy Never fails with this reason instead. A hold is not journaled: call this before `run` to hold the
+        replicas found after a restart. Idempotent; each call replaces the previous hold.
+        """
         before, self._hold = self._hold, _Hold(reason, message, only)
-        if only is None:  # else it is a rule for what may come, and most devices have one
+        if only is None:  # selective holds are not logged: most devices always have one
             log.info("supervisor.held", reason=reason, message=message)
         elif before is not None and before.only is None:
             log.info("supervisor.released")
         self._apply_hold()
 
     def release(self) -> None:
-        """Ends the hold; what is assigned is started (again). Repeatable."""
+        """Ends the hold, so that the assigned replicas start. Idempotent."""
         if self._hold is not None:
             self._hold = None
             log.info("supervisor.released")
@@ -265,7 +272,7 @@ class Supervisor:
         if assignment is not None and self._tenure.expired(assignment):
             return m.Held(LEASE_EXPIRED, "no coordinator has renewed its lease in time")
         if assignment is not None and assignment.volumes:
-            # By the newest set: it raises the epochs of a volume and of its remaining holders together.
+            # Use the newest set, which raises the epochs of a volume and of its remaining holders together.
             fenced = self.volumes.hold_on((self._assignments or {}).get(assignment.replica_id, assignment))
             if fenced is not None:
                 return fenced
@@ -273,10 +280,10 @@ class Supervisor:
             return m.Released()
         return m.Held(hold.reason, hold.message)
 
-    # Questions -------------------------------------------------------------------------------------------
+    # Queries ---------------------------------------------------------------------------------------------
 
     def assignment(self, replica_id: str) -> Assignment | None:
-        """What the replica runs; None when it is not (any more) on this node."""
+        """The replica's assignment; None if it is not on this node."""
         local = self._replicas.get(replica_id)
         return local.state.assignment if local else None
 
@@ -286,7 +293,7 @@ class Supervisor:
         return local.state.phase if local else None
 
     def address(self, replica_id: str) -> str:
-        """Where the replica's ports are; empty while it has none, or is not on this node."""
+        """The replica's IP address; empty if it has none yet, or is not on this node."""
         local = self._replicas.get(replica_id)
         return local.state.address if local else ""
 
@@ -300,7 +307,8 @@ class Supervisor:
         return {r: h.state.assignment for r, h in self._replicas.items() if h.state.assignment is not None}
 
     def images(self) -> frozenset[str]:
-        """What the assigned replicas are made of, as their specs name it: also of those that were not looked at yet."""
+        """The images and modules of all assigned replicas, as named in their specs, including replicas that have not
+        been observed yet."""
         assigned = (*(self._assignments or {}).values(), *self.running().values())
         specs = [assignment.spec for assignment in assigned]
         return frozenset(name for spec in specs for c in all_containers(spec) for name in (c.image, c.module) if name)
@@ -308,7 +316,7 @@ class Supervisor:
     # Planning --------------------------------------------------------------------------------------------
 
     def _carry_out(self, found: frozenset[str], views: Mapping[str, SandboxView] | None = None) -> None:
-        """Acts on the difference between what is assigned, known and found. With `views`, those are fresh."""
+        """Reconciles the assigned, known and found replicas. `views`, if given, are current."""
         known = {r: local.state.assignment if local.assigned else None for r, local in self._replicas.items()}
         causes = self.causes.take()
         for decision in plan.plan(assignments=self._assignments, known=known, found=found):
@@ -425,7 +433,7 @@ class Supervisor:
         self._facts[replica_id] = facts
         self._journal.remember(replica_id, facts)
 
-    # Looking ---------------------------------------------------------------------------------------------
+    # Observing -------------------------------------------------------------------------------------------
 
     def _resyncing(self) -> None:
         self._serving.refresh()

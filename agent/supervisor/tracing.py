@@ -22,10 +22,10 @@ _ENDS: Final = (ReplicaPhase.READY, ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED)
 
 
 class ReplicaTrace:
-    """Of one replica on this node. Event loop only."""
+    """The trace span of one replica on this node. Event loop only."""
 
     def __init__(self) -> None:
-        self.parent: str | None = None  # of work for it, as `tracing.span` takes it
+        self.parent: str | None = None  # the traceparent of its operations, for `tracing.span`
         self._span: trace.Span | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._stopping = False
@@ -45,7 +45,7 @@ class ReplicaTrace:
             self.end(str(phase))
 
     def end(self, outcome: str) -> None:
-        """Repeatable."""
+        """Idempotent."""
         if self._timer is not None:
             self._timer.cancel()
         if self._span is not None:
@@ -64,6 +64,6 @@ class Causes:
         self._known = traceparents
 
     def take(self) -> Mapping[str, str] | None:
-        """None: nobody has told any."""
+        """Returns and clears the traceparents; None if none were received."""
         known, self._known = self._known, None
         return known

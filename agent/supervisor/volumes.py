@@ -27,7 +27,7 @@ _IDLE_SAMPLE_S: Final = 5.0
 
 
 class VolumeDisk(Protocol):
-    """Where volumes are kept. Every call is repeatable and raises OSError."""
+    """The volumes' storage. Every call is idempotent and may raise OSError."""
 
     sample_interval_s: float  # between two scans while a replica uses a volume
 
@@ -36,7 +36,7 @@ class VolumeDisk(Protocol):
         ...
 
     async def create(self, volume: AssignedVolume) -> None:
-        """Whole or not at all."""
+        """Atomic."""
         ...
 
     async def record_epoch(self, uid: str, epoch: int) -> None: ...
@@ -47,8 +47,9 @@ class VolumeDisk(Protocol):
 
 
 class Volumes:
-    """Of one agent. Event loop only. `replicas` gives the states of the node's replicas; `epochs_changed` is called
-    when the disk has a newer epoch than the assignments. Without a `disk` the node has no volumes."""
+    """The persistent volumes of one agent. Event loop only. `replicas` gives the states of the node's replicas;
+    `epochs_changed` is called when the disk has a newer epoch than the assignments. Without a `disk` the node has no
+    volumes."""
 
     def __init__(
         self,
@@ -65,8 +66,8 @@ class Volumes:
         self._epochs_changed = epochs_changed
         self._assigned: dict[str, AssignedVolume] = {}
         self._stored: dict[str, StoredVolume] = {}
-        self._epochs: dict[str, int] = {}  # the newest seen; an entry never falls
-        self._errors: dict[str, tuple[str, float]] = {}  # by uid: of the last action, and when to try again
+        self._epochs: dict[str, int] = {}  # the newest epoch seen, by uid; never decreases
+        self._errors: dict[str, tuple[str, float]] = {}  # by uid: the last action's error, and when to retry
         self._reports: tuple[VolumeObservation, ...] = ()
         self._scanned = False
         self._assigned_changed = asyncio.Event()
@@ -204,7 +205,7 @@ class Volumes:
         return disk.sample_interval_s if self._assigned else _IDLE_SAMPLE_S
 
     async def _act(self, disk: VolumeDisk, uid: str) -> bool:
-        """Whether it tried anything."""
+        """Performs the volume's next action, and returns whether it attempted one."""
         volume, loop = self._assigned.get(uid), asyncio.get_running_loop()
         if volume is None:
             return False

@@ -1,4 +1,4 @@
-"""Converts Kubernetes objects by kind. `kubernetes_fields.KINDS` says what becomes of each kind."""
+"""Converts Kubernetes objects by kind. `fields.KINDS` says what becomes of each kind."""
 
 from __future__ import annotations
 
