@@ -29,7 +29,7 @@ class Connections:
         self._member = member
         self._address = address
         self._strangers: dict[str, str] = {}  # oldest introduction first
-        self._moved: dict[str, tuple[str, str]] = {}  # the address in the configuration, and the one that it told since
+        self._moved: dict[str, tuple[str, str]] = {}  # member -> (configured address, announced address)
         self._connected: dict[str, str] = {}
         self._refused: frozenset[str] = frozenset()
         self._heard: set[str] = set()
@@ -61,7 +61,7 @@ class Connections:
         self._heard.clear()
 
     def introduced(self, sender: str, address: str, state: State) -> None:
-        """It is reached there; its certificate says who it is."""
+        """Records the address that `sender` announced. Its certificate proves its identity."""
         known = _addresses(state).get(sender)
         if known is not None:
             self._moved[sender] = (known, address)
@@ -75,6 +75,6 @@ class Connections:
 
 
 def _addresses(state: State) -> dict[str, str]:
-    """Of the members in force, and of those before them while that is not committed."""
+    """The addresses of the current members, and of the previous ones while a change is uncommitted."""
     committed = state.configuration_at(max(state.commit_index, state.log.base_index))
     return {member.id: member.address for member in (*committed.members, *state.configuration.members)}

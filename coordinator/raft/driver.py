@@ -454,7 +454,7 @@ class Driver:
     def _reconnect(self) -> None:
         if not self._stopped:
             self.connections.update(self.state)
-            metrics.PEER_LAG.clear()  # who has left lags no more; the others are measured again
+            metrics.PEER_LAG.clear()  # drops the series of removed members; the others are set again
 
     def _removed(self) -> None:
         self.fail(removed(self._parts.member))
@@ -488,7 +488,8 @@ class Driver:
         return self.state.term if self.state.role is Role.LEADER else 0
 
     def _check_leading(self) -> None:
-        """It leads while it has the role, its state is current, and it is not handing over."""
+        """Updates `leadership`: true while this member is leader, its state is up to date, and no transfer is in
+        progress."""
         state = self.state
         self.leadership.set(
             state.role is Role.LEADER

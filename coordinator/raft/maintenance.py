@@ -95,7 +95,7 @@ class Duties:
             metrics.PEER_LAG.labels(member).set(state.log.last_index - progress.match_index)
 
     def _lead_on(self) -> None:
-        """Learners that have caught up become voters; with a full disk somebody else had better lead."""
+        """Promotes a learner that has caught up, or transfers leadership if the disk is full."""
         driver = self._driver
         state = driver.state
         if driver.writer.full is not None and len(state.voters) > 1:
@@ -106,7 +106,8 @@ class Duties:
                 driver.spawn(self._ask("promote", learner))
 
     def hand_over(self) -> bool:
-        """Of a leader whose disk is full. Returns whether writes should wait for another leader."""
+        """Starts a leadership transfer because the disk is full. Returns whether writes should wait for a new
+        leader."""
         now_s, state = self._loop.time(), self._driver.state
         if len(state.voters) < 2:
             return False

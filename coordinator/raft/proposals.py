@@ -101,8 +101,8 @@ def queue_full(entries: int) -> ResourceExhausted:
 
 
 def copy_of(error: CloudlessError) -> CloudlessError:
-    """What a caller gets. That this member was removed is the end of this member, not of the caller's work: it goes on
-    at another one."""
+    """Copies an error for a caller. MemberRemoved becomes Unavailable: it is fatal for this member, but the caller can
+    retry on another."""
     if error.reason == "MemberRemoved":
         return Unavailable(error.message, reason=error.reason, remedy=error.remedy)
     return error.copy()

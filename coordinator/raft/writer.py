@@ -81,7 +81,7 @@ class Writer:
         self._on_error = on_error
         self._loop = asyncio.get_running_loop()
         self._queue: deque[_Write] = deque()
-        self._group: list[_Write] = []  # under way; done ones are taken off its front
+        self._group: list[_Write] = []  # the group in flight; completed writes are removed from its front
         self._busy = False
         self._began_s = 0.0  # when the group in flight started
         self._number = 0  # the newest Persist written
@@ -237,8 +237,8 @@ class Writer:
         self._wal.sync()
 
     def _append(self) -> None:
-        """Perhaps in a thread. What was written before an error is taken off the group: `Log` has made it durable
-        where the error is DiskFull."""
+        """May run in a thread. Writes that completed before an error are removed from the group; if the error is
+        DiskFull, `Log` has made them durable."""
         wal, group = self._wal, self._group
         while group:
             write = group[0]

@@ -61,8 +61,9 @@ def _answer_changes(step: Step) -> None:
 
 
 def _settle(step: Step) -> bool:
-    """The configuration in force is committed: whoever is not in it is told once more and then left alone. True: the
-    leader itself is not a voter any more and stands down (§4.2.2), after telling the best voter to stand."""
+    """Handles the commit of the current configuration: removed peers get a last heartbeat and are dropped. Returns True
+    if the leader is no longer a voter and stepped down (§4.2.2), after sending TimeoutNow to the most up-to-date voter.
+    """
     configuration = step.configuration
     leaves = step.id not in step.voters
     members = {member.id for member in configuration.members}

@@ -29,9 +29,9 @@ def tick(step: Step) -> None:
 
 
 def request_vote(step: Step, sender: str, message: RequestVote) -> None:
-    """One vote a term, for a log that is at least as up to date as the own one (§3.6.1), and none while a leader is
-    heard, unless that leader wants it (§4.2.3). The candidate may be unknown here: its configuration may be the newer
-    one (§4.1)."""
+    """Grants one vote per term, to a candidate whose log is at least as up to date as this one (§3.6.1). Grants none
+    while in contact with a leader, except for a leadership transfer (§4.2.3). The candidate may be unknown here,
+    because its configuration may be newer (§4.1)."""
     term = message.term
     loyal = not message.transfer and (
         step.role is Role.LEADER or (step.leader != "" and step.now_ms - step.contact_ms < step.election_ms)
@@ -69,7 +69,7 @@ def vote_response(step: Step, sender: str, message: VoteResponse) -> None:
 
 
 def timeout_now(step: Step, sender: str, message: TimeoutNow) -> None:
-    """The leader hands over (§3.10): no pre-vote, and the others are told that the leader wants it."""
+    """Starts an election for a leadership transfer (§3.10): without pre-vote, and marked as a transfer."""
     if message.term == step.term and step.leader == sender and step.role is Role.FOLLOWER and _may_stand(step):
         campaign(step, transfer=True)
 
@@ -114,8 +114,8 @@ def _leader_lost(step: Step) -> None:
 
 
 def _may_stand(step: Step) -> bool:
-    """A voter may. So may one that is about to be removed, until that is committed: its log may be the only one that is
-    new enough (§4.2.2, figure 4.6). It does not count itself then."""
+    """Whether this member may be a candidate. Voters may, and so may one whose removal is uncommitted: its log may be
+    the only one that is new enough (§4.2.2, figure 4.6). It does not count its own vote then."""
     if snapshots.replacing_log(step):
         return False
     if step.id in step.voters:

@@ -11,8 +11,8 @@ from cloudless.coordinator.raft.core.sending import resume
 
 
 def transfer(step: Step, event: Transfer) -> None:
-    """Takes no more proposals, waits until the target has the whole log, then tells it to stand. When no other leads
-    within an election timeout, goes on as before."""
+    """Stops accepting proposals, waits until the target has the whole log, then sends it TimeoutNow. The transfer is
+    aborted if no other member leads within an election timeout."""
     reason = _refusal(step, event)
     if reason is not None:
         step.effects.append(ChangeAnswered(event.id, reason))

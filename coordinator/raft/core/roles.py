@@ -40,7 +40,7 @@ def heard_from_leader(step: Step, sender: str, term: int) -> bool:
 
 
 def end_hand_over(step: Step, leader: str) -> None:
-    """Another one leads now, or this one again."""
+    """Completes a pending leadership transfer, now that `leader`, possibly this member again, was elected."""
     hand_over = step.hand_over
     if hand_over is not None:
         step.hand_over = None

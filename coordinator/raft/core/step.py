@@ -50,7 +50,8 @@ def _receive(draft: Step, event: Received) -> None:
 
 
 def _was_removed(draft: Step, sender: str) -> bool:
-    """By a configuration that is committed: one that is not may be undone, and then the sender's vote is needed."""
+    """Whether a committed configuration removed `sender`. An uncommitted removal may be undone, and then its vote is
+    needed."""
     for configuration in reversed(draft.configurations):
         if configuration.index <= draft.commit_index:
             return sender in configuration.removed
