@@ -9,5 +9,5 @@
 desired with actual state and plans the difference. Nothing here reads a clock, does I/O or generates a random id: times
 and seeds are arguments, and decisions are returned as data.
 
-May import: the shared `cloudless` modules, and no other package of the coordinator.
+May import: the shared `cloudless` modules and the subsystems' `core` packages; no other package of the coordinator.
 """

@@ -1,4 +1,4 @@
-"""The replicated state of CA rotation, and who depends on a root that is being replaced."""
+"""The replicated state of CA rotation, and the members that depend on a root that is being replaced."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def authority_of(state: State) -> Authority:
 
 
 def recorded(state: State, member: str, public_key_sha256: str) -> MemberCertificate | None:
-    """For a node, the record may be of another key."""
+    """The record for this key. A node has only one record, which may belong to another key."""
     return state.table(MemberCertificate).get(_key(member, public_key_sha256))
 
 
@@ -105,7 +105,8 @@ def is_news(state: State, certificate: MemberCertificate) -> bool:
 
 
 def reissuable(state: State, member: str, public_key_sha256: str) -> MemberCertificate | None:
-    """The record that entitles this key to a new certificate, until it is seen with one of the signing root."""
+    """The record that entitles this key to a new certificate, until the key is seen with a certificate from the signing
+    root."""
     known = recorded(state, member, public_key_sha256)
     if known is None or known.public_key_sha256 != public_key_sha256 or not known.reissuable:
         return None
@@ -113,7 +114,7 @@ def reissuable(state: State, member: str, public_key_sha256: str) -> MemberCerti
 
 
 def is_certified(state: State, member: str, public_key_sha256: str, *, now_ms: int) -> bool:
-    """Whether a user's key has a valid certificate of the signing root. Other copies of its context may not have it."""
+    """Whether a user's key has a valid certificate from the signing root. Other copies of its context may lack it."""
     known = recorded(state, member, public_key_sha256) if member.startswith("user/") else None
     if known is None or known.root_sha256 != authority_of(state).signing:
         return False
@@ -129,7 +130,7 @@ class Dependent:
 
 
 def dependents(state: State) -> list[Dependent]:
-    """Who has not moved to the signing root. After a rotation: who may still return."""
+    """The members that have not moved to the signing root. After a rotation, those that may still return."""
     authority = authority_of(state)
     found = []
     if authority.phase != STABLE:

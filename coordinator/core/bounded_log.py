@@ -10,17 +10,17 @@ from cloudless.core.quick import quick_frozen
 
 T = TypeVar("T")
 
-_PART: Final = 1024  # entries of each but the last
+_PART: Final = 1024  # entries per part; the last part may have fewer
 
 
 @quick_frozen
 class BoundedLog(Generic[T]):
     """An immutable sequence of the last `limit` entries, oldest first.
 
-    A log shares its parts with those that it was made from. An append writes behind the end of all of them, and none
-    looks further than its own end; only where another log went on from the same end is the last part copied. So a log
-    may be read in a thread while others are made from it. To make them belongs to one thread: a second one that applies
-    entries to a state needs a state of its own, decoded from a snapshot.
+    A log shares its parts with the logs that it was derived from. An append writes past the end of all of them, and
+    each log reads only up to its own end. The last part is copied only if another log was already extended from the
+    same end. A log can therefore be read in one thread while another appends. Only one thread may append: a second
+    thread that applies entries needs its own state, decoded from a snapshot.
 
     Which entries are kept depends on their sequence alone, never on where parts begin: a member that started from a
     snapshot drops the same entries as one that applied everything.
@@ -56,7 +56,7 @@ class BoundedLog(Generic[T]):
 
     @property
     def oldest(self) -> T:
-        """Of a log that is not empty."""
+        """The oldest entry. The log must not be empty."""
         return self.parts[0][self.first]
 
     @property
@@ -65,11 +65,11 @@ class BoundedLog(Generic[T]):
 
     @property
     def is_last(self) -> bool:
-        """Whether no other log went on from the end of this one yet."""
+        """Whether no other log has been extended from this one's end."""
         return len(self.parts[-1]) == self.end
 
     def appended(self, entry: T) -> BoundedLog[T]:
-        """This log with `entry` at its end, and without the oldest one where that has to leave."""
+        """This log with `entry` appended, and without the oldest entry if it is full."""
         parts, first, end, length = self.parts, self.first, self.end, self.length
         last = parts[-1]
         if len(last) != end:
@@ -88,7 +88,7 @@ class BoundedLog(Generic[T]):
         return BoundedLog(self.limit, parts, first, end, length)
 
     def extended(self, entries: Iterable[T]) -> BoundedLog[T]:
-        """As `appended`, with one after the other."""
+        """Like `appended`, for each of `entries` in order."""
         log = self
         for entry in entries:
             log = log.appended(entry)

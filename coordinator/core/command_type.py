@@ -22,4 +22,4 @@ class CommandType(Generic[C]):
     _: KW_ONLY
     since: int  # the log schema that introduced the command
     needs: Callable[[C], int] | None = None  # the schema that its content requires, if later schemas added fields
-    remembered: bool = True  # False: a repeat is harmless, so the answer takes no place in the deduplication cache
+    remembered: bool = True  # False: a retry is harmless, so the result is not kept in the deduplication cache

@@ -1,4 +1,4 @@
-"""The built-in commands of the replicated log. A resource kind defines its own in `resources.<kind>.state`.
+"""The built-in commands of the replicated log. A subsystem defines its own in its `state` modules (see `subsystems`).
 
 The proposer puts times, ids and random numbers into the command, because apply functions must be deterministic.
 `fsm.log_entry` encodes commands, and a `CommandType` declares each one's apply function and log schema.
@@ -46,7 +46,7 @@ class NoOp(Command):
 
 @quick_frozen
 class CreateToken(Command):
-    """Admits as many nodes as the token says. `uses`, `used_by`, `revoked` and `revision` are the log's own."""
+    """Creates a join token. Apply sets `uses`, `used_by`, `revoked` and `revision`."""
 
     token: JoinToken = JoinToken()
 
@@ -69,7 +69,7 @@ class EnrollNode(Command):
 
 @quick_frozen
 class RenewCertificate(Command):
-    """A certificate was signed for a known node, which proved who it is with the one that it had."""
+    """Records a new certificate for a known node, which authenticated with its previous one."""
 
     node_id: str = ""
     public_key_sha256: str = ""
@@ -79,7 +79,8 @@ class RenewCertificate(Command):
 
 @quick_frozen
 class UpdateNode(Command):
-    """Operator's settings of a node. None and empty mean: as it is. Draining cordons; uncordoning ends a drain.
+    """Changes a node's operator settings. None or empty leaves a field unchanged. Draining cordons; uncordoning ends a
+    drain.
 
     A taint replaces the one of the same key and effect; `remove_taints` names keys.
     """
@@ -95,8 +96,8 @@ class UpdateNode(Command):
 
 @quick_frozen
 class RemoveNode(Command):
-    """Forgets a node. Refused while replicas are assigned to it, unless `force`, which forgets them too, and while
-    it holds volumes, unless `abandon_volumes`."""
+    """Removes a node. Refused while it has replicas, unless `force`, which removes them too. Refused while it holds
+    volumes, unless `abandon_volumes`."""
 
     node_id: str = ""
     force: bool = False
@@ -105,7 +106,7 @@ class RemoveNode(Command):
 
 @quick_frozen
 class ReportNode(Command):
-    """A transition of a node. A state of None and a device of None mean: as it is."""
+    """Records a node transition. A `state` or `device` of None leaves that field unchanged."""
 
     node_id: str = ""
     state: NodeState | None = None
@@ -118,10 +119,11 @@ class ReportNode(Command):
 
 @quick_frozen
 class PutWorkload(Command):
-    """Creates or replaces a workload; defaults are filled in. `expected_revision` of 0: it must not exist; `EXISTS`: it
-    must, at whatever revision.
+    """Creates or replaces a workload; defaults are filled in. An `expected_revision` of 0 requires that it does not
+    exist, and `EXISTS` that it exists at any revision.
 
-    `admission`, here and below: what the policies let it pass on; None where there has never been one.
+    `admission`, here and below: the basis on which the policies admitted the command; None if there has never been a
+    policy.
     """
 
     metadata: Metadata = Metadata()
@@ -140,7 +142,7 @@ class ScaleWorkload(Command):
 
 @quick_frozen
 class DeleteWorkload(Command):
-    """Stops all replicas; the workload is gone when the last of them is."""
+    """Stops all replicas. The workload is removed with the last of them."""
 
     namespace: str = ""
     name: str = ""
@@ -163,7 +165,7 @@ class AmendGeneration(Command):
 
 @quick_frozen
 class RestartWorkload(Command):
-    """Replaces every replica, by the rollout's rule, without a change of the spec."""
+    """Replaces every replica according to the rollout strategy, without changing the spec."""
 
     namespace: str = ""
     name: str = ""
@@ -179,9 +181,9 @@ class PlannedReplica:
     placement: PlacementDecision = PlacementDecision()
     attempt: int = 0
     run: int = 0
-    shares_host_ports: bool = False  # with others of its workload, on a node that can
-    replaces: str = ""  # of a new one: the id of the replica whose place it takes
-    ordinal: int | None = None  # of a new one
+    shares_host_ports: bool = False  # with other replicas of its workload, on a node that supports it
+    replaces: str = ""  # new replicas only: the id of the replica that it replaces
+    ordinal: int | None = None  # new replicas only
 
 
 @quick_frozen
@@ -192,14 +194,16 @@ class PlannedStop:
 
 @quick_frozen
 class ApplyPlan(Command):
-    """What the reconcile loop decided for one workload.
+    """The reconciler's decisions for one workload.
 
-    Everything is checked again when it is applied: what still fits is committed, the rest stays pending.
-    `planned_at_index` is the log index of the snapshot that the plan was made on; with it, no available replica
-    is stopped when another one ceased to be available since. 0 leaves that check out. `policies_revision` is that of
-    the policies which let the placements through: where they have changed since, nothing is placed. Due runs of a cron
-    are decided up to `scheduled_until_ms`, which never falls; 0: as it is. Negative (schema 11): they are decided up to
-    its amount, whatever was said before, because a wrong clock said it.
+    Apply checks everything again: placements that still fit are committed, and the rest stay pending.
+
+    - `planned_at_index`: the log index of the state that the plan is based on. No available replica is stopped if
+      another one has become unavailable since. 0 skips that check.
+    - `policies_revision`: the revision of the policies that allowed the placements. If they have changed since, nothing
+      is placed.
+    - `scheduled_until_ms`: the time up to which a cron's due runs are decided. It never decreases, and 0 leaves it
+      unchanged. A negative value (schema 11) resets it to the absolute value, to undo the effect of a wrong clock.
     """
 
     namespace: str = ""
@@ -219,7 +223,7 @@ class ApplyPlan(Command):
 
 @quick_frozen
 class ControlRollout(Command):
-    """What people say to a rollout. `to_generation` of an undo: 0 is the one before the present one."""
+    """A user's action on a rollout. For an undo, a `to_generation` of 0 means the previous generation."""
 
     namespace: str = ""
     name: str = ""
@@ -230,7 +234,7 @@ class ControlRollout(Command):
 
 @quick_frozen
 class StartRun(Command):
-    """A run of a job or cron by hand."""
+    """Starts a run of a job or cron manually."""
 
     namespace: str = ""
     name: str = ""
@@ -245,7 +249,7 @@ class ReportedReplica:
 
 @quick_frozen
 class ReportReplicas(Command):
-    """What a node says of its replicas. The proposer has checked that it is that node."""
+    """A node's status report for its replicas. The proposer has authenticated the node."""
 
     node_id: str = ""
     replicas: tuple[ReportedReplica, ...] = ()
@@ -298,7 +302,7 @@ class EnrollCoordinator(Command):
 
 @quick_frozen
 class AnnounceCoordinator(Command):
-    """What a running coordinator says of itself, at each start. Creates its record where there is none."""
+    """A coordinator's description of itself, sent at each start. Creates its record if there is none."""
 
     coordinator_id: str = ""
     version: str = ""
@@ -310,16 +314,16 @@ class AnnounceCoordinator(Command):
 
 @quick_frozen
 class RemoveCoordinator(Command):
-    """It is no member any more; its id is never used again."""
+    """Marks a coordinator as removed. Its id is never reused."""
 
     coordinator_id: str = ""
 
 
 @quick_frozen
 class RecordEvent(Command):
-    """Something that happened outside the log and belongs into the event stream: a refused member, a restore.
+    """Records an event from outside the log, such as a rejected member or a restore.
 
-    `type` begins with `security.` or `cluster.`. No severity stands for info.
+    `type` begins with `security.` or `cluster.`. The severity defaults to info.
     """
 
     type: str = ""
@@ -332,9 +336,9 @@ class RecordEvent(Command):
 
 @quick_frozen
 class ReportNetwork(Command):
-    """What a node says of its place in the overlay network. A node without a subnet gets the lowest free one of
-    `replicas`, the fabric's network. `subnet`: what its operator has set; where that is out of the
-    question it is empty, and `subnet_refused` says why (schema 11). `held`: where its replicas still have addresses."""
+    """A node's overlay network report. A node without a subnet gets the lowest free one in `replicas`, the fabric's
+    network. `subnet`: the one that its operator configured; if that is not allowed, it is empty and `subnet_refused`
+    gives the reason (schema 11). `held`: the subnets in which its replicas still have addresses."""
 
     node_id: str = ""
     replicas: str = ""

@@ -9,15 +9,15 @@ from cloudless.coordinator.core.bounded_log import BoundedLog
 from cloudless.coordinator.core.outcome import RememberedResult
 from cloudless.core.quick import quick_frozen
 
-_KNOWN: Final = 16_384  # answers of one dictionary; what is forgotten is let go when a whole one is
+_KNOWN: Final = 16_384  # answers per dictionary; evicted answers are freed a whole dictionary at a time
 
 
 @quick_frozen
 class Answers:
-    """An immutable mapping from request id to answer, of the last `log.limit` answers, in their order.
+    """An immutable mapping from request id to answer, for the last `log.limit` answers, in order.
 
-    Those that were made from each other share dictionaries. What one of them finds there may have been forgotten by
-    then, or be the answer to a later request: the indexes, which ascend, tell.
+    Instances derived from each other share their dictionaries, so a dictionary may hold answers that this instance has
+    evicted, or that were added later. A lookup excludes those by their log index, which ascends.
     """
 
     log: BoundedLog[RememberedResult]
@@ -27,7 +27,7 @@ class Answers:
         return len(self.log)
 
     def __iter__(self) -> Iterator[str]:
-        """The request ids, in the order in which they will be forgotten."""
+        """The request ids, in eviction order."""
         return (answer.request_id for answer in self.log)
 
     def __eq__(self, other: object) -> bool:
@@ -52,13 +52,13 @@ class Answers:
         return answer
 
     def appended(self, answer: RememberedResult) -> Answers:
-        """These answers and the next one, to a request id that is not among them; without the oldest one where that has
-        to leave."""
+        """A copy with `answer` appended, and without the oldest if the cache is full. Its request id must be new."""
         log, known = self.log, self.known
-        if not log.is_last:  # somebody else's answers came into the dictionaries
+        if not log.is_last:  # another instance has added its answers to the shared dictionaries
             known = ({answer.request_id: answer for answer in log},)
         newest = known[-1] if known else {}
-        # None holds more than are remembered: a request id that was forgotten comes into another one when used again.
+        # A dictionary holds at most `log.limit` answers, so an evicted request id that is reused lands in a different
+        # one.
         if not newest or len(newest) >= _KNOWN or len(newest) >= log.limit:
             newest = {}
             known = (*known[-(log.limit // min(_KNOWN, log.limit) + 1) :], newest)
@@ -66,7 +66,7 @@ class Answers:
         return Answers(log.appended(answer), known)
 
     def extended(self, answers: Iterable[RememberedResult]) -> Answers:
-        """As `appended`, with one after the other."""
+        """Like `appended`, for each of `answers` in order."""
         all_of_them = self
         for answer in answers:
             all_of_them = all_of_them.appended(answer)

@@ -15,14 +15,14 @@ from typing import Final
 
 from cloudless.core.model import Event
 
-# A request may have been sent so much earlier than it says, for nobody knows how long it was on its way.
+# Allowance for transit time: a request may have been sent this much earlier than it reports.
 ON_ITS_WAY_S: Final = 5.0
 _STEP_S: Final = 0.25
-_MARKS_MAX: Final = 8192  # half an hour at least; what is older counts as unknown
+_MARKS_MAX: Final = 8192  # covers at least half an hour; earlier times count as unknown
 
 
 class Reached:
-    """One per store. Times are s of its monotonic timer."""
+    """Records which index the log had reached when. One per store; times are seconds of its monotonic timer."""
 
     def __init__(self) -> None:
         self._marks: deque[tuple[float, int]] = deque(maxlen=_MARKS_MAX)  # ascending in both
@@ -30,25 +30,25 @@ class Reached:
 
     @classmethod
     def by(cls, events: Iterable[Event], *, now_ms: int, at_s: float) -> Reached:
-        """As the stamps of these events, the newest first, tell it. `now_ms` is the fabric's time at `at_s`."""
+        """Builds the history from the timestamps of `events`, newest first. `now_ms` is the fabric time at `at_s`."""
         reached = cls()
-        latest_ms = 0  # a clock that was behind makes nothing older than what stands before it
+        latest_ms = 0  # running maximum, so that a slow clock cannot make an event older than its predecessors
         for event in reversed(list(events)):
             latest_ms = max(latest_ms, event.time_ms)
             if latest_ms > now_ms:
-                break  # a clock was ahead: what it says of the past is not known
+                break  # a clock was ahead, so the remaining timestamps are unreliable
             reached.note(event.index, at_s - (now_ms - latest_ms) / 1000)
         return reached
 
     def note(self, index: int, at_s: float) -> None:
         """The entry at `index` is in the log at this time."""
         if at_s < self._next_s:
-            self._marks[-1] = at_s, index  # the last one of each step counts: behind it may be a long silence
+            self._marks[-1] = at_s, index  # keep the last entry of each step: a long idle period may follow
         else:
             self._marks.append((at_s, index))
             self._next_s = at_s + _STEP_S
 
     def since(self, sent_s: float) -> int:
-        """Where the first attempt of a request that was sent at this time may stand at the earliest; 1 or more."""
+        """The earliest index at which a request first sent at `sent_s` can be in the log; at least 1."""
         until_s = sent_s - ON_ITS_WAY_S
         return next((index + 1 for at_s, index in reversed(self._marks) if at_s < until_s), 1)

@@ -19,7 +19,7 @@ from typing import Any, Final, TypeAlias
 
 from cloudless.core.quick import quick_frozen
 
-SNAPSHOT_SCHEMA: Final = 9  # of a state whose log has changed rows
+SNAPSHOT_SCHEMA: Final = 9  # the snapshot schema of a state whose log has changed rows
 
 Row: TypeAlias = tuple[Any, ...]  # one value for each column, in their order; never None
 RowKey: TypeAlias = tuple[Any, ...]  # one value for each key column; as a bound, a prefix of that
@@ -86,7 +86,7 @@ class DeleteRow:
 @quick_frozen
 class DeleteRowUnlessNewer:
     """Deletes the row with this key if its integer `column` is at most `seen`. With a column that holds the index of
-    the row's entry, a deletion that was decided on a query spares a row that was put again since."""
+    the row's entry, a deletion based on an earlier query spares a row that was put again since."""
 
     table: DiskTable
     key: RowKey

@@ -24,29 +24,30 @@ from typing import Final
 from cloudless.core.model import Event
 
 LEADER_ACTOR: Final = "system/reconciler"
-_JUDGED: Final = ("node.unreachable", "node.lost")  # by the leases of the leader
+_JUDGED: Final = ("node.unreachable", "node.lost")  # events that the leader's failure detector emits
 FAR_MS: Final = 10 * 60_000
-SLEW: Final = 10  # of so many ms that pass, one goes into nearing the wall clock
+SLEW: Final = 10  # fabric time slews 1 ms towards the wall clock per this many ms elapsed
 _SAME_MS: Final = 1_000
-_APART_MS: Final = 500  # what is replayed comes in one go
+_APART_MS: Final = 500  # minimum time between two observations, because replayed entries arrive all at once
 
 
 def is_leaders(event: Event) -> bool:
-    """Whether an event comes from the work that only a leader does, and so has the leader's time."""
+    """Whether an event comes from leader-only work, and therefore carries the leader's time."""
     return event.actor == LEADER_ACTOR or event.type in _JUDGED
 
 
 @dataclass(frozen=True, slots=True)
 class Steadiness:
-    """Since when the fabric's time has run here without a jump beyond FAR_MS; 0: not known. `before_ms`: from when to
-    when it ran until that jump; None: none was seen, and what another coordinator saw is not known."""
+    """`since_ms`: since when fabric time has run on this member without a jump beyond FAR_MS; 0 if unknown.
+    `before_ms`: the start and end of the period before that jump; None if this member saw no jump, though another
+    coordinator may have."""
 
     since_ms: int = 0
     before_ms: tuple[int, int] | None = None
 
     def corrected(self, stamp_ms: int, *, now_ms: int) -> int:
-        """A stamp of the log as the clock of today would have made it, so that a jump does not count as time that
-        passed. What a clock wrote before it was set back is told from newer stamps while it is still to come."""
+        """Converts a log timestamp to the current clock, so that a jump does not count as elapsed time. After a
+        backward jump, an old timestamp can be distinguished from a new one only while it is in the future."""
         if not stamp_ms or self.before_ms is None or not self.before_ms[0] <= stamp_ms <= self.before_ms[1]:
             return stamp_ms
         jump_ms = self.since_ms - self.before_ms[1]
@@ -58,15 +59,15 @@ class FabricTime:
 
     def __init__(self) -> None:
         self._time_ms = 0
-        self._at_ms: int | None = None  # monotonic, of `_time_ms`; None: nothing was asked or heard yet
-        self._passed_ms = 0  # that has not gone into nearing the wall clock yet
+        self._at_ms: int | None = None  # monotonic time of `_time_ms`; None before the first call
+        self._passed_ms = 0  # elapsed time not yet used for slewing
         self._behind: tuple[int, int] | None = None  # the skew of a leader that may be behind, and since when
         self.steadiness = Steadiness()
 
     def now_ms(self, *, wall_ms: int, monotonic_ms: int) -> int:
         """The fabric's time. Goes back only where it was more than FAR_MS ahead of the wall clock."""
         if monotonic_ms == self._at_ms and -FAR_MS <= wall_ms - self._time_ms <= FAR_MS:
-            return self._time_ms  # asked several times in one
+            return self._time_ms  # a repeated call within one millisecond
         if self._at_ms is None:
             self._time_ms, self._at_ms = wall_ms, monotonic_ms
             self.steadiness = Steadiness(wall_ms)
@@ -85,10 +86,10 @@ class FabricTime:
         return self._time_ms
 
     def heard(self, time_ms: int, *, wall_ms: int, monotonic_ms: int, following: bool) -> None:
-        """A leader wrote `time_ms`. `following`: not this coordinator, and it may have written that just now (not while
-        the log is replayed)."""
+        """Observes a time that a leader wrote. `following`: another coordinator is leader and may have just written it,
+        which is not the case during log replay."""
         now_ms = self.now_ms(wall_ms=wall_ms, monotonic_ms=monotonic_ms)
-        skew_ms = time_ms - wall_ms  # of the leader's clock; less than that where the entry was on its way for long
+        skew_ms = time_ms - wall_ms  # the leader's clock offset, underestimated if the entry was delayed
         if abs(skew_ms) > FAR_MS:
             return
         if time_ms >= now_ms:

@@ -1,4 +1,4 @@
-"""Tells a replica that keeps failing from one that is on its way."""
+"""Distinguishes a replica that keeps failing from one that is still starting."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def failing_reason(replica: Replica) -> str:
 
 
 def failing(state: State, replicas: Iterable[Replica]) -> list[Replica]:
-    """Those that keep failing, crash loops first. The last report of an unreachable node says nothing."""
+    """The replicas that keep failing, crash loops first. Ignores the stale reports of unreachable nodes."""
     found = [
         replica
         for replica in replicas

@@ -16,8 +16,8 @@ from cloudless.core.model import ReplicaPhase as P
 
 _REPORTED: Final = frozenset({P.PREPARING, P.STARTING, P.RUNNING, P.READY, P.STOPPING, P.SUCCEEDED, P.FAILED})
 
-# From the recorded phase to the phases that a node may report next. A restart in place leads back to Starting
-# or Preparing. What ended does not begin again: the reconciler replaces it.
+# From the recorded phase to the phases that a node may report next. A restart in place leads back to Starting or
+# Preparing. A terminated replica never restarts: the reconciler replaces it.
 REPLICA: Final[dict[P, frozenset[P]]] = {
     P.PENDING: frozenset(),
     P.ASSIGNED: _REPORTED,
@@ -31,7 +31,7 @@ REPLICA: Final[dict[P, frozenset[P]]] = {
     P.LOST: frozenset(),
 }
 
-# A node that leaves in good order goes from Ready to Lost at once.
+# A node that leaves gracefully goes from Ready to Lost at once.
 NODE: Final[dict[N, frozenset[N]]] = {
     N.ENROLLING: frozenset({N.READY}),
     N.READY: frozenset({N.UNREACHABLE, N.LOST}),

@@ -9,10 +9,9 @@ from cloudless.core.quick import quick_frozen
 class ApplyResult:
     """The answer to the proposer; the shape of `log.proto`'s ApplyResult.
 
-    Accepted: `revision` is the revision of the object that the command is about and `changed` says created,
-    updated, unchanged or deleted. Refused: `code` is the word of a class in `cloudless.errors`, `reason` the
-    CamelCase case, `message` the cause and `remedy` the next step (or empty), both for people, and the state is
-    as it was.
+    Accepted: `revision` is the revision of the object that the command is about and `changed` says created, updated,
+    unchanged or deleted. Refused: `code` is the code of a class in `cloudless.errors`, `reason` the CamelCase case,
+    `message` the cause and `remedy` the next step (or empty), both human-readable, and the state is unchanged.
     """
 
     accepted: bool = False
@@ -26,7 +25,7 @@ class ApplyResult:
 
 @quick_frozen
 class RememberedResult:
-    """The first answer to a request id, given again to each repeat. `index` is where it was applied."""
+    """The first result for a request id, which every retry gets too. `index` is the entry that produced it."""
 
     request_id: str = ""
     index: int = 0
@@ -35,11 +34,11 @@ class RememberedResult:
 
 @quick_frozen
 class Change:
-    """An object that an entry made, altered or deleted. It tells what to look at again, not what changed.
+    """An object that an entry created, updated or deleted. It identifies what to read again, not what changed.
 
-    `key` is the id or name; `namespace` is empty for cluster-wide kinds; `workload` names the owner of a
-    replica, which is still known when the replica itself is gone. `metadata_only`: of a workload of which nothing but
-    its labels and annotations changed. `priority_fell`: of one that may have to make room for more others now.
+    `key` is the id or name, and `namespace` is empty for cluster-wide kinds. `workload` names a replica's owner, even
+    after the replica is deleted. For workloads, `metadata_only` means that only labels and annotations changed, and
+    `priority_fell` that more workloads may now preempt it.
     """
 
     kind: str  # node, workload, replica, token, user, coordinator, or a `Table.kind`

@@ -91,7 +91,7 @@ class Map(_Lookup[K, V]):
 
 
 class MapMutation(_Lookup[K, V]):
-    """A batch of changes to a `Map`, which itself stays as it is."""
+    """A batch of changes to a `Map`. The original is not modified."""
 
     __slots__ = ()
 

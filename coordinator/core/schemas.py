@@ -31,22 +31,22 @@ from cloudless.core.spec import AUTO, NO_RETRIES, RolloutStrategy, SecurityConte
 from cloudless.core.spec_schema import spec_schema_of
 
 SCHEMA: Final = 17  # the newest that this software understands
-DEVICE_SHARE_SCHEMA: Final = 14  # of devices that report their spec schema, or lend disk space, paths or devices
-AUTO_GRACE_SCHEMA: Final = 13  # of workloads with `offlineGrace: auto`, and of the absences of nodes
-REPEATS_SCHEMA: Final = 12  # of entries that say since when an earlier attempt of them may be in the log
-EXISTS_SCHEMA: Final = 12  # of workloads that are put only where they exist
-SET_BACK_SCHEMA: Final = 11  # of plans that set back up to when due runs are decided
-# Of software that applies the same entries so that runs keep their results and their version. Nothing in an entry says
-# so: members go by what the log says of them all (`versions.keep_runs`).
+DEVICE_SHARE_SCHEMA: Final = 14  # devices that report their spec schema, or lend disk space, paths or devices
+AUTO_GRACE_SCHEMA: Final = 13  # workloads with `offlineGrace: auto`, and the absences of nodes
+REPEATS_SCHEMA: Final = 12  # entries that give the index from which an earlier attempt may be in the log
+EXISTS_SCHEMA: Final = 12  # puts that require the workload to exist
+SET_BACK_SCHEMA: Final = 11  # plans that reset `scheduled_until_ms` to an earlier time
+# From this schema on, apply keeps the results and version of runs. Entries do not show this, so members decide it from
+# the schemas that all coordinators have announced in the log (`versions.keep_runs`).
 KEPT_RUNS_SCHEMA: Final = 11
-# Likewise of software that takes plans which set times of runs anew that a wrong clock had written.
+# Likewise: apply accepts plans that reset run times which a wrong clock wrote.
 MENDED_TIMES_SCHEMA: Final = 12
-# Likewise of software that stops nothing ready by a plan that counted on replicas which went with their device, or with
-# the room there.
+# Likewise: apply stops no ready replica for a plan that counted on replicas since lost with their device or its
+# capacity.
 RECOUNTED_SCHEMA: Final = 12
 
-# What makes several coordinators possible is understood wherever there are several: software that knows none of it
-# (schema 1) is always alone. `versions` rests on these and cannot hold them back.
+# The commands that form a cluster. Every member of a cluster supports them, because a schema 1 coordinator always runs
+# alone. `versions` depends on them, so it cannot hold them back.
 FOUNDATION: Final = frozenset({CreateToken, EnrollCoordinator, AnnounceCoordinator, RemoveCoordinator})
 
 

@@ -58,14 +58,14 @@ R = TypeVar("R")
 
 _NO_RECORDS: Final[Map[Key, Any]] = Map()
 
-_LINKS_MAX: Final = 8192  # a chain keeps at least so many, and at most twice as many
+_LINKS_MAX: Final = 8192  # a chain keeps between this many links and twice as many
 
 
 class Touched:
-    """A link of the chain of what changed: the key of a node, a workload or a replica, and the link before it.
+    """A link in the chain of changes: the key of a node, workload or replica, and the previous link.
 
-    Whoever derived something from a state finds what changed since by following the links of a later one back to the
-    link that it started from. Old links are cut off; where that link is not found, everything may have changed.
+    A cache finds the changes since its state by following a later state's links back to its own. Old links are dropped;
+    if its link is not found, anything may have changed.
     """
 
     __slots__ = ("before", "key", "length")
@@ -73,7 +73,7 @@ class Touched:
     def __init__(self, key: Any, before: Touched | None) -> None:
         self.key = key
         self.before = before
-        self.length: int = 1 if before is None else before.length + 1  # those that were cut off included
+        self.length: int = 1 if before is None else before.length + 1  # including dropped links
         if not self.length % _LINKS_MAX:
             self._cut()
 
@@ -85,7 +85,7 @@ class Touched:
 
 
 def touched_since(newest: Touched | None, known: Touched | None, *, links_max: int | None = None) -> list[Any] | None:
-    """The keys that changed after `known`, newest first and perhaps repeated; None where that is not known, or they are
+    """The keys that changed after `known`, newest first and possibly repeated. None if that is unknown, or if there are
     more than `links_max`."""
     if newest is None or known is None:
         return None
@@ -125,9 +125,9 @@ class State:
     replicas_by_node: Map[str, Ids]  # no entry: none
     replicas_by_workload: Map[WorkloadKey, Ids]
     making_room: Map[str, Ids]  # per node, the replicas that were preempted and have not stopped yet; no entry: none
-    pending: Map[WorkloadKey, int]  # how many of its replicas are placed nowhere; no entry: none
+    pending: Map[WorkloadKey, int]  # the number of unplaced replicas; no entry: none
     system_workloads: Map[WorkloadKey, bool]  # those of type system
-    near_workloads: Map[WorkloadKey, bool]  # those that have to be where others are, or start after them
+    near_workloads: Map[WorkloadKey, bool]  # those with required affinity or start dependencies
     reserved: Map[str, ResourceAmounts]  # per node, the sum of the fragments of its replicas
     first_token_end_ms: int  # the earliest `expires_at_ms` of all tokens, which for a token never changes
     subnets: Map[int, str]  # the node that has each block of addresses (`core.overlay.subnets`)
@@ -136,7 +136,7 @@ class State:
     # -- not indexes: the audit log's last record and newest checkpoint; its records are on disk ------------
     audit_sequence: int = 0
     audit_checkpoint: AuditCheckpoint = AuditCheckpoint()
-    # -- for caches of what follows from a state; says nothing about its content ---------------------------
+    # -- for invalidating caches; not part of the state's content ------------------------------------------
     touched_nodes: Touched | None = field(default=None, compare=False)  # node, reservation or host ports changed
     touched_workloads: Touched | None = field(default=None, compare=False)
     touched_replicas: Touched | None = field(default=None, compare=False)
@@ -205,7 +205,7 @@ class State:
 
     @property
     def answers_since(self) -> int:
-        """The log index since which the answer to every request id is remembered; 0: none was forgotten yet."""
+        """The log index from which all results are still in the deduplication cache; 0 if none was evicted yet."""
         log = self.results.log
         return log.oldest.index if len(log) >= log.limit else 0
 
@@ -229,7 +229,7 @@ class State:
         key = (record.metadata.namespace, record.metadata.name)
         before = self.workloads.get(key)
         workloads, touched = self.workloads.set(key, record), Touched(key, self.touched_workloads)
-        if before is not None and before.spec is record.spec:  # which the other indexes follow from
+        if before is not None and before.spec is record.spec:  # the other indexes depend only on the spec
             return replace(self, workloads=workloads, touched_workloads=touched)
         return replace(
             self,
@@ -268,7 +268,7 @@ class State:
         return replace(self, tokens=self.tokens.set(token.id, token), first_token_end_ms=first_ms)
 
     def without_tokens(self, token_ids: Iterable[str]) -> State:
-        """Drops these tokens, all of which are there. Looks at every token that stays."""
+        """Drops these tokens, which must exist. Scans all remaining tokens."""
         tokens = self.tokens.mutate()
         for token_id in token_ids:
             del tokens[token_id]
@@ -289,8 +289,8 @@ class State:
         return replace(self, tables=self.tables.delete(table.record)) if table.record in self.tables else self
 
     def with_outcome(self, events: Sequence[Event], remembered: RememberedResult | None, rows_index: int = 0) -> State:
-        """What an entry leaves behind: its events, and the answer to its request id, which is not remembered yet (None:
-        it has none). The oldest ones may leave. `rows_index` is the entry's index if it changed rows."""
+        """Records an entry's events, and the result for its request id, which must be new (None: it has no request id).
+        May evict the oldest of each. `rows_index` is the entry's index if it changed rows."""
         if remembered is None and not events and not rows_index:
             return self
         log = self.events
@@ -300,7 +300,7 @@ class State:
         return replace(self, events=log, results=results, rows_index=rows_index or self.rows_index)
 
     def with_results(self, remembered: Sequence[RememberedResult]) -> State:
-        """Remembers answers to request ids that are new and differ from each other, in this order."""
+        """Caches results in order. Their request ids must be new and distinct."""
         return replace(self, results=self.results.extended(remembered))
 
     # -- indexes ------------------------------------------------------------------------------------------
@@ -353,7 +353,7 @@ class State:
     # -- invariants ---------------------------------------------------------------------------------------
 
     def validate(self) -> None:
-        """Raises AssertionError, with the story, when the state contradicts itself. For tests and diagnosis."""
+        """Raises a descriptive AssertionError if the state is inconsistent. For tests and diagnosis."""
         rebuilt = State.empty(self.trust_domain)
         for record in self.workloads.values():
             rebuilt = rebuilt.with_workload(record)
@@ -438,7 +438,7 @@ def _indexed(replica: Replica) -> tuple[str, str, str, ResourceAmounts, bool, bo
 
 
 def has_to_be_near(spec: WorkloadSpec) -> bool:
-    """Whether a replica has no place before those of another workload have one."""
+    """Whether a replica can be placed only after those of another workload."""
     return bool(spec.depends_on) or any(term.required for term in spec.placement.affinity)
 
 

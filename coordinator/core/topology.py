@@ -32,8 +32,8 @@ def built_in(node: Node, key: str) -> str | None:
 
 
 def value_of(node: Node, key: str) -> str | None:
-    """What a node selector compares; None when the node has nothing of this key. An administrator's label wins over a
-    built-in key, and that over the device's own labels: no device moves itself to another zone."""
+    """The value that a node selector compares; None if the node lacks the key. An administrator's label overrides a
+    built-in key, which overrides the device's own labels, so a device cannot move itself to another zone."""
     label = node.labels.get(key)
     if label is None:
         label = built_in(node, key)
@@ -41,18 +41,18 @@ def value_of(node: Node, key: str) -> str | None:
 
 
 def label_of(node: Node, key: str) -> str | None:
-    """What node affinity compares: as `value_of`, but a built-in key without a value does not exist."""
+    """The value that node affinity compares. Like `value_of`, but an empty built-in key counts as absent."""
     value = value_of(node, key)
     return None if not value and key not in node.labels and built_in(node, key) is not None else value
 
 
 def labels_of(node: Node) -> Mapping[str, str]:
-    """The labels that a node is listed by: the device's own under those of administrators."""
+    """The labels for listing a node: the device's own, overridden by those of administrators."""
     return {**node.device.labels, **node.labels} if node.device.labels else node.labels
 
 
 def domain_of(node: Node, topology_key: str) -> str:
-    """The place of a node along a topology key. Nodes without a value share one place: they may be together."""
+    """A node's domain for a topology key. Nodes without a value share one domain, because they may be co-located."""
     if topology_key in _NODE_KEYS:
         return node.id
     if topology_key == "zone":

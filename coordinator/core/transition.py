@@ -22,8 +22,8 @@ _METADATA_MAX: Final = 256
 class Transition:
     """Collects the writes of one apply function; lives for one entry only.
 
-    Each `put` method stamps the entry's index as the object's revision and records the change. Nothing of it reaches
-    the state of the machine when the function raises.
+    Each `put` method stamps the entry's index as the object's revision and records the change. If the function raises,
+    all its writes are discarded.
     """
 
     def __init__(self, state: State, *, index: int, now_ms: int, actor: str, request_id: str) -> None:
@@ -55,7 +55,7 @@ class Transition:
         self._touch(Change("node", node_id, deleted=True))
 
     def put_workload(self, record: WorkloadRecord, *, metadata_only: bool = False) -> None:
-        """`metadata_only`: its spec is the one that it had."""
+        """`metadata_only`: the spec is unchanged."""
         metadata = record.metadata
         fell = not metadata_only and self._falls(record)
         self.state = self.state.with_workload(replace(record, revision=self.index))
@@ -66,8 +66,8 @@ class Transition:
         return before is not None and record.spec.priority < before.spec.priority
 
     def note_workload(self, record: WorkloadRecord) -> None:
-        """Stores what the fabric notes beside a workload, as how far its rollout is. Its revision stays that of the
-        last change that was asked for, so that such notes are in nobody's way who changes what they have read."""
+        """Updates a workload's status, such as rollout progress. The revision stays that of the last requested change,
+        so that status updates do not conflict with a user's read-modify-write."""
         self.state = self.state.with_workload(record)
         self._touch(Change("workload", record.metadata.name, record.metadata.namespace))
 
@@ -81,7 +81,7 @@ class Transition:
         self._touch(Change("replica", replica.id, replica.namespace, workload=replica.workload))
 
     def remove_replica(self, replica: Replica) -> None:
-        """Forgets a replica, and what only waited for it: a deleted workload, a drain."""
+        """Removes a replica, and completes a workload deletion or drain that was waiting for it."""
         self.state = self.state.without_replica(replica.id)
         self._touch(Change("replica", replica.id, replica.namespace, deleted=True, workload=replica.workload))
         key = (replica.namespace, replica.workload)
@@ -142,7 +142,7 @@ class Transition:
         severity: Severity = Severity.INFO,
         metadata: Mapping[str, str] | None = None,
     ) -> None:
-        # Part of the text may be a node's own word, and ten thousand events are kept.
+        # Truncate: part of the text may come from a node, and ten thousand events are kept.
         if len(description) > _DESCRIPTION_MAX:
             description = description[: _DESCRIPTION_MAX - 3] + "..."
         self.events.append(

@@ -27,7 +27,7 @@ from cloudless.errors import FailedPrecondition
 
 
 def level(state: State) -> int:
-    """The schema that every coordinator of the fabric has said it understands; 0 where none has said anything."""
+    """The schema that every coordinator has announced support for; 0 if none has announced yet."""
     return _level_of(state.coordinators)
 
 
@@ -39,23 +39,23 @@ def schema_of_all(state: State, *, known: int = SCHEMA) -> int:
 
 
 def keep_runs(state: State) -> bool:
-    """Whether every coordinator has said that it applies entries so that runs keep their results and their version. For
-    apply: unlike `schema_of_all` it rests on the log alone, so that members agree on it at every entry."""
+    """Whether every coordinator keeps the results and version of runs. Safe to use in apply: unlike `schema_of_all`, it
+    depends only on the log, so members agree on it at every entry."""
     return level(state) >= KEPT_RUNS_SCHEMA
 
 
 def forget_plans(state: State) -> bool:
-    """Likewise, whether nobody remembers the answers to plans."""
+    """Like `keep_runs`: whether the results of plans are left out of the deduplication cache."""
     return level(state) >= REPEATS_SCHEMA
 
 
 def mend_times(state: State) -> bool:
-    """Likewise, whether times that a wrong clock wrote may be set back."""
+    """Like `keep_runs`: whether times that a wrong clock wrote may be set back."""
     return level(state) >= MENDED_TIMES_SCHEMA
 
 
 def recount(state: State) -> bool:
-    """Likewise, whether a plan is held to what went with a device, or with the room there, after it was made."""
+    """Like `keep_runs`: whether a plan is rechecked against replicas since lost with their device or its capacity."""
     return level(state) >= RECOUNTED_SCHEMA
 
 
@@ -79,8 +79,8 @@ def refusal(command: Command, state: State, *, needed: int, known: int = SCHEMA)
 
 
 def too_old(state: State, coordinator_id: str, *, schema: int) -> FailedPrecondition | None:
-    """Why software that understands entries up to `schema` must not be a member (reason CoordinatorTooOld), or None:
-    the log may hold what it does not understand. For who joins or starts."""
+    """The error (CoordinatorTooOld) for a joining or starting coordinator whose `schema` is too old for the entries
+    that the log may contain, or None."""
     needed = level(state)
     if schema >= needed:
         return None
@@ -96,7 +96,7 @@ def _furthest_behind(coordinators: Map[str, Coordinator]) -> Coordinator | None:
     return min(members, key=lambda member: (member.schema, member.id), default=None)
 
 
-@remembered  # asked several times for each write
+@remembered  # called several times per write
 def _level_of(coordinators: Map[str, Coordinator]) -> int:
     furthest_behind = _furthest_behind(coordinators)
     return 0 if furthest_behind is None else furthest_behind.schema

@@ -24,53 +24,55 @@ import itertools
 import math
 from typing import Final
 
-# A lossy link gives one silence per second to be judged: a false alarm in three years.
+# A lossy link produces about one silence per second, so this means one false positive in three years.
 PHI: Final = 8.0
-# What a lossy link is presumed to lose, unless it was seen to lose more. Presuming less would save a second or two on
-# links that are not clean, and cost a false alarm wherever a clean link turns bad.
+# The assumed loss rate of a lossy link, unless a higher one was observed. A lower value would save a second or two on
+# lossy links, but cause a false positive whenever a clean link degrades.
 LOSS_PRESUMED: Final = 0.4
 _PER_HEARTBEAT_PRESUMED: Final = -math.log10(LOSS_PRESUMED)
 LOSS_LIGHT: Final = 0.1
 _PER_HEARTBEAT_LIGHT: Final = -math.log10(LOSS_LIGHT)
-# How likely links that lose 30 %, and 10 %, are to show a clean heartbeat: each one makes them less likely by that.
+# log10 of the probability of an on-time heartbeat at 30 % and 10 % loss. Each such heartbeat makes that loss rate less
+# likely by this factor.
 _CLEAN: Final = math.log10(0.7)
 _CLEAN_LIGHT: Final = math.log10(0.9)
-_ON_TIME: Final = 0.15  # of an interval: less is jitter of either side
-_MISSED: Final = 0.6  # of an interval: at least one heartbeat came after the next was due, or never
+_ON_TIME: Final = 0.15  # fraction of an interval; less lateness is jitter on either side
+# fraction of an interval; more lateness means that a heartbeat was lost, or came after the next was due
+_MISSED: Final = 0.6
 _LATE_EVIDENCE: Final = 3.0
 _MISSED_EVIDENCE: Final = 5.0
-# Nothing is believed more firmly than this: what a link was for a day says little of it after a turn in the road.
+# Caps the confidence that a link is clean: even after a good day, it can degrade suddenly.
 _CLEAN_AT_MOST: Final = -PHI
-_MEMORY: Final = 0.995  # of the share lost, per heartbeat: about the last three minutes
-_SHARE_PRIOR: Final = (2.0, 5.0)  # lost, of so many: presumed before anything was seen
-_LONGEST_TIMES: Final = 2.0  # silences that are not twice as long as one that was survived mean nothing
+_MEMORY: Final = 0.995  # decay of the loss statistics per heartbeat; they cover about three minutes
+_SHARE_PRIOR: Final = (2.0, 5.0)  # the prior, as (lost, total)
+_LONGEST_TIMES: Final = 2.0  # the timeout is at least this many times the longest gap that the node survived
 _SLACK: Final = 0.4  # of an interval
-_SLACK_MS_MIN: Final = 400  # a process may be that late on a busy machine, however short the interval
-_BAD_WEATHER: Final = -4.0  # at least so likely is it then that a link is a lossy one
+_SLACK_MS_MIN: Final = 400  # a process can be this late on a busy machine, however short the interval
+_BAD_WEATHER: Final = -4.0  # log10 of the minimum probability that a link is lossy while many nodes are late
 _WEATHER_INTERVALS: Final = 5
 _WEATHER_NODES_MIN: Final = 2
 _WEATHER_SHARE: Final = 0.05
 _UNKNOWN: Final = math.log10(0.5)
-_UNKNOWN_LIGHT: Final = math.log10(0.01)  # rare, and given up in error such a link's node is back at once
+_UNKNOWN_LIGHT: Final = math.log10(0.01)  # such links are rare, and a node wrongly suspected on one returns at once
 _BACKLOG_WINDOW_MS: Final = 500
 
 
 class Arrivals:
-    """What is known of the way that one node's heartbeats come. Times are monotonic ms of one clock."""
+    """The arrival statistics of one node's heartbeats. Times are monotonic ms of one clock."""
 
     __slots__ = ("_light", "_longest", "_lossy", "_lost", "_seen", "at_ms")
 
     def __init__(self) -> None:
-        self.at_ms: int | None = None  # the last one; None: the next gap says nothing
+        self.at_ms: int | None = None  # the last arrival; None: ignore the next gap
         self._lossy = _UNKNOWN  # log10 of how likely it is that the link is a lossy one
-        self._light = _UNKNOWN_LIGHT  # that it loses few
+        self._light = _UNKNOWN_LIGHT  # the same for a low loss rate
         self._lost, self._seen = _SHARE_PRIOR
-        self._longest = 1.0  # gap that was seen, in intervals; fades like the rest
+        self._longest = 1.0  # the longest gap seen, in intervals; decays like the rest
 
     @classmethod
     def presumed(cls, patience_ms: int, *, interval_ms: int) -> Arrivals:
-        """As another coordinator has learned it, which had the node's session before: the last mile is the same.
-        `patience_ms` is without `stretch_patience_ms`."""
+        """Starts from the timeout learned by the coordinator that previously held the session, because the node's last
+        mile is the same. `patience_ms` excludes `stretch_patience_ms`."""
         arrivals = cls()
         missed = (patience_ms - _slack_ms(interval_ms)) / interval_ms
         arrivals._lossy = min(max(missed * _PER_HEARTBEAT_PRESUMED - PHI, _CLEAN_AT_MOST), 0.0)
@@ -78,18 +80,18 @@ class Arrivals:
         return arrivals
 
     def pause(self) -> None:
-        """The gap until the next one says nothing of the link: the session is another, or nobody listened."""
+        """Ignores the next gap, because the session changed or this coordinator was not listening."""
         self.at_ms = None
 
     def arrived(self, *, at_ms: int, interval_ms: int, stretch_ms: int = 0) -> bool:
-        """A heartbeat came, or another message that came instead of one. Whether it was late. `stretch_ms` is as the
-        heartbeat before announced it."""
+        """Records a heartbeat, or another message in its place, and returns whether it was late. `stretch_ms` is the
+        value that the previous heartbeat announced."""
         before_ms, self.at_ms = self.at_ms, at_ms
         if before_ms is None:
             return False
         gap = (at_ms - before_ms - stretch_ms) / interval_ms
         if gap < 0.5:
-            return False  # what was held up comes all at once, and other messages come in between: no news of the link
+            return False  # a burst of delayed messages, or a message between heartbeats: no evidence
         late = gap - 1.0
         missed = 0
         if late <= _ON_TIME:
@@ -106,7 +108,7 @@ class Arrivals:
         return late > _ON_TIME
 
     def phi(self, missed: int) -> float:
-        """The suspicion after so many heartbeats that were due and did not come."""
+        """The suspicion level after `missed` consecutive missing heartbeats."""
         many = -self._lossy - missed * math.log10(self._share())
         return min(many, -self._light + missed * _PER_HEARTBEAT_LIGHT)
 
@@ -114,8 +116,8 @@ class Arrivals:
         return min(max(self._lost / self._seen, LOSS_PRESUMED), 0.9)
 
     def patience_ms(self, *, interval_ms: int, misses_min: int, misses_max: int, bad_weather: bool = False) -> int:
-        """The silence that is taken for the node's end: so many heartbeats missed that `phi` reaches `PHI`, within the
-        bounds, and some slack for the last of them. In bad weather no link counts as clean."""
+        """The node's timeout: the number of missed heartbeats at which `phi` reaches `PHI`, within the bounds, plus
+        slack for the last one. With `bad_weather`, no link counts as clean."""
         lossy = max(self._lossy, _BAD_WEATHER) if bad_weather else self._lossy
         share = self._share()
         per_heartbeat = _PER_HEARTBEAT_PRESUMED if share == LOSS_PRESUMED else -math.log10(share)
@@ -126,7 +128,7 @@ class Arrivals:
 
 
 def stretch_patience_ms(stretch_ms: int, *, misses_min: int) -> int:
-    """What a stretch adds to a patience: the fewest heartbeats that a node may miss take that much longer each."""
+    """How much a stretch extends the timeout: once for each of the `misses_min` heartbeats."""
     return misses_min * stretch_ms
 
 
@@ -135,19 +137,19 @@ def _slack_ms(interval_ms: int) -> int:
 
 
 class Weather:
-    """Whether heartbeats come late from many nodes at once: then it is not the nodes."""
+    """Detects late heartbeats from many nodes at once, which indicate a shared cause."""
 
     __slots__ = ("_late",)
 
     def __init__(self) -> None:
-        self._late: dict[str, int] = {}  # when each node was late last, the latest at the end
+        self._late: dict[str, int] = {}  # when each node was last late, most recent last
 
     def late(self, node_id: str, *, at_ms: int) -> None:
         self._late.pop(node_id, None)
         self._late[node_id] = at_ms
 
     def is_bad(self, *, nodes: int, interval_ms: int, now_ms: int) -> bool:
-        """`nodes`: how many are heard here."""
+        """`nodes`: how many nodes send heartbeats to this coordinator."""
         since_ms = now_ms - _WEATHER_INTERVALS * interval_ms
         for node_id in [name for name, at_ms in itertools.takewhile(lambda row: row[1] < since_ms, self._late.items())]:
             del self._late[node_id]
@@ -155,10 +157,12 @@ class Weather:
 
 
 class Backlog:
-    """How far behind its nodes a coordinator is: how old the heartbeats are that it reads now, half of them at least.
-    One that has more to do than it can reads them late, all of them; what a silence of some seconds says is then as
-    old. Learned from the nodes' own clocks, each compared with itself alone; those who do not tell the time do not
-    count. Where no heartbeat comes, it is not because they are read late."""
+    """Estimates how late this coordinator reads heartbeats, as the median delay of the recent ones.
+
+    An overloaded coordinator reads all heartbeats late, so a silence that it observes is out of date by as much. The
+    delay comes from the nodes' timestamps, each compared only with the same node's; nodes that send none are ignored.
+    If no heartbeats arrive at all, the estimate is 0, because a backlog is not the cause.
+    """
 
     __slots__ = ("_behind_ms", "_late_ms", "_since_ms")
 
@@ -168,7 +172,7 @@ class Backlog:
         self._since_ms = 0
 
     def read(self, late_ms: int, *, at_ms: int) -> None:
-        """A heartbeat was read that took so much longer than that node's quickest."""
+        """Records a heartbeat that took `late_ms` longer than that node's fastest."""
         self._turn(at_ms)
         self._late_ms.append(late_ms)
 

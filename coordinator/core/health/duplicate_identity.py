@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Final
 
-SAME_TIME_MS: Final = 1_000  # what two coordinators tell of each other's sessions is no more exact
+SAME_TIME_MS: Final = 1_000  # the precision of session times that coordinators report to each other
 
 
 class Answer(Enum):
@@ -29,8 +29,8 @@ class Answer(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """One agent's session. Times are monotonic ms of this coordinator. `spoke_at_ms`: when it sent what was heard last;
-    None: not known."""
+    """One agent's session. Times are monotonic ms of this coordinator. `spoke_at_ms`: when the agent sent its last
+    received message; None if unknown."""
 
     instance_id: str
     began_at_ms: int
@@ -43,8 +43,8 @@ def spoke_at_ms(claim: Claim) -> int:
 
 
 def lives(claim: Claim, *, came_at_ms: int, first_at_ms: int, interval_ms: int) -> bool:
-    """Whether this is no former self of the other one, which came at `came_at_ms`. `first_at_ms`: when it spoke first
-    since then."""
+    """Whether `claim` is a separate live agent, rather than a previous process of the newcomer that arrived at
+    `came_at_ms`. `first_at_ms`: the time of its first message since then."""
     last_at_ms = spoke_at_ms(claim)
     return last_at_ms >= came_at_ms + interval_ms and last_at_ms - first_at_ms >= interval_ms // 2
 
@@ -52,15 +52,15 @@ def lives(claim: Claim, *, came_at_ms: int, first_at_ms: int, interval_ms: int) 
 def ask(
     incumbent: Claim, *, arrived_at_ms: int, interval_ms: int, timeout_ms: int, now_ms: int, first_at_ms: int = 0
 ) -> Answer:
-    """Whether a newcomer is let in beside an incumbent of another instance whose session stands. `timeout_ms`: as long
-    is the incumbent's last word good. `first_at_ms`: see `lives`."""
+    """Decides whether to admit a newcomer while a different instance is connected. `timeout_ms`: how long the
+    incumbent's last report is valid. `first_at_ms`: see `lives`."""
     if lives(incumbent, came_at_ms=arrived_at_ms, first_at_ms=first_at_ms, interval_ms=interval_ms):
         return Answer.REFUSED
     return Answer.ADMITTED if now_ms >= incumbent.heard_at_ms + timeout_ms else Answer.WAITS
 
 
 def came_first(one: Claim, other: Claim) -> bool:
-    """Whether `one` is the incumbent of the two; both coordinators say the same."""
+    """Whether `one` is the incumbent. Both coordinators reach the same result."""
     if abs(one.began_at_ms - other.began_at_ms) > SAME_TIME_MS:
         return one.began_at_ms < other.began_at_ms
     return one.instance_id < other.instance_id

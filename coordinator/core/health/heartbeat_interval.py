@@ -22,7 +22,7 @@ CALM_WINDOWS: Final = 12  # in a row, before the budget doubles again
 
 
 class Cause(StrEnum):
-    """Why the fabric's interval is what it is."""
+    """The factor that determines the fabric's interval."""
 
     CONFIGURED = "configured"
     NODES = "nodes"
@@ -37,7 +37,7 @@ class Load:
     calm_windows: int = 0
 
     def after(self, lateness_ms: int) -> Load:
-        """After one more window, with this median lateness."""
+        """The load after one more window with this median lateness."""
         if lateness_ms >= OVERLOADED_MS:
             return Load(min(self.halvings + 1, HALVINGS_MAX))
         if lateness_ms > CALM_MS or not self.halvings:

@@ -18,7 +18,7 @@ from cloudless.core.model import NodeState, Replica
 from cloudless.core.replacing import replace
 
 LEFT = "left"
-# Agents pause for up to 10 s between two attempts to connect (`agent.session`), however quick heartbeats are.
+# Agents pause for up to 10 s between two attempts to connect (`agent.session`), however short the heartbeat interval.
 RETURN_MS_MIN: Final = 12_000
 _BREAK_GRACE_PERCENT: Final = 170  # of the heartbeat interval, where there are several coordinators
 
@@ -33,13 +33,15 @@ class Held(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Terms:
-    """How patient the coordinator is. All in ms, as the settings `session.*` give them.
+    """The failure detector's timeouts in ms, derived from the `session.*` settings.
 
-    `heartbeat_timeout_ms`: as long is a node's last word good, and as long may a node be silent of which nothing has
-    been learned; where something was (`accrual_detector`), `judge` is told. `break_grace_ms`: a stream that broke may
-    be re-made within it, unnoticed. `prompt_ms`: so soon after a node's last word its end breaks the stream.
-    `return_grace_ms`: as long has a node to connect that was ready when this coordinator
-    began to lead. `crowded`: so many nodes return that sessions may break again; none is given up within that time.
+    - `heartbeat_timeout_ms`: how long a node's last report is valid. It is also the timeout of a node without a learned
+      one (`accrual_detector`), which is passed to `judge` separately.
+    - `break_grace_ms`: a node that reconnects within this time after a broken stream stays ready.
+    - `prompt_ms`: when a node's process exits, its stream breaks within this time of its last message.
+    - `return_grace_ms`: how long a ready node has to connect after this coordinator becomes leader.
+    - `crowded`: so many nodes are reconnecting that sessions may break again, so no node times out within the return
+      grace.
     """
 
     heartbeat_timeout_ms: int
@@ -59,8 +61,8 @@ class Terms:
     def adapted(
         cls, *, configured_ms: int, fabric_ms: int, node_ms: int, misses: int, lease_ms: int, held: Held
     ) -> Terms:
-        """For one node, whose heartbeat interval is `node_ms`. The time to connect again follows the fabric's
-        interval instead: it depends on how many others do so too."""
+        """The timeouts for a node whose heartbeat interval is `node_ms`. The time allowed to reconnect follows the
+        fabric's interval instead, because it depends on how many other nodes reconnect."""
         own = cls.of(heartbeat_interval_ms=node_ms, heartbeat_misses=misses, node_lease_ms=lease_ms)
         fabric = cls.of(heartbeat_interval_ms=fabric_ms, heartbeat_misses=misses, node_lease_ms=lease_ms)
         terms = replace(
@@ -68,11 +70,11 @@ class Terms:
         )
         if held is Held.ALONE:
             return terms
-        # An agent whose session broke has to find another coordinator first, and that one has to tell.
+        # An agent whose session broke must first find another coordinator, which must then report it.
         terms = replace(terms, break_grace_ms=_BREAK_GRACE_PERCENT * fabric_ms // 100)
         if held is Held.HERE:
             return terms
-        # What another coordinator heard is told once per configured interval.
+        # Other coordinators report their sessions once per configured interval.
         return replace(
             terms,
             heartbeat_timeout_ms=own.heartbeat_timeout_ms + configured_ms,
@@ -82,9 +84,9 @@ class Terms:
 
 @dataclass(frozen=True, slots=True)
 class Contact:
-    """What is known of one node here. Times are monotonic ms of this coordinator; None: not since it began to lead.
+    """This coordinator's view of one node. Times are its monotonic ms; None: not since it became leader.
 
-    `broke_at_ms` is None while a session stands; `left` is why the node said goodbye, empty when it did not.
+    `broke_at_ms` is None while the node has a session. `left` is the reason in its goodbye, or empty if it sent none.
     `unreachable_since_ms` is when it was first seen recorded as unreachable.
     """
 
@@ -103,8 +105,8 @@ NO_CONTACT = Contact()
 
 @dataclass(frozen=True, slots=True)
 class Judgement:
-    """The state to record, None: as it is; why, for people; and when to judge again (monotonic ms), None: when
-    something happens."""
+    """`state`: the state to record, or None for no change. `reason` is human-readable. `again_at_ms`: when to evaluate
+    the node again (monotonic ms), or None to wait for an event."""
 
     state: NodeState | None = None
     reason: str = ""
@@ -112,15 +114,16 @@ class Judgement:
 
 
 def after_a_return(terms: Terms, *, began_at_ms: int, now_ms: int) -> int:
-    """The `began_at_ms` to judge by, now that a node has connected for the first time. While a crowd is still
-    returning, the others have time for two more attempts, however slowly this coordinator admits them."""
+    """The `began_at_ms` to use after a node's first connection. While many nodes are still reconnecting, the others get
+    time for two more attempts, however slowly this coordinator admits them."""
     if not terms.crowded or now_ms >= began_at_ms + terms.return_grace_ms:
         return began_at_ms
     return min(max(began_at_ms, now_ms + 2 * RETURN_MS_MIN - terms.return_grace_ms), now_ms)
 
 
 def leased(contact: Contact, recorded: NodeState | None, *, now_ms: int) -> Contact:
-    """The contact, with a lease that begins when its node is first seen recorded as unreachable, and ends with that."""
+    """Starts the contact's lease when its node is first seen recorded as unreachable, and clears it in any
+    other state."""
     unreachable = recorded is NodeState.UNREACHABLE
     if unreachable == (contact.unreachable_since_ms is not None):
         return contact
@@ -136,9 +139,9 @@ def judge(
     now_ms: int,
     patience_ms: int | None = None,
 ) -> Judgement:
-    """What time alone does to a node. `began_at_ms`: when this coordinator began to lead. `patience_ms`: the silence
-    that is taken for this node's end; None: the heartbeat timeout. A node becomes ready only by its own word, so that
-    READY is never the answer."""
+    """The transition that elapsed time causes for a node. `began_at_ms`: when this coordinator became leader.
+    `patience_ms`: the node's timeout, or None for the heartbeat timeout. Never returns READY: only the node's own
+    report makes it ready."""
     if recorded is NodeState.READY:
         silence_ms = terms.heartbeat_timeout_ms if patience_ms is None else patience_ms
         return _judge_ready(contact, terms, began_at_ms=began_at_ms, now_ms=now_ms, silence_ms=silence_ms)
@@ -175,9 +178,9 @@ def _judge_ready(contact: Contact, terms: Terms, *, began_at_ms: int, now_ms: in
 
 
 def _tells(broke_at_ms: int, heard_at_ms: int, terms: Terms) -> bool:
-    """Whether a break says more than a silence does. The end of a process breaks its connection at once, a moment after
-    its last heartbeat; one that is given up after a silence, by either side, is a link that loses packets, and takes
-    its time to be made anew over such a link."""
+    """Whether a broken connection is stronger evidence than silence. A process that exits breaks its connection just
+    after its last heartbeat. A connection that either side drops after a silence indicates a lossy link, on which
+    reconnecting takes longer."""
     return broke_at_ms - heard_at_ms <= terms.prompt_ms
 
 
@@ -188,8 +191,8 @@ def is_heard(contact: Contact, terms: Terms, *, now_ms: int) -> bool:
 
 
 def news(state: State, node_id: str, reports: Iterable[ReportedReplica]) -> tuple[ReportedReplica, ...]:
-    """The reports that would change the state, by replica id. The others (repeats, replicas that are not this
-    node's, steps that the lifecycle does not know) are no entries of the log."""
+    """The reports that would change the state, sorted by replica id. Duplicates, reports on other nodes' replicas, and
+    transitions that the lifecycle forbids are not logged."""
     worthwhile = {}
     for report in reports:
         replica = state.replicas.get(report.replica_id)

@@ -15,20 +15,20 @@ HOURS: Final = 168
 HOUR_MS: Final = 3_600_000
 WEEK_MS: Final = HOURS * HOUR_MS
 UNSEEN: Final = -1
-_NEWEST_SHARE: Final = 0.3  # of an hour's average that the newest week makes, where the whole hour was seen
-_SEEN_MS_MAX: Final = 4 * WEEK_MS  # what came before that has no weight
+_NEWEST_SHARE: Final = 0.3  # the newest week's weight in an hour's average, if the whole hour was observed
+_SEEN_MS_MAX: Final = 4 * WEEK_MS  # older observations have no weight
 _SHARED: Final = {permille: permille for permille in range(UNSEEN, 1001)}
 _EPOCH_HOUR: Final = 72  # 1 January 1970 was a Thursday
 
 
 def hour_of_week(at_ms: int) -> int:
-    """The hour's place, 0 is Monday 0 h in UTC."""
+    """The hour of the week; 0 starts on Monday at 00:00 UTC."""
     return (at_ms // HOUR_MS + _EPOCH_HOUR) % HOURS
 
 
 def observed(node: Node, *, now_ms: int) -> NodePresence | None:
-    """The node's record at `now_ms` (wall clock): between the record before and now it was what the log says of it.
-    None while nothing was seen of it. Where the clock went back, no time has passed."""
+    """The node's record at `now_ms` (wall clock), using its logged state for the time since the previous record. None
+    if it has not been observed yet. If the clock went back, no time counts as elapsed."""
     before = node.presence
     online_since_ms = node.state_since_ms if node.state is NodeState.READY else now_ms
     if before is None:
@@ -47,7 +47,8 @@ def observed(node: Node, *, now_ms: int) -> NodePresence | None:
 
 
 def compact(presence: NodePresence) -> NodePresence:
-    """The same, with its numbers shared by all nodes: a third of the memory, where there are thousands of nodes."""
+    """An equal record whose integers are shared between nodes. With thousands of nodes, that takes a third of the
+    memory."""
     return NodePresence(tuple(_SHARED[permille] for permille in presence.online_permille), presence.updated_at_ms)
 
 
@@ -58,10 +59,11 @@ def _averaged(permille: int, online: float, *, seen: float, now_ms: int) -> int:
 
 
 def likely_online(presence: NodePresence | None, from_ms: int, for_ms: int) -> float | None:
-    """The share, 0 to 1, of the time from `from_ms` on (wall clock) that the device is expected to be online, over
-    `for_ms`, at most a week. None: nothing is known of it.
+    """The fraction, 0 to 1, of the `for_ms` (at most a week) from `from_ms` (wall clock) that the device is expected to
+    be online. None without observations.
 
-    An hour that was not seen yet is like the same hour of the other days, else like all hours that were seen."""
+    An unobserved hour is estimated from the same hour on other days, or else from all observed hours.
+    """
     if presence is None or len(presence.online_permille) != HOURS:
         return None
     hours = presence.online_permille

@@ -22,17 +22,18 @@ from cloudless.core.syntax.labels import RESTRICTED
 SCHEMA: Final = 3
 REFRESH_MS: Final = 6 * 3_600_000
 _SPREAD_MS: Final = 3_600_000
-SKEW_STEP_MS: Final = 1_000  # a clock that moved by less is not recorded again
+SKEW_STEP_MS: Final = 1_000  # smaller changes of the clock offset are not recorded
 _NOT_STARTED: Final = frozenset({ReplicaPhase.ASSIGNED, ReplicaPhase.PREPARING, ReplicaPhase.STARTING})
 
 
 def is_understood(state: State) -> bool:
-    """Whether every coordinator knows entries that tell of it."""
+    """Whether every coordinator supports health records."""
     return versions.schema_of_all(state) >= SCHEMA
 
 
 def recordable(device: DeviceInfo, state: State) -> DeviceInfo:
-    """The device's description, without labels that are administrators' alone, and what some coordinator would lose."""
+    """The device's description without administrator-only labels, and without fields that some coordinator
+    would drop."""
     if any(key.startswith(RESTRICTED) for key in device.labels):
         own = {key: value for key, value in device.labels.items() if not key.startswith(RESTRICTED)}
         device = replace(device, labels=own)
@@ -62,12 +63,12 @@ def with_health(report: ReportNode, state: State, *, now_ms: int, failed_starts:
 
 
 def skew_to_record(node: Node, skew_ms: int, state: State) -> int | None:
-    """How far the node's clock is ahead, where that is news."""
+    """The node's clock offset, if it has changed enough to be recorded."""
     return skew_ms if abs(skew_ms - node.clock_skew_ms) > SKEW_STEP_MS and is_understood(state) else None
 
 
 def failed_to_start(was: ReplicaStatus, status: ReplicaStatus) -> bool:
-    """Whether the replica ended without having run: an image that cannot be had, a runtime that fails."""
+    """Whether the replica failed before it ran, as after a failed image pull or a runtime error."""
     return status.phase is ReplicaPhase.FAILED and was.phase in _NOT_STARTED
 
 
@@ -78,8 +79,8 @@ def started(was: ReplicaStatus, status: ReplicaStatus) -> bool:
 
 
 def to_refresh(nodes: Iterable[Node], *, now_ms: int) -> list[str]:
-    """The nodes whose records are old though nothing happens to them, the oldest first. Each has a time of its own
-    after `REFRESH_MS`, so that nodes that came together do not come up together."""
+    """The nodes whose records are stale because they had no transition, oldest first. Each node adds its own offset to
+    `REFRESH_MS`, so that nodes that joined together are not refreshed together."""
     due: list[tuple[int, str]] = []
     for node in nodes:
         if node.reliability is None:

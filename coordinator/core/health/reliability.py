@@ -20,7 +20,7 @@ from cloudless.core.replacing import replace
 HALF_LIFE_MS: Final = 7 * 86_400_000
 ABSENCE_HALF_LIFE_MS: Final = 86_400_000
 SHORT_ABSENCE_MS_MAX: Final = 60_000
-AVAILABLE_PERMILLE_FIRST: Final = 750  # of a node that is new: more than of one that comes and goes
+AVAILABLE_PERMILLE_FIRST: Final = 750  # a new node starts above one that is intermittently online
 COUNT_MILLI_MAX: Final = 1_000_000
 _ONE: Final = 1_000
 
@@ -28,15 +28,15 @@ _ONE: Final = 1_000
 def observed(
     node: Node, *, now_ms: int, state: NodeState, lost: bool = False, failed_starts: int = 0
 ) -> NodeReliability:
-    """The node's record at `now_ms` (wall clock), when it enters, or stays in, `state`. `lost`: it fell silent just
-    now, without a goodbye; `failed_starts`: replicas that could not be started there since the record before.
+    """The node's record at `now_ms` (wall clock), when it enters, or stays in, `state`. `lost`: it has just timed out,
+    without a goodbye; `failed_starts`: replicas that could not be started there since the record before.
 
-    A node that was never ready has a record that says nothing yet. Where the clock went back, no time has passed.
+    A node that was never ready has no observations yet. If the clock went back, no time counts as elapsed.
     """
     before = node.reliability
     if before is None or not before.first_ready_at_ms:
         first_ms = now_ms if state is NodeState.READY else 0
-        if node.state is NodeState.READY:  # since before anybody kept records
+        if node.state is NodeState.READY:  # it became ready before records were kept
             first_ms = min(node.state_since_ms, now_ms)
         before = NodeReliability(
             available_permille=AVAILABLE_PERMILLE_FIRST, updated_at_ms=first_ms, first_ready_at_ms=first_ms
@@ -76,7 +76,7 @@ def with_absences(record: NodeReliability, node: Node, *, now_ms: int, state: No
 
 
 def _kept(elapsed_ms: int) -> float:
-    """What is left of an old observation's weight."""
+    """The remaining weight of an observation after `elapsed_ms`."""
     return float(0.5 ** (elapsed_ms / HALF_LIFE_MS))
 
 
@@ -89,8 +89,8 @@ def _bounded(value: int, most: int) -> int:
 
 
 def rounded(value: float, now_ms: int) -> int:
-    """A whole number that is the value on average over many times. One time rounds all values alike, so that the
-    greater one is never rounded below the lesser."""
+    """Rounds stochastically, so that the result equals `value` on average. The threshold depends only on `now_ms`, so
+    rounding at the same time preserves order."""
     # Knuth's multiplicative hash: times that are near each other give thresholds that are far apart.
     threshold = (now_ms * 2_654_435_761 % 2**32) / 2**32
     whole = int(value // 1)
