@@ -17,12 +17,12 @@ from cloudless.errors import CloudlessError, DiskFull, ResourceExhausted, Unavai
 PROPOSALS_REPEATED = Counter("cloudless_store_proposals_repeated_total", "Proposals retried by the store.")
 
 PROPOSE_TIMEOUT_S: Final = 10.0
-# Pauses before a proposal of unknown outcome is repeated: the first, and the longest. An election takes longer.
+# Initial and maximum backoff before a proposal with an unknown outcome is retried. An election takes longer.
 _BACKOFF_S, _BACKOFF_S_MAX = 0.01, 0.2
 
 
 class Proposer:
-    """One per store. Nothing is repeated for longer than `timeout_s`. Event loop only."""
+    """One per store. Retries stop after `timeout_s`. Event loop only."""
 
     def __init__(self, engine: Engine, *, timeout_s: float) -> None:
         self._engine = engine
@@ -31,10 +31,10 @@ class Proposer:
         self._closed = False
 
     async def propose(self, data: bytes, *, term: int | None) -> Committed:
-        """As `Engine.propose`, and raises what that does. With a `term` nothing is repeated."""
+        """Like `Engine.propose`, with the same errors. A proposal with a `term` is not retried."""
         loop = self._loop
         give_up_at, pause_s = loop.time() + self._timeout_s, _BACKOFF_S
-        unknown = False  # an earlier attempt may have been accepted: no refusal of a later one is certain any more
+        unknown = False  # an earlier attempt may have been accepted, so a later refusal is not definite
         while True:
             if self._closed:
                 raise Unavailable("the store is closed", reason="StoreClosed")
@@ -56,7 +56,7 @@ class Proposer:
             pause_s = min(2 * pause_s, _BACKOFF_S_MAX)
 
     def close(self) -> None:
-        """Takes no more, and repeats none; what the engine has already may still be committed."""
+        """Stops accepting and retrying proposals. Those that the engine already has may still be committed."""
         self._closed = True
 
 

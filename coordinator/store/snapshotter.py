@@ -39,8 +39,9 @@ class Snapshot(Generic[S]):
 
 
 class SnapshotWriter(Generic[S]):
-    """One per store. `newest` returns the state as it is now; `entries` lie between two snapshots. `seconds` is a
-    monotonic timer. `sync_tables` makes the row changes of all applied entries durable. Event loop only."""
+    """One per store. `newest` returns the current state. `entries` is the number of entries between snapshots.
+    `seconds` is a monotonic timer. `sync_tables` makes the row changes of all applied entries durable. Event loop only.
+    """
 
     def __init__(
         self,
@@ -58,30 +59,30 @@ class SnapshotWriter(Generic[S]):
         self._sync_tables = sync_tables
         self._run_blocking = run_blocking
         self._seconds = seconds
-        self.stored_index = 0  # of the newest snapshot that is stored
-        self.task: asyncio.Task[None] | None = None  # writes one; None: none is being written
+        self.stored_index = 0  # of the newest stored snapshot
+        self.task: asyncio.Task[None] | None = None  # the write in progress, if any
         self._due_index = entries
         self._pauses = 0
         self._closed = False
-        self._engine: Engine | None = None  # stores them; None: not started
+        self._engine: Engine | None = None  # stores the snapshots; None before `start`
 
     def start(self, engine: Engine) -> None:
-        """Before this, none is written, however many entries are applied."""
+        """Enables snapshots. None is written before this call."""
         self._engine = engine
         self._write_when_due()
 
     def applied(self, index: int) -> None:
-        """The newest state is that of this entry now."""
+        """Called after the entry at `index` is applied."""
         if index >= self._due_index:
             self._write_when_due()
 
     def loaded(self, index: int) -> None:
-        """The newest state is that of a stored snapshot now."""
+        """Called when a snapshot at `index` has been stored or loaded."""
         self.stored_index = index
         self._due_index = index + self._entries
 
     async def write_now(self) -> None:
-        """Writes the newest state although it is not due. A failure is logged, as always."""
+        """Writes a snapshot even if none is due. A failure is only logged."""
         if self.task is not None:
             await asyncio.wait([self.task])
         if (index := self._newest().index) > self.stored_index:
@@ -92,7 +93,7 @@ class SnapshotWriter(Generic[S]):
 
     @contextmanager
     def paused(self) -> Iterator[None]:
-        """None is begun inside. May be nested."""
+        """Prevents new snapshots within the block. May be nested."""
         self._pauses += 1
         try:
             yield
@@ -100,7 +101,7 @@ class SnapshotWriter(Generic[S]):
             self._pauses -= 1
 
     def close(self) -> asyncio.Task[None] | None:
-        """Begins no more; returns the task that still writes one, if there is one."""
+        """Starts no more snapshots. Returns the task of the write in progress, if any."""
         self._closed = True
         return self.task
 
@@ -130,7 +131,7 @@ class SnapshotWriter(Generic[S]):
         SNAPSHOTS.labels("written").inc()
         SNAPSHOT_SECONDS.observe(seconds)
         SNAPSHOT_BYTES.set(size)
-        if snapshot.index > self.stored_index:  # else one that was installed meanwhile is newer
+        if snapshot.index > self.stored_index:  # otherwise a newer snapshot was installed meanwhile
             self.loaded(snapshot.index)
         log.info(
             "snapshot.written",
@@ -149,4 +150,4 @@ class SnapshotWriter(Generic[S]):
             SNAPSHOTS.labels("failed").inc()
             log.error("snapshot.bug", exc_info=error)
             self._due_index = self._newest().index + self._entries
-        self._write_when_due()  # writes may have come faster than it was written
+        self._write_when_due()  # the next snapshot may already be due

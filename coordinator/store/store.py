@@ -74,10 +74,10 @@ APPLY_SECONDS = LoopHistogram(
     buckets=(0.00001, 0.000025, 0.00005, 0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.05, 0.25),
 )
 
-_HAND_OVER_S = 2.0  # then it is left to the engine's own end
+_HAND_OVER_S = 2.0  # after this, the transfer is left to the engine's `close`
 _ENGINES = ("raft", "single", "etcd")
-_EVENTS_FOR_TIME = 1000  # of a snapshot, that are looked at for one of a leader
-_THREADS = 4  # the log; a snapshot written beside it; one that is received; one that is sent
+_EVENTS_FOR_TIME = 1000  # how many of a snapshot's events are searched for a leader's timestamp
+_THREADS = 4  # one each for the log, and for writing, receiving and sending a snapshot
 _TABLE_READERS = 3
 
 
@@ -121,11 +121,11 @@ class Store(Generic[S]):
         self._reached = Reached()
         self._failure: CloudlessError | None = None
         self._failed: asyncio.Event = asyncio.Event()
-        self._closed: asyncio.Event | None = None  # None: open; set when all is closed
+        self._closed: asyncio.Event | None = None  # None while open; set once `close` completes
         self._lock: DirectoryLock | None = None
         self._stop_threads: Callable[[], None] = lambda: None
         self._engine: Engine | None = None  # None: opening
-        self._proposer: Proposer  # there once the engine is
+        self._proposer: Proposer  # set together with the engine
 
     @classmethod
     async def open(
@@ -143,11 +143,11 @@ class Store(Generic[S]):
         engine: OpenEngine | None = None,
         propose_timeout_s: float = PROPOSE_TIMEOUT_S,
     ) -> Store[S]:
-        """Takes the directory for this process, recovers the state, and is ready for proposals.
+        """Locks the directory, recovers the state, and returns a store that accepts proposals.
 
-        `engine` replicates: that of a single member unless given, whatever the settings say. `filesystem`,
-        `run_blocking`, `seconds` (a monotonic timer) and `random_bits` are the real ones unless a simulation gives its
-        own. A `filesystem` that simulates databases, too, has an `open_database`.
+        `engine` defaults to the single-member engine, regardless of the settings. `filesystem`, `run_blocking`,
+        `seconds` (a monotonic timer) and `random_bits` are the real ones unless a simulation gives its own. A
+        `filesystem` that simulates databases, too, has an `open_database`.
 
         `propose_timeout_s`: see `propose`. Raises FailedPrecondition (DataDirectoryInUse), Corrupt (damage that
         needs the operator; nothing was changed), DiskFull (not even an empty log fits), InvalidArgument (unknown
@@ -248,29 +248,28 @@ class Store(Generic[S]):
         return self._snapshot
 
     async def read_barrier(self) -> int:
-        """Returns once the state here is at least as new as every write that was acknowledged before the call, by any
-        member; returns an index that it has then. Raises Unavailable (NoLeader): try again."""
+        """Waits until the local state includes every write that any member acknowledged before the call, and returns an
+        index that it has reached. Raises Unavailable (NoLeader), which may be retried."""
         return await self._running.read_index()
 
-    read_index = read_barrier  # the engine's word for it
+    read_index = read_barrier  # the engine's name for it
 
     def watch(self, from_index: int | None = None) -> Watch[S]:
-        """Every batch behind `from_index` (None: from now on), in order, then those to come.
+        """Watches every batch after `from_index` (None: from now on), in order. The caller must close the watch.
 
-        Raises Compacted when batches behind `from_index` are no longer kept, or when it lies ahead of this store;
-        the iterator raises WatchLagged when its reader was too slow, and Compacted when a snapshot of another member
-        took the place of changes that it had not read. All mean: take `snapshot`, go on from its index. Raises
-        Unavailable when the store closes or fails. Close the watch when done.
+        Raises Compacted if those batches are no longer kept, or if `from_index` is ahead of this store. The iterator
+        raises WatchLagged if its reader was too slow, and Compacted if an installed snapshot replaced unread changes.
+        In each case, read `snapshot` and watch again from its index. Raises Unavailable when the store closes or fails.
         """
         return self._feed.watch(self._snapshot.index if from_index is None else from_index)
 
     def traceparent(self, index: int) -> str:
-        """The trace that the entry at `index` is part of, while it is among the last thousands; else empty."""
+        """The trace context of the entry at `index`, if it is among the last few thousand; else empty."""
         return self._feed.traceparent(index)
 
     def now_ms(self) -> int:
-        """The fabric's time (`core.fabric_time`): what deadlines of the state are compared with, and what proposals are
-        stamped with. Near the wall clock, and the same for one leader as for the one before."""
+        """Fabric time (`core.fabric_time`), used to check the state's deadlines and to timestamp proposals. It stays
+        close to the wall clock, and is continuous across leader changes."""
         return self._time.now_ms(wall_ms=self._clock.now_ms(), monotonic_ms=self._clock.monotonic_ms())
 
     @property
@@ -279,12 +278,12 @@ class Store(Generic[S]):
         return self._time.steadiness
 
     def _learn_time(self, event: Event, *, following: bool) -> None:
-        """From an event that is a leader's."""
+        """Learns the leader's time from one of its events."""
         wall_ms, monotonic_ms = self._clock.now_ms(), self._clock.monotonic_ms()
         self._time.heard(event.time_ms, wall_ms=wall_ms, monotonic_ms=monotonic_ms, following=following)
 
     def _learn_past(self) -> None:
-        """How far the log was at times that this process did not see."""
+        """Reconstructs which index the log had reached at times that this process did not observe."""
         at_s = self._seconds()
         self._reached = Reached.by(self._machine.events(self._snapshot.state), now_ms=self.now_ms(), at_s=at_s)
         self._reached.note(self._snapshot.index, at_s)
@@ -306,21 +305,24 @@ class Store(Generic[S]):
         term: int | None = None,
         sent_s: float | None = None,
     ) -> ApplyResult:
-        """Proposes a command; durable and applied here when this returns.
+        """Proposes a command. When this returns, it is durable and applied on this member.
 
-        `actor` is who asked (`user/alice`, `node/n1`, `system/reconciler`); `request_id` makes a repeat harmless:
-        it gets the first answer; without one, a random one is made. `now_ms` is the fabric's time unless given. `term`
-        is for the leader's own work, planned while it led in this term: see `Engine.propose`. `sent_s` is when, by
-        `seconds`, the request was sent for the first time, where this is a repeat: one whose first answer may be
-        forgotten is refused then (FailedPrecondition, AnswerForgotten), and not done twice.
+        - `actor`: the requester (`user/alice`, `node/n1`, `system/reconciler`).
+        - `request_id`: makes the call idempotent, so that a retry gets the first result. Random by default.
+        - `now_ms`: defaults to fabric time.
+        - `term`: fences the leader's own work to the term in which it was planned; see `Engine.propose`.
+        - `sent_s`: for a retry, when the request was first sent, by `seconds`. If the first result may have been
+          evicted, the retry is refused (FailedPrecondition, AnswerForgotten) instead of applied twice.
 
-        While there is no leader, or when the outcome is unknown, it is repeated with the same request id, for
-        `propose_timeout_s`; not so with a `term`. Cancelling it leaves the outcome unknown.
+        While there is no leader or the outcome is unknown, the proposal is retried with the same request id for
+        `propose_timeout_s`, unless it has a `term`. Cancelling the call leaves the outcome unknown.
 
-        Raises what the state machine refused it with (`errors.from_code`); InvalidArgument for a command that
-        cannot be written; ResourceExhausted, DiskFull: not accepted, try later; FailedPrecondition (LeadershipLost,
-        with a `term`): it will never be committed; Unavailable: the outcome is unknown, repeat with the same request
-        id.
+        Raises the state machine's error (`errors.from_code`), or:
+
+        - InvalidArgument: the command cannot be encoded.
+        - ResourceExhausted, DiskFull: not accepted; retry later.
+        - FailedPrecondition (LeadershipLost, with a `term`): it will never be committed.
+        - Unavailable: the outcome is unknown; retry with the same request id.
         """
         with tracing.span(tracer, "store.propose") as span:
             if self.tables.congested:
@@ -346,17 +348,17 @@ class Store(Generic[S]):
             return result
 
     async def purge(self, index: int) -> tuple[str, ...]:
-        """Removes this member's entries up to `index`, which is applied, and its earlier snapshots. Returns the copies
-        that remain beyond its reach, in words. Raises Unavailable: try again."""
+        """Removes this member's entries up to `index`, which is applied, and its earlier snapshots. Returns
+        descriptions of the copies that it cannot remove. Raises Unavailable: try again."""
         engine = self._running
         assert isinstance(engine, Purging), "every real engine can purge"
         engine.begin_purge()
-        for _ in range(snapshots.KEEP):  # each needs an index of its own
+        for _ in range(snapshots.KEEP):  # each snapshot needs its own index
             await self.propose(NoOp(), actor="system/purge")
             await self._snapshot_writer.write_now()
         return await engine.finish_purge(index)
 
-    # Of the engine
+    # Engine status
 
     @property
     def _running(self) -> Engine:
@@ -386,7 +388,7 @@ class Store(Generic[S]):
 
     @property
     def membership(self) -> Membership:
-        """For changes of who is a member; refuses them where the engine has no members of its own."""
+        """The interface for membership changes. It refuses them if the engine does not manage members."""
         engine = self._running
         return engine if isinstance(engine, Membership) else NotReplicated(engine.status().engine)
 
@@ -418,7 +420,7 @@ class Store(Generic[S]):
             self._feed.add(index, applied)
             for event in applied.events:
                 if is_leaders(event):
-                    # Its own entries are of its own time; what is applied while the store opens was written long ago.
+                    # A leader's own entries carry its own time, and entries replayed during `open` are old.
                     self._learn_time(event, following=self._engine is not None and not self._engine.leading)
                     break
             result = applied.result
@@ -461,7 +463,7 @@ class Store(Generic[S]):
             self._learn_time(event, following=False)
             break
 
-    # Life
+    # Lifecycle
 
     @property
     def failure(self) -> CloudlessError | None:
@@ -469,7 +471,7 @@ class Store(Generic[S]):
         return self._failure
 
     async def wait_failed(self) -> CloudlessError:
-        """Returns the failure once there is one; the process should log it and end."""
+        """Waits for a failure and returns it. The process should then log it and exit."""
         await self._failed.wait()
         assert self._failure is not None
         return self._failure
@@ -480,8 +482,7 @@ class Store(Generic[S]):
         self._feed.close()
 
     async def close(self) -> None:
-        """Finishes the proposals under way, ends the watches, closes the files and frees the directory. May be
-        repeated."""
+        """Finishes the proposals under way, ends the watches, closes the files and frees the directory. Idempotent."""
         if self._closed is not None:
             await self._closed.wait()
             return
@@ -490,7 +491,7 @@ class Store(Generic[S]):
         writing = self._snapshot_writer.close()
         try:
             if writing is not None:
-                await self._hand_over()  # it may end meanwhile
+                await self._hand_over()  # the write may finish meanwhile
                 await asyncio.wait([writing])
             try:
                 await self._running.close()
@@ -504,7 +505,7 @@ class Store(Generic[S]):
             self._closed.set()
 
     async def _hand_over(self) -> None:
-        """A snapshot may take seconds; nobody has to wait for it to get another leader."""
+        """Transfers leadership early, so that the cluster does not wait seconds for a snapshot to finish."""
         engine = self._running
         if engine.leading and isinstance(engine, Membership):
             try:

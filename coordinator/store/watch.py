@@ -23,7 +23,7 @@ from cloudless.errors import Compacted, Unavailable, WatchLagged
 WATCHERS = Gauge("cloudless_store_watchers", "Open watches of the store.")
 
 WATCH_BATCHES = 8192  # kept for watchers; one that falls further behind has lagged
-TAKEN_MAX = 256  # at once
+TAKEN_MAX = 256  # batches per `take_several`
 _RELEASE_EVERY = 64  # batches
 
 
@@ -31,8 +31,8 @@ _RELEASE_EVERY = 64  # batches
 class Batch(Generic[S]):
     """What the entry at `index` changed, and the state after it. Entries that changed nothing make no batch.
 
-    `kept` is that state, or None where nobody was there to read it: only a watch that was opened later, behind the
-    newest index, meets such a batch. `traceparent`: what the entry is part of; empty: no trace.
+    `kept` is that state, or None if it was released because no open watch needed it. Only a watch that starts from a
+    past index sees such a batch. `traceparent`: the entry's trace context, or empty.
     """
 
     index: int
@@ -43,13 +43,13 @@ class Batch(Generic[S]):
 
     @property
     def state(self) -> S:
-        """For watches that were opened at the newest index: they always find it."""
+        """The state after the entry. Always available to a watch that was opened at the newest index."""
         assert self.kept is not None, f"the state of {self.index} was let go"
         return self.kept
 
 
 class Feed(Generic[S]):
-    """The last batches, numbered in the order in which they came; watches are positions in it."""
+    """A ring of the latest batches, numbered consecutively. Each watch is a position in it."""
 
     def __init__(self, index: int) -> None:
         self._batches: dict[int, Batch[S]] = {}  # by number, ascending without a gap
@@ -59,18 +59,18 @@ class Feed(Generic[S]):
         self._newest_index = index
         self._with_state_from = 0  # batches before this number have lost their states
         self._watches: weakref.WeakSet[Watch[S]] = weakref.WeakSet()  # open ones
-        self._waiting: dict[asyncio.Future[None], None] = {}  # woken in the order in which they came
-        self._replaced_at = 0  # positions before this number are of a state that an installed snapshot replaced
-        self._loop: asyncio.AbstractEventLoop | None = None  # of those who wait
+        self._waiting: dict[asyncio.Future[None], None] = {}  # woken in arrival order
+        self._replaced_at = 0  # positions before this number were invalidated by an installed snapshot
+        self._loop: asyncio.AbstractEventLoop | None = None  # the waiters' loop
         self._closed = False
 
     def advance(self, index: int) -> None:
-        """An entry that changes nothing: no batch, but positions up to it are known."""
+        """Advances past an entry that changed nothing and so has no batch."""
         self._newest_index = index
 
     def replace(self, index: int) -> None:
-        """The state became another one, of this index, and nobody knows what changed in between: who watched has to
-        list again (Compacted)."""
+        """Resets the feed to a snapshot at `index`. The changes in between are unknown, so every watcher gets Compacted
+        and must list again."""
         self._batches.clear()
         self._next += 1  # even a watch that had read everything is behind now
         self._oldest = self._replaced_at = self._next
@@ -88,11 +88,11 @@ class Feed(Generic[S]):
             self._oldest += 1
         if self._next % _RELEASE_EVERY == 0:
             self._release()
-        if self._waiting:  # not so for the next entries of a run
+        if self._waiting:  # in a run of entries, only the first finds waiters
             self.wake()
 
     def _release(self) -> None:
-        """Lets go of the states that every open watch has read."""
+        """Releases the states that every open watch has read."""
         unread = min((watch.number for watch in self._watches), default=self._next)
         for number in range(max(self._with_state_from, self._oldest), unread):
             batch = self._batches[number]
@@ -126,7 +126,7 @@ class Feed(Generic[S]):
         return low
 
     def traceparent(self, index: int) -> str:
-        """That of the entry at `index`, if it had one and is among the last."""
+        """The trace context of the entry at `index`, if it has one and is still in the ring."""
         batch = self._batches.get(self._behind(index) - 1)
         return batch.traceparent if batch is not None and batch.index == index else ""
 
@@ -152,14 +152,14 @@ class Feed(Generic[S]):
         return self._batches.get(number)
 
     def take_several(self, number: int) -> list[Batch[S]]:
-        """As `take`, with those behind it that are there already; TAKEN_MAX at most, none when it is yet to come."""
+        """Like `take`, but returns up to TAKEN_MAX available batches; empty if there is none yet."""
         if self.take(number) is None:
             return []
         return [self._batches[each] for each in range(number, min(number + TAKEN_MAX, self._next))]
 
     async def wait(self) -> None:
-        """Until a batch comes, the feed closes, or a watch does."""
-        if self._loop is None:  # asked for once: each time costs a call of the system
+        """Waits until a batch arrives, or the feed or a watch closes."""
+        if self._loop is None:  # cached, because each lookup costs a system call
             self._loop = asyncio.get_running_loop()
         future: asyncio.Future[None] = self._loop.create_future()
         self._waiting[future] = None
@@ -210,8 +210,8 @@ class Watch(Generic[S], AsyncIterator[Batch[S]]):
             await self._feed.wait()
 
     async def several(self) -> list[Batch[S]]:
-        """The next batches, all that are there already; waits for the first one. Empty: the watch was closed. Raises as
-        iteration does, and costs a fraction of it where many come."""
+        """Waits for the next batch and returns those available; empty if the watch was closed. Raises the same errors
+        as iteration, and is much cheaper under load."""
         while self._open:
             batches = self._feed.take_several(self.number)
             if batches:
