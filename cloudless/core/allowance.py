@@ -39,7 +39,7 @@ _IN_BACKGROUND: Final = ContextVar("in_background", default=False)
 
 
 def in_background(function: Callable[[], T]) -> T:
-    """For the thread that repeats a computation."""
+    """Calls `function` with `is_background` set. For the thread that repeats a computation."""
     token = _IN_BACKGROUND.set(True)
     try:
         return function()

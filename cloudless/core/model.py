@@ -115,10 +115,10 @@ class RuntimeInfo:
 
 @quick_frozen
 class OwnerTerms:
-    """What the device's owner lets the fabric do with it. Percentages and hours of 0 and () are not stated.
+    """The owner's terms for a device. A percentage of 0 and empty `hours` are unset.
 
-    `accepting`: it takes work now, and else `not_accepting_reason` is a CamelCase word. `evicting`: it must run
-    nothing now, so that what is there moves away.
+    `accepting`: the device accepts work now; if not, `not_accepting_reason` gives a CamelCase reason. `evicting`: it
+    must run nothing now, so its replicas are moved away.
     """
 
     share_percent: int = 0
@@ -131,7 +131,7 @@ class OwnerTerms:
     not_accepting_reason: str = ""
     evicting: bool = False
     volume_bytes: int = 0  # disk space lent for persistent volumes
-    host_paths: tuple[str, ...] = ()  # that workloads may mount, with all below them; a suffix :ro allows reading only
+    host_paths: tuple[str, ...] = ()  # mountable, with their subtrees; the suffix :ro allows reading only
     devices: tuple[str, ...] = ()  # device files and CDI names that workloads may use
 
 
@@ -152,7 +152,7 @@ class DeviceInfo:
     features: tuple[Feature, ...] = ()
     addresses: tuple[str, ...] = ()
     labels: Mapping[str, str] = dataclasses.field(default_factory=dict)  # stated by the device; `Node.labels` win
-    owner: OwnerTerms | None = None  # None: an agent that knows of none; it accepts all
+    owner: OwnerTerms | None = None  # None: the agent does not support terms, and accepts all work
     spec_schema: int = 0  # log schema of the newest workload spec that the agent understands; 0: 13 or older
 
 
@@ -170,7 +170,7 @@ class NodeUsage:
 
 @quick_frozen
 class NodeReliability:
-    """How steady a node has been, as the log saw it; older observations weigh less, half with every week."""
+    """A node's reliability as recorded in the log. The weight of an observation halves every week."""
 
     available_permille: int = 0
     losses_milli: int = 0
@@ -185,7 +185,7 @@ class NodeReliability:
 
 @quick_frozen
 class NodePresence:
-    """When a device is usually online: 168 hours of the week in UTC, Monday 0 h first; () while nothing is known."""
+    """When a device is usually online: 168 hours of the week in UTC, Monday 0 h first; empty if unknown."""
 
     online_permille: tuple[int, ...] = ()
     updated_at_ms: int = 0
@@ -193,9 +193,9 @@ class NodePresence:
 
 @quick_frozen
 class NodeNetwork:
-    """A node's place in the overlay network. New replicas get their addresses from the first of `subnets`; `endpoints`
-    are `address:port` (UDP), in the order to try, and none where the node takes no part. `refused`: why the subnet that
-    its operator has set is not used. `relays`: between nodes that have no direct way."""
+    """A node's overlay network settings. New replicas get their addresses from the first of `subnets`. `endpoints` are
+    `address:port` (UDP) in the order to try; empty if the node is not in the overlay. `refused`: why the subnet that
+    its operator configured is not used. `relays`: it relays between nodes that have no direct path."""
 
     subnets: tuple[str, ...] = ()
     endpoints: tuple[str, ...] = ()
@@ -225,7 +225,7 @@ class Node:
     reliability: NodeReliability | None = None  # None: nothing is known yet
     presence: NodePresence | None = None
     clock_skew_ms: int = 0
-    network: NodeNetwork | None = None  # None: it has not asked for a place
+    network: NodeNetwork | None = None  # None: it has not asked to join the overlay
 
 
 @quick_frozen
@@ -273,8 +273,8 @@ class ContainerStatus:
     image_digest: str = ""
     last_reason: str = ""
     last_exit_code: int = 0
-    message: str = ""  # of `reason`, for people
-    retry_at_ms: int = 0  # waiting: when it is started (again), by the node's clock; 0: not known, or at once
+    message: str = ""  # details of `reason`
+    retry_at_ms: int = 0  # waiting: the next start, by the node's clock; 0: unknown, or immediately
     requested_volumes: Annotated[tuple[str, ...], Since(17)] = ()  # waiting: see `image_volumes`
 
 
@@ -328,7 +328,7 @@ class Replica:
     phase_since_ms: int = 0
     attempt: int = 0
     run: int = 0  # of a job or cron: the number of its run
-    replaces: str = ""  # the id of the replica whose place it took on a better node, which may be gone
+    replaces: str = ""  # the id of the replica that it replaced on a better node; that one may be gone
     ordinal: int | None = None  # of a workload with ordinals: the replica's stable number
     volumes: tuple[VolumeAttachment, ...] = ()  # each with the epoch that began when the replica was placed
     finished: bool = False  # it has exited under `restartPolicy.keepFinished`, and is kept for its status and logs
@@ -336,8 +336,8 @@ class Replica:
 
 @quick_frozen
 class RolloutProgress:
-    """How far the newest generation has come. `stable_generation`: the newest one that was completed, 0: none.
-    `step` is the canary's, from 0; `step_since_ms` is 0 until its weight is reached."""
+    """The rollout progress of the newest generation. `stable_generation`: the newest completed one; 0: none. `step` is
+    the canary step, from 0; `step_since_ms` is 0 until the step's weight is reached."""
 
     generation: int = 0
     stable_generation: int = 0
@@ -349,14 +349,14 @@ class RolloutProgress:
     paused: bool = False
     promoted: bool = False
     message: str = ""
-    available: int = 0  # the most of its replicas that were available at once
-    moves_failed: int = 0  # how many moves to a better node in a row came to nothing
+    available: int = 0  # the highest number of its replicas that were available at once
+    moves_failed: int = 0  # consecutive failed moves to a better node
     move_failed_at_ms: int = 0  # when the last of these ended; 0: none
 
 
 @quick_frozen
 class JobRun:
-    """One run of a workload of type job or cron. `reason` is a CamelCase word where it did not simply succeed."""
+    """One run of a workload of type job or cron. `reason` (CamelCase) is set unless it simply succeeded."""
 
     number: int = 0
     generation: int = 0
@@ -408,14 +408,14 @@ class WorkloadRevision:
     spec: WorkloadSpec = WorkloadSpec()
     created_at_ms: int = 0
     change_cause: str = ""
-    completed_at_ms: int = 0  # when all replicas were of it for the first time; 0: never, or before this was noted
+    completed_at_ms: int = 0  # when its rollout first completed; 0: never, or before this was recorded
 
 
 @quick_frozen
 class WorkloadRecord:
-    """A workload as the replicated state stores it. `history` is oldest first and holds every generation
-    that a replica still runs. `runs` are oldest first; `scheduled_until_ms` is up to when due runs of a cron are
-    decided, and `last_run` the highest number that a run was given."""
+    """A workload as the replicated state stores it. `history` is oldest first and holds every generation that a replica
+    still runs. `runs` are oldest first; a cron's due runs have been decided up to `scheduled_until_ms`, and `last_run`
+    is the highest run number so far."""
 
     metadata: Metadata = Metadata()
     spec: WorkloadSpec = WorkloadSpec()
@@ -425,7 +425,7 @@ class WorkloadRecord:
     updated_at_ms: int = 0
     deleting: bool = False
     history: tuple[WorkloadRevision, ...] = ()
-    rollout: RolloutProgress | None = None  # None: a version that knew of none wrote it
+    rollout: RolloutProgress | None = None  # None: written by a version without rollouts
     runs: tuple[JobRun, ...] = ()
     scheduled_until_ms: int = 0
     last_run: int = 0
@@ -451,7 +451,7 @@ class JoinToken:
 
 @quick_frozen
 class Coordinator:
-    """A member of the control plane, as the fabric knows it. Who votes is the engine's business."""
+    """The replicated record of a control plane member. The consensus engine decides which members vote."""
 
     id: str = ""
     version: str = ""
@@ -498,11 +498,11 @@ class Event:
 
 @quick_frozen
 class SignatureDemand:
-    """An image or a module that starts only when one of the keys has signed it. The node verifies that."""
+    """Requires that one of the keys has signed an image or module before it starts. The node verifies this."""
 
     reference: str = ""  # as the spec names it
     keys: tuple[str, ...] = ()  # PEM; any of them
-    policy: str = ""  # whose demand it is, for people: `policy signed, rule ours`
+    policy: str = ""  # the rule that requires it, for messages: `policy signed, rule ours`
 
 
 @quick_frozen
@@ -552,7 +552,7 @@ class ConfigMapData:
 
 @quick_frozen
 class Assignment:
-    """What the coordinator wants one node to run, in full: nothing else is needed to start it."""
+    """One replica for a node to run, with everything needed to start it."""
 
     replica_id: str = ""
     workload: str = ""

@@ -16,7 +16,7 @@ class NamespaceSpec:
 
 
 def validate_namespace(metadata: Metadata) -> tuple[Violation, ...]:
-    """Everything that is wrong with this namespace's manifest; empty when it is well formed."""
+    """All violations of a namespace manifest; empty if it is valid."""
     return (*validate_metadata(metadata), *_of_no_namespace(metadata))
 
 

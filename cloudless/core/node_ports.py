@@ -1,4 +1,4 @@
-"""The words in which a node reports its node ports. Any other state is the reason why a port is closed."""
+"""The states in which a node reports its node ports. Any other state is the reason why a port is closed."""
 
 from __future__ import annotations
 

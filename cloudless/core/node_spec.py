@@ -15,13 +15,13 @@ from cloudless.core.violations import Violation
 
 @dataclass(frozen=True, slots=True)
 class NodeSpec:
-    """Beside the labels, which are metadata."""
+    """The settable node fields, other than the labels in its metadata."""
 
     taints: tuple[Taint, ...] = ()
 
 
 def validate_node(metadata: Metadata, spec: NodeSpec) -> tuple[Violation, ...]:
-    """Everything that is wrong with this node's manifest, in its order; empty when it is well formed."""
+    """All violations of a node manifest, in manifest order; empty if it is valid."""
     return (*validate_metadata(metadata), *_of_no_node(metadata), *_taints(spec.taints))
 
 

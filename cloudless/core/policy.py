@@ -32,10 +32,10 @@ class PolicyEffect(StrEnum):
 
 @quick_frozen
 class PolicyMatch:
-    """Which workloads, all of what is stated together; a list that is empty asks for nothing.
+    """Selects workloads. All fields must match; an empty list matches everything.
 
-    `actors` are patterns over `user/alice`, `roles` patterns over the highest role that the actor holds in the
-    workload's namespace. A policy that says either is about writes alone: a placement has no actor.
+    `actors` are patterns over names such as `user/alice`, and `roles` are patterns over the actor's highest role in the
+    workload's namespace. A policy that sets either applies only to writes, because a placement has no actor.
     """
 
     namespaces: tuple[str, ...] = ()
@@ -123,7 +123,7 @@ class IngressHostCondition:
 
 @quick_frozen
 class VolumeCondition:
-    """Volumes, by kind. `max_size_bytes`: an ephemeral one has a size limit, and none above this."""
+    """Volumes, by kind. `max_size_bytes`: each ephemeral volume must have a size limit of at most this."""
 
     kinds: tuple[str, ...] = ()
     max_size_bytes: int = quantity("bytes", key="maxSize")
@@ -131,9 +131,9 @@ class VolumeCondition:
 
 @quick_frozen
 class ResourceCondition:
-    """What each container asks for. Zeros in the bounds ask for nothing; a bound from above needs a stated amount.
+    """Each container's resources. A bound of 0 is not checked; an upper bound requires the amount to be set.
 
-    `max_limit_percent_of_request`: 200 lets a limit be twice the request. `max_replicas` is of the workload.
+    `max_limit_percent_of_request`: 200 lets a limit be twice the request. `max_replicas` applies to the workload.
     """
 
     containers: tuple[str, ...] = ()
@@ -157,8 +157,8 @@ class NodeSelectorCondition:
 
 @quick_frozen
 class EgressCondition:
-    """Where a workload may connect to outside of the fabric, by networks and names as in its own `egress`, and by
-    ranges of ports. One that says nothing of it may connect anywhere."""
+    """The destinations outside the fabric that a workload may connect to: networks and names as in its own `egress`,
+    and port ranges. A workload without `egress` may connect anywhere."""
 
     destinations: tuple[str, ...] = ()
     ports: tuple[str, ...] = ()
@@ -176,12 +176,12 @@ class SELinuxCondition:
 
 @quick_frozen
 class SecurityContextCondition:
-    """What holds for each container, its own context over the workload's. `containers` selects, all else requires.
+    """Requirements on each container's security context, merged over the workload's. `containers` is the selector; all
+    other fields are requirements.
 
-    Users and groups are ranges (`1000`, `1000-65535`), and have to be stated to lie within. A profile that is not
-    stated is `RuntimeDefault`, a runtime class that is not stated follows from the container: `runc`, `wasm` or
-    `process`. `sysctls` are patterns over
-    the names that may be set, `forbidden_sysctls` over those that may not.
+    Users and groups are ranges (`1000`, `1000-65535`), which an unset id does not satisfy. An unset profile counts as
+    `RuntimeDefault`. An unset runtime class follows from the container: `runc`, `wasm` or `process`. `sysctls` are
+    patterns over the allowed names, `forbidden_sysctls` over the forbidden ones.
     """
 
     containers: tuple[str, ...] = ()
@@ -199,8 +199,8 @@ class SecurityContextCondition:
 
 @quick_frozen
 class SourceCondition:
-    """What containers are made of: `image`, `module` or `process`; `programs` are patterns over a process's program
-    or a module's reference."""
+    """The containers' sources: `image`, `module` or `process`; `programs` are patterns over a process's program or a
+    module's reference."""
 
     kinds: tuple[str, ...] = ()
     programs: tuple[str, ...] = ()
@@ -208,7 +208,7 @@ class SourceCondition:
 
 @quick_frozen
 class PolicyRule:
-    """Exactly one condition is set. `message` is told beside the reason. `cel` hits where it is true."""
+    """Exactly one condition is set. `message` is shown with the reason. `cel` matches if it evaluates to true."""
 
     name: str = ""
     effect: PolicyEffect | None = None
@@ -233,7 +233,7 @@ class PolicyRule:
 
 @quick_frozen
 class PolicySpec:
-    """`priority` (0 to 1000) orders what is reported, the highest first; it never decides."""
+    """`priority` (0 to 1000) orders the reported findings, highest first. It never affects the decision."""
 
     description: str = ""
     priority: int = 0
@@ -243,7 +243,7 @@ class PolicySpec:
 
 @quick_frozen
 class Policy:
-    """A stored policy. Without a namespace it is of the whole fabric, else of that namespace alone."""
+    """A stored policy. It applies to its namespace, or to the whole fabric if it has none."""
 
     metadata: Metadata = Metadata()
     spec: PolicySpec = PolicySpec()
@@ -254,7 +254,7 @@ class Policy:
 
 @quick_frozen
 class PolicyFinding:
-    """What a rule found. `field` is spelled as in the manifest, and empty where the rule is about the whole."""
+    """A rule's finding. `field` is spelled as in the manifest; empty if the rule concerns the whole workload."""
 
     policy_namespace: str = ""
     policy: str = ""
@@ -265,10 +265,10 @@ class PolicyFinding:
 
 @quick_frozen
 class Admission:
-    """On what a write was let through: apply refuses it when either has moved on since.
+    """The revisions against which a write was admitted. Apply rejects the write if either has changed since.
 
-    `policies_revision`: of the newest change of any policy. `workload_revision`: of the workload, where the decision
-    rests on what is stored of it; 0 where it does not. `audits` are told as events.
+    `policies_revision`: the latest change of any policy. `workload_revision`: the stored workload's revision if the
+    decision depends on it, else 0. `audits` are emitted as events.
     """
 
     policies_revision: int = 0
@@ -282,5 +282,5 @@ CONDITIONS: tuple[str, ...] = tuple(
 
 
 def conditions_of(rule: PolicyRule) -> tuple[str, ...]:
-    """The names of the conditions that the rule has; one, where it is well formed."""
+    """The names of the rule's conditions. A valid rule has exactly one."""
     return tuple(name for name in CONDITIONS if getattr(rule, name) not in (None, ""))

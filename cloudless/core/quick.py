@@ -10,16 +10,16 @@ import msgspec
 
 T = TypeVar("T")
 
-_OF_THE_FIRST: Final = frozenset({"__dict__", "__weakref__", "__annotations__"})  # the class that is described only
+_OF_THE_FIRST: Final = frozenset({"__dict__", "__weakref__", "__annotations__"})  # not copied from the original class
 
 
 @dataclass_transform(frozen_default=True, field_specifiers=(field,))
 def quick_frozen(cls: type[T]) -> type[T]:
-    """As `dataclass(frozen=True, slots=True)`, made, compared and copied in a third to a fifth of the time.
+    """Like `dataclass(frozen=True, slots=True)`, but three to five times faster to create, compare and copy.
 
-    The class is a `msgspec.Struct`, which does all that in C; `dataclasses.fields`, `replace` and `asdict` take it as
-    one of theirs. Its objects are not looked through by the garbage collector: they are immutable, and so can never be
-    part of a cycle, unless they hold something mutable that leads back to them.
+    The class is a `msgspec.Struct`, which does this in C; `dataclasses.fields`, `replace` and `asdict` still accept it.
+    The garbage collector does not track its instances. They are immutable, so they cannot be part of a cycle unless
+    they hold a mutable object that refers back to them.
     """
     cls.__doc__ = cls.__doc__ or cls.__name__  # else `dataclass` derives one, which takes most of its time
     described: Any = dataclass(init=False, repr=False, eq=False, match_args=False)(cls)
@@ -33,7 +33,7 @@ def quick_frozen(cls: type[T]) -> type[T]:
     if not all(each.compare for each in fields):
         namespace |= _comparisons([each.name for each in fields if each.compare])
     bases = (msgspec.Struct, *(base for base in cls.__bases__ if base is not object))
-    # Types are of no interest to the struct, whose fields they only name.
+    # The struct uses the annotations only for the field names.
     namespace["__annotations__"] = dict.fromkeys((each.name for each in fields), Any)
     metaclass: Any = type(msgspec.Struct)
     made = metaclass(cls.__name__, bases, namespace, frozen=True, gc=False)
@@ -44,13 +44,13 @@ def quick_frozen(cls: type[T]) -> type[T]:
 if TYPE_CHECKING:
 
     def replace(value: T, /, **changes: Any) -> T:
-        """A copy with some fields changed, of objects of these classes only: see `core.replacing`."""
+        """A copy with some fields changed. Only for `quick_frozen` classes; for others, see `core.replacing`."""
 else:
     replace = msgspec.structs.replace
 
 
 def _comparisons(names: list[str]) -> dict[str, Any]:
-    """`__eq__` and `__hash__` of objects that are told apart by these fields alone."""
+    """`__eq__` and `__hash__` over only these fields."""
 
     def values(one: Any) -> tuple[Any, ...]:
         return tuple([getattr(one, name) for name in names])

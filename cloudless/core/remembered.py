@@ -12,13 +12,13 @@ from typing import Final, TypeVar
 T = TypeVar("T")
 A = TypeVar("A")
 
-# Few: what is kept may be large, and may be nowhere else any more.
+# Small, because the cache may be the last reference to large objects.
 KEPT: Final = 64
 
 
 def remembered(function: Callable[[T], A]) -> Callable[[T], A]:
-    """`function` with its last answers. With them it keeps what was asked about, whose identity is its own for as long.
-    `function` is pure, so that nobody can tell an answer that was kept from one that is found anew."""
+    """Caches the latest results of the pure `function` by the identity of its argument. The cache holds a reference to
+    each argument, so that its `id` cannot be reused."""
     answers: dict[int, tuple[T, A]] = {}
 
     def answer(value: T) -> A:

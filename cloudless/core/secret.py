@@ -11,7 +11,7 @@ from typing import Final
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata
 
-# Kubernetes' names, so that its manifests hold here.
+# The type names of Kubernetes, so that its manifests work unchanged.
 REGISTRY: Final = "kubernetes.io/dockerconfigjson"
 OPAQUE: Final = "Opaque"
 TLS: Final = "kubernetes.io/tls"
@@ -25,7 +25,7 @@ class SecretEntry:
 
 @quick_frozen
 class Secret:
-    """All that is shown of a secret. `version` is that of its data, from 1; `entries` are by key."""
+    """The visible part of a secret. `version` is the version of its data, from 1; `entries` are ordered by key."""
 
     metadata: Metadata = Metadata()
     type: str = ""
@@ -43,7 +43,7 @@ class Secret:
 
 @quick_frozen
 class SealedData:
-    """A secret's data under a key of its own, and that key under the master key of this number."""
+    """A secret's data encrypted with its own data key, and that key encrypted with the master key of this number."""
 
     data: bytes = b""
     data_key: bytes = b""

@@ -26,8 +26,8 @@ WILDCARDS: Final = ("0.0.0.0", "::")  # noqa: S104 (values of `node_address`)
 
 
 def is_reachable(address: str) -> bool:
-    """Whether this is an IPv4 address that a node may send to. What a node says of its replicas becomes part of the
-    firewall rules of all others: no other text may pass."""
+    """Whether this is an IPv4 address that a node may send to. The addresses that a node reports end up in the firewall
+    rules of all other nodes, so no other text may pass."""
     try:
         ip = IPv4Address(address)
     except ValueError:
@@ -51,8 +51,8 @@ class SessionAffinity(StrEnum):
 
 @quick_frozen
 class ServicePort:
-    """`port` is the service's, `target_port` the replica's: a number, or the name of a container's port. `node_port`:
-    one of the nodes' own that leads here too; 0: none."""
+    """`port` is the service's, `target_port` the replica's: a number, or the name of a container's port. `node_port`: a
+    port on the nodes that also forwards here; 0: none."""
 
     name: str = ""
     port: int = 0
@@ -70,9 +70,8 @@ class ServicePort:
 
 @quick_frozen
 class ServiceBackend:
-    """Exactly one of `workload` and `selector` says whose replicas these are, or `addresses` where outside of the
-    fabric it is. `weight`: how many of the connections they get together, in proportion to the other backends; 0: none.
-    """
+    """Exactly one of `workload` and `selector` selects replicas, or `addresses` lists endpoints outside the fabric.
+    `weight`: this backend's share of the connections, relative to the other backends; 0: it gets none."""
 
     workload: str = ""
     selector: Mapping[str, str] = dataclasses.field(default_factory=dict)
@@ -82,12 +81,13 @@ class ServiceBackend:
 
 @quick_frozen
 class ServiceSpec:
-    """Exactly one of `selector`, `workload` and `backends` says whose replicas serve; all are about the service's
-    namespace.
-    `headless`: no virtual IP, the name gives the replicas' own addresses. `allow_from`: other namespaces whose replicas
-    may connect to the ports; `EVERYBODY` for all. `prefer_close`: to replicas on the client's node while one is ready
-    there, else in its zone, else in its region, else anywhere. `node_selector`: labels of the nodes that have the
-    `node_port`s; all nodes when empty. `ip_families`: of the addresses that its names have, `IPV4` alone when empty."""
+    """Exactly one of `selector`, `workload` and `backends` selects the replicas, always in the service's namespace.
+
+    `headless`: no virtual IP; the name resolves to the replicas' addresses. `allow_from`: other namespaces whose
+    replicas may connect to the ports; `EVERYBODY` for all. `prefer_close`: prefer ready replicas on the client's node,
+    then in its zone, then in its region. `node_selector`: the labels of the nodes that open the `node_port`s; empty:
+    all nodes. `ip_families`: the address families that its names resolve to; empty: only `IPV4`.
+    """
 
     selector: Mapping[str, str] = dataclasses.field(default_factory=dict)
     workload: str = ""
@@ -106,7 +106,7 @@ class ServiceSpec:
 
     @property
     def parts(self) -> tuple[ServiceBackend, ...]:
-        """The backends, also where there is but one."""
+        """The backends. A service with `selector` or `workload` has one implicit backend."""
         return self.backends or (ServiceBackend(self.workload, self.selector),)
 
     @property
@@ -123,7 +123,7 @@ class ServiceSpec:
 
 @quick_frozen
 class Service:
-    """`virtual_ip` is given when the service is made and stays for its life; empty: it is headless."""
+    """`virtual_ip` is allocated at creation and never changes; empty for a headless service."""
 
     metadata: Metadata = Metadata()
     spec: ServiceSpec = ServiceSpec()
@@ -145,7 +145,7 @@ class Service:
 @quick_frozen
 class ServiceEndpoint:
     """A ready replica, or an address outside of the fabric, which has no ids. `ports` are the replica's, one for each
-    port of the service in its order; 0: it has no port of that name. `backend`: its place in the service's `parts`."""
+    port of the service in its order; 0: it has no port of that name. `backend`: its index in the service's `parts`."""
 
     replica_id: str = ""
     node_id: str = ""
@@ -159,8 +159,8 @@ class ServiceEndpoint:
 
 @quick_frozen
 class CatalogueService:
-    """What a node needs to know of a service. `weights` are those of its backends; none: there is but one. `entrances`:
-    ids of the nodes that have its node ports; none: all."""
+    """A service as nodes see it. `weights` are those of its backends; empty if there is only one. `entrances`: the ids
+    of the nodes that open its node ports; empty: all nodes."""
 
     namespace: str = ""
     name: str = ""
@@ -190,7 +190,7 @@ class CatalogueService:
         return (port.node_port or (bound[at] if at < len(bound) else 0) for at, port in enumerate(self.ports))
 
     def shows(self, endpoint: ServiceEndpoint, port: int) -> bool:
-        """Whether a TCP port of this endpoint is one that the service leads to."""
+        """Whether the service forwards to this TCP port of the endpoint."""
         return port > 0 and any(
             target == port and not each.node_only and (each.protocol or Protocol.TCP) is Protocol.TCP
             for each, target in zip(self.ports, endpoint.ports, strict=False)
@@ -210,8 +210,8 @@ class CatalogueReplica:
 
 @quick_frozen
 class CatalogueNode:
-    """Where a node is, and whose the addresses on it are: `replicas` gives the namespace of each. Without `subnets` the
-    node is gone."""
+    """A node's location and addresses. `replicas` maps each address to its namespace. Empty `subnets` means that the
+    node was removed."""
 
     node_id: str = ""
     subnets: tuple[str, ...] = ()

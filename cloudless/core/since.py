@@ -16,7 +16,8 @@ from typing import Any, Final, TypeVar
 
 E = TypeVar("E", bound=type[Enum])
 
-# Up to this schema, functions of each command decide, and released logs fix their answers. Later only declarations do.
+# Up to this schema, each command has a function that computes its schema, and released logs fix the results. Later
+# schemas use only declarations.
 LAST_BY_FUNCTION: Final = 16
 
 _MEMBERS: Final[dict[type, dict[Any, int]]] = {}

@@ -488,8 +488,7 @@ class Toleration:
 
 @quick_frozen
 class Affinity:
-    """To be where replicas of these workloads of the same namespace are: of the one that is named, or of those whose
-    labels match."""
+    """Places a replica near those of other workloads in its namespace: the named one, or those whose labels match."""
 
     workload: str = ""
     match_labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
@@ -542,7 +541,8 @@ NO_RETRIES: int = -1  # the `max_retries` of a run that fails with its first fai
 
 @quick_frozen
 class RestartPolicy:
-    """`max_retries` 0: no limit for replicas that run for ever, RUN_RETRIES for a run. NO_RETRIES is for runs alone."""
+    """`max_retries` 0 means no limit for long-running replicas, and RUN_RETRIES for a run. NO_RETRIES is only for
+    runs."""
 
     policy: RestartPolicyKind | None = None
     max_retries: int = 0
@@ -579,7 +579,7 @@ class Rollout:
     restart_on_secret_change: Annotated[bool, Since(15)] = False
 
 
-AUTO: int = -1  # the `offline_grace_ms` that follows the record of the node
+AUTO: int = -1  # the `offline_grace_ms` that adapts to the node's reliability history
 
 
 @quick_frozen
@@ -618,7 +618,7 @@ class Schedule:
 
 @quick_frozen
 class Completion:
-    """What a run of type job or cron is. No active deadline and no TTL where they are 0."""
+    """The settings of a job's or cron's run. An active deadline or TTL of 0 means none."""
 
     parallelism: int = 0
     completions: int = 0
@@ -635,12 +635,12 @@ class SecretReference:
 
 @quick_frozen
 class EgressRule:
-    """A network (CIDR), or what a name leads to, and its ports; none: all of them, and every protocol."""
+    """A network (CIDR) or host name, and its ports. Without ports, all ports and protocols are allowed."""
 
     cidr: str = ""
     ports: tuple[int, ...] = ()
     protocol: Protocol | None = None  # of the ports; None: TCP and UDP
-    host: str = ""  # a name, or `*.` and a name for all below it; one of the two
+    host: str = ""  # a name, or `*.NAME` for its subdomains; set either this or `cidr`
 
 
 @quick_frozen

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
 
 PublicKey: TypeAlias = ec.EllipticCurvePublicKey | rsa.RSAPublicKey | ed25519.Ed25519PublicKey
 
-# Why a replica does not start: nobody has signed its image, or nobody who counts.
+# Why a replica does not start: its image is unsigned, or not signed by a trusted key.
 SIGNATURE_MISSING: Final = "SignatureMissing"
 SIGNATURE_INVALID: Final = "SignatureInvalid"
 
@@ -24,7 +24,7 @@ _RSA_BITS: Final = (2048, 8192)
 
 
 class BadKey(ValueError):
-    """No key that signatures can be verified with. The text says why, and never holds the key."""
+    """The key cannot verify signatures. The message says why, and never contains the key."""
 
 
 @lru_cache(256)
@@ -50,7 +50,7 @@ def public_key(pem: str) -> PublicKey:
 
 
 def is_by(pem: str, data: bytes, signature: bytes) -> bool:
-    """Whether the owner of the key has signed the data. A bad key has signed nothing."""
+    """Whether the signature of `data` verifies with this key. False for an invalid key."""
     try:
         key = public_key(pem)
         if isinstance(key, ec.EllipticCurvePublicKey):

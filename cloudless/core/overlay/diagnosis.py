@@ -11,9 +11,9 @@ from typing import Final
 from cloudless.core.overlay.paths import Kind, Nat
 from cloudless.findings import OK, PROBLEM, WARNING, Finding
 
-# What a packet between nodes takes beside its own bytes on IPv4: QUIC, UDP, IP. A relay takes nine more.
+# The overlay's overhead per packet over IPv4: QUIC, UDP and IP. A relay adds nine bytes.
 ENVELOPE_BYTES: Final = 70
-# Certificates are valid from five minutes before they are made, and renewed eight hours before they end.
+# Certificates are valid from five minutes before issue, and are renewed eight hours before they expire.
 _BEHIND_MS_MAX: Final = 5 * 60_000
 _AHEAD_MS_MAX: Final = 8 * 3_600_000
 _SKEW_MS_MAX: Final = 5_000  # as for the event node.clock_skewed
@@ -25,7 +25,7 @@ OPEN_PORT: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Server:
-    """One that tells a node its address outside. `relays`: it is a coordinator."""
+    """A STUN server, which tells a node its external address. `relays`: it is a coordinator."""
 
     where: str
     relays: bool
@@ -34,8 +34,8 @@ class Server:
 
 @dataclass(frozen=True, slots=True)
 class Way:
-    """To another node that was tried. `kind`: None where there is none, and `why` then says the reason. `whole`:
-    packets of the full size arrive. `line_bytes`: what the line takes at once, as far as is known; 0: it is not."""
+    """The tested path to another node. `kind` is None if there is no path, and `why` gives the reason. `whole`:
+    full-size packets arrive. `line_bytes`: the link's MTU; 0 if unknown."""
 
     node_id: str
     kind: Kind | None
@@ -58,14 +58,17 @@ class Blockage:
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """`why_not`: why the node takes no part in the overlay; what follows up to `ways` is not known then. `port_wanted`:
-    as set; 0: none. `away`: nodes that the coordinators do not hear either. `nftables`: why there is none.
-    `foreign`: the node's routes that are not the agent's, as (network, link). `blocked`: by other firewalls. Where
-    their rules cannot be read, `closed` has their forward chains with a drop policy; `links`: the agent's, which a rule
-    there has to name."""
+    """The observations that `examine` judges.
+
+    `why_not`: why the node is not in the overlay; the fields up to `ways` are then unknown. `port_wanted`: the
+    configured port; 0: none. `away`: nodes that the coordinators cannot reach either. `nftables`: why it is
+    unavailable. `foreign`: the node's routes that are not the agent's, as (network, link). `blocked`: traffic that
+    other firewalls block. If their rules cannot be read, `closed` lists their forward chains with a drop policy, and
+    `links` the agent's links, which a rule in those chains must allow.
+    """
 
     why_not: str = ""
-    others: int = 0  # nodes in the network beside this one
+    others: int = 0  # the number of other nodes in the overlay
     port: int = 0
     port_wanted: int = 0
     nat: Nat = Nat.UNSEEN
@@ -100,7 +103,7 @@ def of_clock(skew_ms: int) -> Finding:
 
 
 def of_silence(why: str, remedy: str, *, expected: bool) -> Finding:
-    """For a node that could not be asked. `expected`: it should have been there."""
+    """The finding for a node that could not be queried. `expected`: it should have been reachable."""
     return Finding(PROBLEM if expected else WARNING, "session", why, remedy)
 
 

@@ -11,11 +11,11 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Network
 from typing import Final
 
 PREFIX_BITS: Final = 96
-IPV6_MTU_MIN: Final = 1280  # that every line has to carry (RFC 8200, 5)
+IPV6_MTU_MIN: Final = 1280  # the minimum link MTU (RFC 8200, 5)
 
 
 class Embedding:
-    """`network`: all of them."""
+    """A fabric's IPv6 prefix. `network` contains all its embedded addresses."""
 
     def __init__(self, trust_domain: str) -> None:
         digits = hashlib.sha256(trust_domain.encode()).hexdigest()
@@ -24,12 +24,12 @@ class Embedding:
         self.prefix = self.network.network_address.packed[: PREFIX_BITS // 8]
 
     def of(self, address: IPv4Address | IPv4Network | str) -> str:
-        """The IPv6 address beside an IPv4 one, or the network beside a network."""
+        """The IPv6 address or network that corresponds to an IPv4 one."""
         host, _, length = str(address).partition("/")
         one, two, three, four = map(int, host.split("."))
         found = f"{self._prefix}{one << 8 | two:x}:{three << 8 | four:x}"
         return f"{found}/{PREFIX_BITS + int(length)}" if length else found
 
     def read(self, address: bytes) -> bytes:
-        """The IPv4 address (4 bytes) that one of IPv6 (16 bytes) carries; empty: it is none of this fabric."""
+        """The IPv4 address (4 bytes) embedded in an IPv6 address (16 bytes); empty if it is outside the fabric."""
         return address[len(self.prefix) :] if address.startswith(self.prefix) else b""

@@ -14,24 +14,24 @@ ASKS_ADDRESS: Final = bytes((0, _ADDRESS))
 
 @dataclass(frozen=True, slots=True)
 class Opened:
-    """`port`: outside; it leads to this device for `lifetime_s`."""
+    """A port mapping: the external `port` forwards to this device for `lifetime_s`."""
 
     port: int
     lifetime_s: int
 
 
 def asks_port(port: int, *, lifetime_s: int) -> bytes:
-    """For the same one outside, if that is free; with a lifetime of 0 it is given back."""
+    """A mapping request that prefers the same external port. A lifetime of 0 deletes the mapping."""
     return struct.pack("!BBHHHI", 0, _UDP, 0, port, port if lifetime_s else 0, lifetime_s)
 
 
 def read_address(message: bytes) -> str:
-    """The router's own address outside. Raises ValueError for what is no such answer, or a refusal."""
+    """Parses the router's external address. Raises ValueError for a malformed response or a refusal."""
     return str(IPv4Address(_read(message, _ADDRESS, 12)[8:]))
 
 
 def read_port(message: bytes, port: int) -> Opened:
-    """What was opened for this port here. Raises ValueError for what is no such answer, or a refusal."""
+    """Parses the mapping of this local port. Raises ValueError for a malformed response or a refusal."""
     here, outside, lifetime_s = struct.unpack_from("!HHI", _read(message, _UDP, 16), 8)
     if here != port or not outside or not lifetime_s:
         raise ValueError("the router did not map the requested port")

@@ -13,7 +13,7 @@ from cloudless.core.overlay.embedded import IPV6_MTU_MIN, Embedding
 CONNECTION_ID_BYTES: Final = 8  # of the ids that nodes choose
 INITIAL_BYTES_MIN: Final = 1200  # a datagram that begins a connection is no smaller (RFC 9000, 14.1)
 
-# What nodes say to each other between the packets that they carry; no IP packet begins so.
+# Control messages between nodes. No IP packet starts with these bytes.
 ECHO, ECHOED = b"\x00", b"\x01"
 
 _LONG_HEADER, _FIXED_BIT = 0x80, 0x40
@@ -24,11 +24,12 @@ _ICMP, _ICMPV6 = 1, 58
 _ICMP_UNREACHABLE, _HOST_UNREACHABLE = 3, 1
 _ICMPV6_UNREACHABLE, _ADDRESS_UNREACHABLE, _ICMPV6_ECHO = 1, 3, 128
 
-Addresses: TypeAlias = tuple[bytes, bytes]  # source and destination, 4 bytes each: of IPv6, what they carry
+# source and destination, 4 bytes each; for IPv6, the embedded IPv4 addresses
+Addresses: TypeAlias = tuple[bytes, bytes]
 
 
 def is_quic(datagram: bytes) -> bool:
-    """Whether it may be a QUIC packet; what else comes begins with other bytes (RFC 9443)."""
+    """Whether it may be a QUIC packet. The port's other protocols start with other bytes (RFC 9443)."""
     return bool(datagram) and bool(datagram[0] & _FIXED_BIT)
 
 
@@ -50,8 +51,8 @@ def may_begin(datagram: bytes) -> bool:
 
 
 def addresses(packet: bytes, ipv6: Embedding | None = None) -> Addresses | None:
-    """Source and destination of a packet between addresses of the fabric; None for anything else. `ipv6`: None where
-    that counts as such."""
+    """The source and destination of a packet between fabric addresses; None for any other packet. If `ipv6` is None,
+    IPv6 packets give None."""
     return _ipv6(packet, ipv6) if ipv6 is not None and packet[:1] and packet[0] >> 4 == 6 else _ipv4(packet)
 
 
@@ -69,9 +70,9 @@ def _ipv4(packet: bytes) -> Addresses | None:
 
 
 def unreachable(packet: bytes, ipv6: Embedding | None = None) -> bytes:
-    """The ICMP message (RFC 792, RFC 4443) that tells a packet's source that there is no way to its destination. It is
-    as from the destination itself: a kernel takes none that claims to be from one of its own addresses. Empty where
-    none may be sent: about an ICMP error, a later fragment, or what `addresses` does not know."""
+    """The ICMP destination-unreachable message (RFC 792, RFC 4443) for a packet. Its source is the packet's
+    destination, because a kernel drops packets from its own addresses. Empty if none may be sent: for an ICMP error, a
+    later fragment, or a packet that `addresses` rejects."""
     if addresses(packet, ipv6) is None:
         return b""
     if packet[0] >> 4 == 6:

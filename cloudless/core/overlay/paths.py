@@ -15,20 +15,20 @@ from typing import Final, NamedTuple
 
 from cloudless.core.overlay.subnets import endpoint
 
-NEXT_PATH_S: Final = 0.1  # after which the next address is tried beside the last (RFC 8305, 5)
-CALL_S: Final = 0.1  # after which the peer is asked to come here instead
-RELAY_S: Final = 0.8  # after which relays are tried as well
-DIAL_S: Final = 5.0  # after which an address is given up
+NEXT_PATH_S: Final = 0.1  # delay until the next address is dialled in parallel (RFC 8305, 5)
+CALL_S: Final = 0.1  # delay until the peer is asked to dial this node
+RELAY_S: Final = 0.8  # delay until relays are tried too
+DIAL_S: Final = 5.0  # the dial timeout of one address
 RETRY_S_MIN: Final = 1.0
 RETRY_S_MAX: Final = 30.0
-DIRECT_S_MIN: Final = 5.0  # a peer that is reached through a relay is tried directly again after so long
+DIRECT_S_MIN: Final = 5.0  # the first delay before a relayed peer is dialled directly again
 DIRECT_S_MAX: Final = 300.0
 
-DOUBT_S: Final = 3.0  # unanswered for so long: another session is tried beside it
-LOST_S: Final = 15.0  # unanswered for so long: it is given up
-KEEPALIVE_S: Final = 20.0  # a NAT forgets after 30 s
+DOUBT_S: Final = 3.0  # silence after which a second session is dialled
+LOST_S: Final = 15.0  # silence after which a session is abandoned
+KEEPALIVE_S: Final = 20.0  # a NAT may drop a mapping after 30 s
 IDLE_S: Final = 300.0
-SPARE_S: Final = 10.0  # a relayed session without traffic, once there is a direct one
+SPARE_S: Final = 10.0  # the idle timeout of a relayed session once there is a direct one
 
 Endpoint = tuple[str, int]
 
@@ -38,7 +38,7 @@ class Path(NamedTuple):
 
     host: str
     port: int
-    alias: bytes = b""  # the peer's, for the relay; empty: it is the peer's own address
+    alias: bytes = b""  # the peer's alias at the relay; empty for a direct path
 
     @property
     def endpoint(self) -> Endpoint:
@@ -52,29 +52,29 @@ class Kind(Enum):
     """How a peer is reached."""
 
     DIRECT = "direct"
-    PUNCHED = "punched"  # at the address of a NAT, which the peer has opened from inside
+    PUNCHED = "punched"  # through a NAT mapping that the peer opened by hole punching
     RELAYED = "relayed"
 
 
 def kind(path: Path, *, nat_addresses: Collection[str]) -> Kind:
-    """`nat_addresses`: those of the peer that are not its own."""
+    """`nat_addresses`: the peer's addresses that belong to a NAT."""
     if path.alias:
         return Kind.RELAYED
     return Kind.PUNCHED if path.host in nat_addresses else Kind.DIRECT
 
 
 class Nat(Enum):
-    """What is between a node and the servers that it asks for its address (RFC 4787, 4.1)."""
+    """The type of NAT between a node and its STUN servers (RFC 4787, 4.1)."""
 
     NONE = "none"
-    CONE = "cone"  # one port outside, whoever is sent to
-    SYMMETRIC = "symmetric"  # another port for each who is sent to
-    UNCLEAR = "unclear"  # there is one, and a single server cannot tell which
+    CONE = "cone"  # one external port for all destinations
+    SYMMETRIC = "symmetric"  # a different external port for each destination
+    UNCLEAR = "unclear"  # there is a NAT, but one server cannot tell its type
     UNSEEN = "unseen"  # no server answers
 
 
 def nat(seen: Iterable[Endpoint], *, own: Collection[str], port: int) -> Nat:
-    """As `outside`: what several servers saw of a node's socket tells what is before it."""
+    """The NAT type, from the addresses at which several servers saw the node's socket. Arguments as in `outside`."""
     seen = list(seen)
     changed = _changed(seen, own=own, port=port)
     if not changed:
@@ -88,8 +88,8 @@ def nat(seen: Iterable[Endpoint], *, own: Collection[str], port: int) -> Nat:
 
 
 def outside(seen: Iterable[Endpoint], *, own: Collection[str], port: int) -> tuple[Endpoint, ...]:
-    """Where a node behind a NAT can be reached, from what several servers saw of its socket. A NAT that takes another
-    port for each server (symmetric) takes another one for each peer as well: what it shows leads nowhere."""
+    """The external endpoints of a node behind a NAT, from the addresses at which several servers saw its socket. A
+    symmetric NAT's are omitted, as it uses yet another port for each peer."""
     ports: dict[str, set[int]] = {}
     for host, at in _changed(seen, own=own, port=port):
         ports.setdefault(host, set()).add(at)
@@ -97,14 +97,14 @@ def outside(seen: Iterable[Endpoint], *, own: Collection[str], port: int) -> tup
 
 
 def _changed(seen: Iterable[Endpoint], *, own: Collection[str], port: int) -> list[Endpoint]:
-    """What was seen that is not the node's own address and port."""
+    """The observed endpoints that differ from the node's own address and port."""
     return [(host, at) for host, at in seen if not ip_address(host).is_loopback and not (host in own and at == port)]
 
 
 def in_order(endpoints: Iterable[Endpoint], *, own: Collection[str], worked: Endpoint | None = None) -> list[Endpoint]:
-    """A peer's addresses as they are to be tried: the one that worked last, those next to an address of this device,
-    those of the internet, then the others (of networks inside the peer, mostly), each as the peer has them. An address
-    that this device has itself leads to itself."""
+    """A peer's endpoints in dial order: the one that worked last, those on a network of this device, public ones, then
+    the rest (mostly networks inside the peer). Each group keeps the peer's order. An address that this device also has
+    would only reach this device."""
     near = [ip_network((address, 64 if ":" in address else 24), strict=False) for address in own]
 
     def rank(endpoint: Endpoint) -> int:
@@ -121,37 +121,36 @@ def in_order(endpoints: Iterable[Endpoint], *, own: Collection[str], worked: End
 
 
 def retry_s(failures: int, *, relayed: bool = False) -> float:
-    """How long a peer that could not be reached is left alone, after so many failures in a row. `relayed`: it could not
-    be reached directly."""
+    """The delay before a peer is dialled again after `failures` consecutive failures. `relayed`: only direct dials
+    failed."""
     shortest, longest = (DIRECT_S_MIN, DIRECT_S_MAX) if relayed else (RETRY_S_MIN, RETRY_S_MAX)
     return min(shortest * 2.0 ** min(max(failures, 1) - 1, 16), longest)
 
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """How a session stands. `asked_at`: when something was first sent that nothing has answered yet; None: all is
-    answered."""
+    """A session's state. `asked_at`: when the oldest unanswered packet was sent; None if there is none."""
 
     begun_by: str  # node id
     since: float
-    carried_at: float  # the last packet of a replica, either way
+    carried_at: float  # the last replica packet, in either direction
     sent_at: float
     asked_at: float | None = None
     relayed: bool = False
 
 
 class Care(Enum):
-    """What a session needs."""
+    """The maintenance action that a session needs."""
 
     NOTHING = "nothing"
     PING = "ping"
-    REPLACE = "replace"  # try another one beside it
+    REPLACE = "replace"  # dial a second session
     END_IDLE = "idle"
     END_LOST = "lost"
 
 
 def care(session: Condition, *, now: float, here: str, spare: bool = False) -> Care:
-    """What to do with a session now. `here`: this node's id; `spare`: packets go on another one."""
+    """What to do with a session now. `here`: this node's id; `spare`: traffic uses another session."""
     silent_s = 0.0 if session.asked_at is None else now - session.asked_at
     if silent_s >= LOST_S:
         return Care.END_LOST
@@ -159,7 +158,7 @@ def care(session: Condition, *, now: float, here: str, spare: bool = False) -> C
         return Care.END_IDLE
     if silent_s >= DOUBT_S:
         return Care.REPLACE
-    # Who began it may be behind a NAT, which has to see a packet now and then.
+    # The initiator may be behind a NAT, whose mapping needs periodic traffic.
     return Care.PING if session.begun_by == here and now - session.sent_at >= KEEPALIVE_S else Care.NOTHING
 
 

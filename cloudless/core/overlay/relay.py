@@ -21,7 +21,7 @@ from cloudless.core.overlay import stun
 from cloudless.core.overlay.paths import Endpoint
 from cloudless.core.overlay.stun import Message
 
-RELAYED: Final = b"\x10"  # no STUN message and no QUIC packet begins so
+RELAYED: Final = b"\x10"  # no STUN message or QUIC packet starts with this byte
 ALIAS_BYTES: Final = 8
 HEADER_BYTES: Final = len(RELAYED) + ALIAS_BYTES
 COOKIE_BYTES: Final = 16
@@ -29,8 +29,8 @@ LIFETIME_S: Final = 120  # without a datagram from the node
 
 _COOKIE_LIFE_S: Final = 60
 _MEMBERS_MAX: Final = 10_000
-_PROOFS_PER_S: Final = 200  # that are looked at: each takes 0.1 ms
-_BURST_S: Final = 0.1  # what is not used is good for so long
+_PROOFS_PER_S: Final = 200  # proofs verified per second; each takes 0.1 ms
+_BURST_S: Final = 0.1  # a token bucket holds the tokens of this much time
 _BURST_BYTES_MIN: Final = 3000
 
 
@@ -51,7 +51,7 @@ def unwrap(datagram: bytes) -> tuple[bytes, bytes] | None:
 
 
 class _Allowance:
-    """A token bucket: so much a second, evenly; `at_once` at least."""
+    """A token bucket that refills at `per_s` and holds at least `at_once`."""
 
     def __init__(self, per_s: float, *, at_once: int) -> None:
         self._per_s = per_s
@@ -59,7 +59,7 @@ class _Allowance:
         self._left, self._at = 0.0, -math.inf
 
     def take(self, amount: int, now: float) -> bool:
-        """Whether there is so much left."""
+        """Takes `amount` tokens; False if there are too few."""
         self._left = min(self._left + (now - self._at) * self._per_s, self._at_once)
         self._at = now
         if amount > self._left:
@@ -77,10 +77,12 @@ class _Member:
 
 
 class Relay:
-    """Times are monotonic seconds. `secret` makes the cookies; `is_key(node_id, key)` tells whether the node of that id
-    has the key (DER), `is_proof(key, proof, cookie)` whether it signed the cookie, `is_member(node_id)` whether the
-    node is still one. `bytes_per_s`: how much is carried at most, half of it from one node; 0: nothing, and nobody is
-    admitted."""
+    """The relay's state. Times are monotonic seconds, and `secret` keys the cookies.
+
+    `is_key(node_id, key)`: whether the node owns this key (DER). `is_proof(key, proof, cookie)`: whether the key signed
+    the cookie. `is_member(node_id)`: whether the node is still in the fabric. `bytes_per_s`: the total rate limit, of
+    which one node may use half; 0 disables relaying and registration.
+    """
 
     def __init__(
         self,
@@ -106,7 +108,7 @@ class Relay:
         return len(self._members)
 
     def take(self, datagram: bytes, source: Endpoint, *, now: float) -> tuple[bytes, Endpoint] | None:
-        """What is to be sent because of a datagram, and where."""
+        """Handles a datagram. Returns the datagram to send and its destination, if any."""
         if now - self._swept_at >= 1:
             self._sweep(now)
         if datagram[:1] == RELAYED:
@@ -115,7 +117,7 @@ class Relay:
         if request is None or not stun.is_answerable(request):
             return None
         answer = {stun.XOR_MAPPED_ADDRESS: stun.mapped_address(source, request.transaction)}
-        if len(given := request.attributes.get(stun.COOKIE, b"")) == COOKIE_BYTES:  # no answer is much longer
+        if len(given := request.attributes.get(stun.COOKIE, b"")) == COOKIE_BYTES:  # limits amplification
             answer[stun.COOKIE] = self._cookie(source, now)
             if stun.PROOF in request.attributes and self._admit(request, given, source, now):
                 answer[stun.LIFETIME] = struct.pack("!I", LIFETIME_S)
@@ -143,7 +145,7 @@ class Relay:
         if not self._bytes_per_s or (len(self._members) >= _MEMBERS_MAX and name not in self._members):
             return False
         key, proof = request.attributes.get(stun.PROOF_KEY, b""), request.attributes[stun.PROOF]
-        if not self._is_key(node_id, key):  # strangers do not use up what nodes may have looked at
+        if not self._is_key(node_id, key):  # first, so that unauthenticated clients cannot exhaust the proof rate limit
             return False
         if not self._proofs.take(1, now) or not self._is_proof(key, proof, cookie):
             return False
@@ -161,7 +163,7 @@ class Relay:
             del self._at[member.endpoint]
 
     def _sweep(self, now: float) -> None:
-        """Who is silent or was removed is forgotten."""
+        """Drops members that are silent or were removed from the fabric."""
         self._swept_at = now
         for name, member in list(self._members.items()):
             if now - member.heard_at > LIFETIME_S or not self._is_member(member.node_id):

@@ -13,9 +13,9 @@ _BLOCK_BITS: Final = 8
 
 @dataclass(frozen=True, slots=True)
 class Peer:
-    """A node of the overlay network, as the coordinators name it. `key_sha256` (hex) is that of its certificate's key,
-    `endpoints` are addresses and ports (UDP), in the order to try; of these addresses, a NAT has `nat_addresses`.
-    `relays`: it hands on datagrams between others."""
+    """An overlay node, as described by the coordinators. `key_sha256` (hex) is the hash of its certificate's key.
+    `endpoints` are UDP addresses and ports in the order to try; `nat_addresses` are those of the addresses that belong
+    to a NAT. `relays`: it relays datagrams between other nodes."""
 
     node_id: str
     key_sha256: str = ""
@@ -31,12 +31,12 @@ def owners(peers: Iterable[Peer]) -> Mapping[int, str]:
 
 
 def beside(peers: Iterable[Peer], network: str) -> dict[str, list[str]]:
-    """The subnets that lie outside of `network`, that of the fabric's replicas, by node."""
+    """The subnets outside the fabric's replica network `network`, by node."""
     known = [network] if network else []
     found = {peer.node_id: [subnet for subnet in peer.subnets if not lies_in(subnet, known)] for peer in peers}
     return {node_id: subnets for node_id, subnets in found.items() if subnets}
 
 
 def owner(known: Mapping[int, str], address: bytes) -> str:
-    """Whose this IPv4 address (4 bytes) is; empty: nobody's."""
+    """The node that owns this IPv4 address (4 bytes); empty if none does."""
     return known.get(int.from_bytes(address, "big") >> _BLOCK_BITS, "")

@@ -19,7 +19,7 @@ TRANSACTION_BYTES: Final = 12
 
 USERNAME, XOR_MAPPED_ADDRESS = 0x0006, 0x0020
 COOKIE, PROOF_KEY, PROOF, LIFETIME = 0xCC01, 0xCC02, 0xCC03, 0xCC04
-_REQUIRED_MAX: Final = 0x7FFF  # who does not understand one up to here cannot answer
+_REQUIRED_MAX: Final = 0x7FFF  # the highest comprehension-required attribute type
 
 _MAGIC: Final = 0x2112A442
 _HEADER: Final = struct.Struct("!HHI12s")
@@ -44,7 +44,7 @@ def encode(message: Message) -> bytes:
 
 
 def decode(datagram: bytes) -> Message | None:
-    """None: it is no STUN message."""
+    """None if it is not a STUN message."""
     if len(datagram) < _HEADER.size or datagram[0] > 3:
         return None
     kind, length, magic, transaction = _HEADER.unpack_from(datagram)

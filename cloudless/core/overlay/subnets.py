@@ -12,7 +12,7 @@ from ipaddress import IPv4Address, IPv4Network, collapse_addresses, ip_address
 from typing import Final
 
 BLOCK_PREFIX: Final = 24
-WIDEST_PREFIX: Final = 16  # of one node: a fabric is not one node's
+WIDEST_PREFIX: Final = 16  # the largest subnet of one node
 BLOCKS_MAX: Final = 1 << (BLOCK_PREFIX - WIDEST_PREFIX)  # of all subnets of one node
 _NARROWEST_PREFIX: Final = 29
 _BITS: Final = 32 - BLOCK_PREFIX
@@ -20,7 +20,7 @@ _BITS: Final = 32 - BLOCK_PREFIX
 
 @lru_cache(maxsize=16384)
 def blocks(subnet: str) -> range:
-    """The numbers of the blocks that a node's subnet takes; none for what is no such subnet."""
+    """The numbers of the blocks that a node's subnet occupies; empty for an invalid subnet."""
     try:
         network = IPv4Network(subnet)
     except ValueError:
@@ -53,7 +53,7 @@ def _ends(subnet: str) -> tuple[int, int]:
 
 
 def first_free(replicas: str, taken: Container[int]) -> str:
-    """The lowest free subnet of the fabric's network `replicas`; empty when all are taken, or it is no network."""
+    """The lowest free subnet of the fabric's network `replicas`; empty when all are taken, or it is invalid."""
     try:
         network = IPv4Network(replicas)
     except ValueError:

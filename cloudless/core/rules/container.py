@@ -31,7 +31,7 @@ PORTS_MAX: Final = 100
 AMOUNT_MAX: Final = 2**60
 MEMORY_LIMIT_BYTES_MIN: Final = 2**20
 EGRESS_LIMIT_BPS_MIN: Final = 64_000
-CPU_LIMIT_MILLIS_MIN: Final = 10  # below it the quota is under the kernel's least of 1000 us
+CPU_LIMIT_MILLIS_MIN: Final = 10  # a lower quota would be under the kernel's minimum of 1000 us
 ID_MAX: Final = 2**32 - 2
 
 CAPABILITIES: Final = frozenset(
@@ -173,7 +173,7 @@ _AMOUNTS: Final = (
 
 
 def resource_violations(resources: Resources, path: str) -> Iterator[Violation]:
-    """Nothing negative, no request above its limit, and no limit under which nothing could start."""
+    """No amount may be negative, no request above its limit, and no limit too low for anything to start."""
     for key, attribute, write in _AMOUNTS:
         request, limit = getattr(resources.requests, attribute), getattr(resources.limits, attribute)
         for side, amount in (("requests", request), ("limits", limit)):
@@ -220,7 +220,7 @@ def _probe(probe: Probe, ports: Sequence[ContainerPort], path: str) -> Iterator[
 
 
 def http_violations(http: HttpProbe, ports: Sequence[ContainerPort], path: str) -> Iterator[Violation]:
-    """Rules of a page that is asked for: of a container with these ports."""
+    """Rules of an HTTP request to a container with these ports."""
     yield from _probe_port(http.port, ports, f"{path}.port")
     if http.path and (not http.path.startswith("/") or not http.path.isprintable() or " " in http.path):
         remedy = "start it with /" if not http.path.startswith("/") else "write a space as %20"
@@ -268,7 +268,7 @@ def security_violations(context: SecurityContext, path: str) -> Iterator[Violati
 
 
 def runtime_class_violations(containers: Sequence[Container], name: str, path: str) -> Iterator[Violation]:
-    """The workload's runtime class against what its containers are."""
+    """Checks the workload's runtime class against its containers' sources."""
     for container in containers:
         if not (container.security_context and container.security_context.runtime_class_name):
             yield from _mismatch(container, name, f"{path}.runtimeClassName")

@@ -77,7 +77,7 @@ STARTING_SPEC: Final = WorkloadSpec(replicas=1, priority=50)
 
 
 def apply(metadata: Metadata, spec: WorkloadSpec) -> tuple[Metadata, WorkloadSpec]:
-    """The same workload with each unstated field filled in. Total: takes specs that do not validate, too."""
+    """The same workload with each unset field filled in. Also accepts invalid specs."""
     return metadata_of(metadata), spec_of(spec)
 
 
@@ -225,7 +225,8 @@ def _placement(placement: Placement) -> Placement:
 
 
 def _restart_policy(policy: RestartPolicy) -> RestartPolicy:
-    """A stated end of the backoff moves the other end's default, so that the first is never above the longest."""
+    """Setting one bound of the backoff adjusts the other's default, so that the initial delay is at most the
+    maximum."""
     stated = policy.backoff
     ends = replace(
         BACKOFF,

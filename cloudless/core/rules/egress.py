@@ -11,7 +11,7 @@ from cloudless.core.spec import EgressRule, WorkloadSpec, all_containers
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.core.violations import Violation, bounded
 
-# Of all of them together a device keeps what fits into a label of containerd.
+# Limited so that a workload's rules fit in one containerd label.
 RULES_MAX: Final = 32
 PORTS_MAX: Final = 15
 HOST_LENGTH_MAX: Final = 100
@@ -60,8 +60,8 @@ def is_host(text: str) -> bool:
 
 
 def how_to_write(text: str) -> str:
-    """How a network has to be written. Empty: it is in its usual form. Others, with zeros in front for example, can be
-    of any length."""
+    """The remedy for a network that is not in canonical form; empty if it is. Other forms, such as with leading zeros,
+    could be arbitrarily long."""
     try:
         network = ip_network(text, strict=False)
     except ValueError:

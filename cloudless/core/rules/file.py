@@ -18,7 +18,7 @@ ITEMS_MAX: Final = 4096  # of one source
 PROJECTED_SOURCES_MAX: Final = 64
 PATH_BYTES_MAX: Final = 1024
 _NAME_BYTES_MAX: Final = 255
-_FILE_NAME: Final = re.compile(r"(?!\.\.?\Z)[-._a-zA-Z0-9]{1,253}", re.ASCII)  # as Kubernetes has keys
+_FILE_NAME: Final = re.compile(r"(?!\.\.?\Z)[-._a-zA-Z0-9]{1,253}", re.ASCII)  # the key syntax of Kubernetes
 
 
 def is_key(name: str) -> bool:

@@ -61,8 +61,8 @@ def pull_secret_violations(references: tuple[SecretReference, ...], path: str) -
 
 
 def pull_policy(container: Container) -> ImagePullPolicy:
-    """When the image is asked for at its registry: as the spec says, else as Kubernetes does: Always for a name that
-    may mean something else tomorrow (`:latest`, or no tag and no digest), IfNotPresent for every other."""
+    """The container's pull policy. The default is that of Kubernetes: Always for `:latest` or a reference without tag
+    and digest, else IfNotPresent."""
     if container.image_pull_policy is not None:
         return container.image_pull_policy
     name, _, digest = (container.image or container.module).partition("@")
@@ -72,7 +72,7 @@ def pull_policy(container: Container) -> ImagePullPolicy:
 
 
 def _module_violations(container: Container, path: str) -> Iterator[Violation]:
-    """A module sees its arguments, its environment and a folder: what needs more is not promised in silence."""
+    """A module gets only arguments, an environment and a directory. Fields that need more are rejected."""
     if not is_image_reference(container.module):
         yield Violation(
             f"{path}.module",

@@ -33,7 +33,7 @@ RUN_TYPES: Final = (WorkloadType.JOB, WorkloadType.CRON)
 
 
 def job_violations(spec: WorkloadSpec) -> Iterator[Violation]:
-    """What is wrong with the parts of a spec that have to do with runs, whatever its type."""
+    """Violations of the fields that concern runs, for any workload type."""
     if spec.schedule is not None and spec.type is not WorkloadType.CRON:
         yield Violation("spec.schedule", "only the type cron has a schedule", "remove it, or set type: cron")
     if spec.completion is not None and spec.type not in RUN_TYPES:
@@ -81,7 +81,7 @@ def schedule_violations(schedule: Schedule | None, path: str) -> Iterator[Violat
         yield Violation(f"{path}.cron" if schedule else path, what, 'give a schedule such as {cron: "*/5 * * * *"}')
         if schedule is None:
             return
-    # Most workloads have no schedule: what follows takes a library, and milliseconds of a command's start.
+    # Imported late: most workloads have no schedule, and the library adds milliseconds to the CLI's start.
     from cloudless.core.syntax import cron
 
     if schedule.cron and (problem := cron.problem(schedule.cron)) is not None:

@@ -16,7 +16,7 @@ LABELS_MAX: Final = 16  # of one term
 
 
 def neighbour_violations(placement: Placement, path: str) -> Iterator[Violation]:
-    """What is wrong with the terms themselves, beyond the names and topology keys in them, and between them."""
+    """Violations within and between the terms, other than of their names and topology keys."""
     for index, wish in enumerate(placement.affinity):
         yield from _term(wish, f"{path}.affinity[{index}]")
     for index, term in enumerate(placement.anti_affinity):

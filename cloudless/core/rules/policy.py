@@ -63,7 +63,7 @@ def parse_range(text: str) -> tuple[int, int]:
 
 
 def validate_policy(metadata: Metadata, spec: PolicySpec) -> tuple[Violation, ...]:
-    """Everything that is wrong with this policy, in the order of the manifest; empty when it is well formed."""
+    """All violations of a policy, in manifest order; empty if it is valid."""
     return (*_metadata(metadata), *_spec(spec, metadata.namespace))
 
 
@@ -182,7 +182,7 @@ def _condition(condition: Any, path: str) -> Iterator[Violation]:
 
 
 def _requires_nothing(condition: object) -> bool:
-    """Of a condition that has no effect without requirements."""
+    """Whether a condition that has no effect without requirements has none."""
     if isinstance(condition, ResourceCondition | SecurityContextCondition):
         return condition == type(condition)(containers=condition.containers)
     return condition == NodeSelectorCondition()
@@ -240,7 +240,7 @@ def _ranges(ranges: Iterable[str], path: str) -> Iterator[Violation]:
 
 
 def _lists(value: Any, path: str) -> Iterator[Violation]:
-    """Every list and map of texts is short, and so are the texts; an empty one would be taken for any."""
+    """Limits the size of every list and map of strings, and of each string. An empty string would match anything."""
     for field in dataclasses.fields(value):
         items = getattr(value, field.name)
         here = f"{path}.{_camel(field.name)}"

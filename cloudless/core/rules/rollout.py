@@ -10,7 +10,7 @@ from cloudless.core.violations import Violation, bounded, duration
 
 REPLICAS_MAX: Final = 10_000
 STEPS_MAX: Final = 32
-_BESIDE: Final = (RolloutStrategy.CANARY, RolloutStrategy.BLUE_GREEN)  # new replicas wait beside the old ones
+_BESIDE: Final = (RolloutStrategy.CANARY, RolloutStrategy.BLUE_GREEN)  # new replicas run alongside the old ones
 
 
 def rollout_violations(spec: WorkloadSpec) -> Iterator[Violation]:
@@ -32,7 +32,7 @@ def rollout_violations(spec: WorkloadSpec) -> Iterator[Violation]:
 
 
 def too_few(spec: WorkloadSpec, replicas: int) -> str | None:
-    """Why the workload cannot have so few replicas; None: it can. 0 is always possible: it is to run nothing then."""
+    """Why the workload cannot have so few replicas, or None. Scaling to 0 is always allowed."""
     least = spec.rollout.min_available
     if spec.type is WorkloadType.SYSTEM or not 0 < replicas < least:
         return None

@@ -18,7 +18,7 @@ AUDIENCES_MAX: Final = 32
 EXPIRY_MS_MAX: Final = 253_402_300_799_999  # the end of the year 9999
 ENTRIES_MAX: Final = 256
 _KUBECTL_COPY: Final = "kubectl.kubernetes.io/last-applied-configuration"
-# What secrets of a type have at least, beside those for registries.
+# The required keys of each secret type, other than registry secrets.
 _KEYS_OF: Final[Mapping[str, tuple[str, ...]]] = {
     OPAQUE: (),
     TLS: ("tls.crt", "tls.key"),
@@ -35,8 +35,8 @@ _HOW: Final = (
 def validate_secret(
     metadata: Metadata, type: str, data: Mapping[str, bytes], *, may_be_empty: bool = False
 ) -> tuple[Violation, ...]:
-    """Everything that is wrong with the secret; empty when it is well formed. `may_be_empty`: the caller knows that
-    missing data is intended, and not the result of writing back a secret that was read without its values."""
+    """All violations of a secret; empty if it is valid. `may_be_empty`: the caller knows that missing data is intended,
+    and not the result of writing back a secret that was read without its values."""
     content = () if may_be_empty and type == OPAQUE and not data else _content(type, data)
     return (*validate_metadata(metadata, dotted=True), *_copies(metadata), *content)
 

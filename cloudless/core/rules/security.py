@@ -23,10 +23,10 @@ SECCOMP_TYPES: Final = ("RuntimeDefault", "Strict", "Localhost", "Unconfined")
 APP_ARMOR_TYPES: Final = ("RuntimeDefault", "Localhost", "Unconfined")
 SYSCTLS_MAX: Final = 64
 
-# Classes that are programs or shims beside containerd; a node has each or not (`runtime_class_feature`).
+# Runtime classes that need a program or shim next to containerd. Nodes report each (`runtime_class_feature`).
 CONTAINER_CLASSES: Final = ("runc", "crun", "gvisor", "kata", "firecracker")
 
-# Each of them ends the isolation from the device, or reaches beyond the container; capabilities(7).
+# Each of these breaks the isolation from the host, or has effects outside the container; see capabilities(7).
 DANGEROUS_CAPABILITIES: Final = {
     "SYS_ADMIN": "allows mounts, namespaces and most other root operations",
     "SYS_MODULE": "loads code into the kernel",
@@ -50,7 +50,7 @@ DANGEROUS_CAPABILITIES: Final = {
 
 # The feature of a device whose owner lets workloads reach beyond their containers (`reaches_out`).
 PRIVILEGED_FEATURE: Final = "privileged"
-# The feature of a device that can give a replica users of its own (`hostUsers: false`).
+# The feature of a device that can give a replica its own user namespace (`hostUsers: false`).
 USER_NAMESPACES_FEATURE: Final = "containerd.user-namespaces"
 USERS_OF_A_NAMESPACE: Final = 65_536  # ids from 0, as Kubernetes gives them
 
@@ -59,8 +59,8 @@ _SELINUX_PART: Final = re.compile(r"[A-Za-z0-9_.]{1,128}")
 _SELINUX_LEVEL: Final = re.compile(r"s[0-9]{1,2}(-s[0-9]{1,2})?(:[c0-9.,]{1,200})?")
 _SYSCTL_VALUE: Final = re.compile(r"[0-9A-Za-z _.,:\t-]{1,1024}")
 
-# Settings that belong to a namespace of the replica's own and cannot hurt the node, by that namespace. Those of the
-# network hold for all containers of a replica.
+# The namespaced sysctls that cannot harm the node, each with its namespace. Network sysctls apply to all containers of
+# a replica.
 SYSCTLS: Final = {
     "kernel.shm_rmid_forced": "ipc",
     "kernel.msgmax": "ipc",
@@ -93,7 +93,7 @@ SYSCTLS: Final = {
 
 
 def is_profile_name(name: str) -> bool:
-    """Whether this can name a profile on a device: one file, in no other folder."""
+    """Whether this is a valid profile name: a plain file name, without a directory."""
     return _PROFILE_NAME.fullmatch(name) is not None
 
 
@@ -125,11 +125,11 @@ def displaced_by(context: SecurityContext) -> dict[str, Any]:
 
 
 def reaches_out(spec: WorkloadSpec) -> str:
-    """The first thing that lets a replica reach beyond its containers, as a manifest spells it, for which the owner of
-    a device is asked; empty: it stays inside. Capabilities of users of the replica's own stay inside."""
+    """The first setting that gives a replica access beyond its containers and so needs the device owner's consent, as
+    spelled in the manifest; empty if there is none. Capabilities within a user namespace do not count."""
     for container in all_containers(spec):
         if spec.security_context is None and container.security_context is None:
-            continue  # most of them; an agent asks this often
+            continue  # the common case, on a hot path of the agent
         context = merged(spec.security_context, container.security_context)
         for key, asked in (
             ("privileged", context.privileged),
@@ -147,14 +147,14 @@ def reaches_out(spec: WorkloadSpec) -> str:
 
 
 def replica_violations(spec: WorkloadSpec) -> Iterator[Violation]:
-    """What the contexts of a workload and of its containers say of what these share: the network, and the users."""
+    """Violations of the security settings that a replica's containers share: the network and the user namespace."""
     own = spec.security_context or SecurityContext()
     if own.host_users is False:
         yield from _with_own_users(own, "spec.securityContext")
     for path, container in containers_by_path(spec):
         if own.host_network:
             for number, port in enumerate(container.ports):
-                if port.host_port not in (0, port.container_port):  # nothing leads from one port to another
+                if port.host_port not in (0, port.container_port):  # the host network has no port mapping
                     what = (
                         f"with hostNetwork, container port {port.container_port} is always host port "
                         f"{port.container_port}"
@@ -181,7 +181,7 @@ def replica_violations(spec: WorkloadSpec) -> Iterator[Violation]:
 
 
 def _with_own_users(context: SecurityContext, path: str) -> Iterator[Violation]:
-    """What does not go together with `hostUsers: false`."""
+    """The settings that conflict with `hostUsers: false`."""
     for key, asked in (
         ("privileged", context.privileged),
         ("hostNetwork", context.host_network),
@@ -227,8 +227,8 @@ def confinement_violations(context: SecurityContext, path: str) -> Iterator[Viol
 
 
 def outside_violations(container: Container, context: SecurityContext, path: str) -> Iterator[Violation]:
-    """What a context at `path` asks for that nothing gives to a container that may run as a process or as a module:
-    they have a confinement of their own, and the device's kernel settings."""
+    """The settings of the context at `path` that are unsupported for a container that may run as a process or module.
+    Those have their own confinement, and use the device's kernel settings."""
     if not (container.process or container.module):
         return
     have = "a process" if container.process else "a module"

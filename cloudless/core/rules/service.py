@@ -34,7 +34,7 @@ _PORT_MAX: Final = 65_535
 
 
 def with_defaults(spec: ServiceSpec) -> ServiceSpec:
-    """The spec with what was left out: TCP, the same port at the replica, no affinity, a weight of 1."""
+    """The spec with its defaults: TCP, the same port at the replica, no affinity, a weight of 1."""
     return replace(
         spec,
         ports=tuple(
@@ -47,7 +47,7 @@ def with_defaults(spec: ServiceSpec) -> ServiceSpec:
 
 
 def validate_service(metadata: Metadata, spec: ServiceSpec) -> tuple[Violation, ...]:
-    """Everything that is wrong with this service, in the order of the manifest; empty when it is well formed."""
+    """All violations of a service, in manifest order; empty if it is valid."""
     return (*validate_metadata(metadata), *_spec(spec))
 
 
@@ -160,7 +160,7 @@ def _backends(spec: ServiceSpec) -> Iterator[Violation]:
 
 
 def _outside(spec: ServiceSpec) -> Iterator[Violation]:
-    """What is about addresses outside of the fabric."""
+    """Violations that concern addresses outside the fabric."""
     given = [
         (address, f"spec.backends[{at}].addresses[{number}]")
         for at, backend in enumerate(spec.backends)
@@ -248,7 +248,7 @@ def _node_address(port: ServicePort, path: str) -> Iterator[Violation]:
 
 def _target(text: str, path: str) -> Iterator[Violation]:
     if text.isascii() and text.isdigit():
-        # Longer than any port: not even worth a conversion.
+        # Skip the conversion of a number that is too long for a port.
         yield from bounded(int(text) if len(text) < 8 else -1, path, lowest=1, highest=_PORT_MAX)
     elif text and not is_dns_label(text):
         yield Violation(path, f"{text[:80]!r} is not a port number or name", "use a number or a port's name")

@@ -12,7 +12,7 @@ from cloudless.core.violations import Violation, duration
 
 
 def termination_violations(termination: Termination, containers: Sequence[Container], path: str) -> Iterator[Violation]:
-    """A hook has one kind, and a pause leaves time to end in: it counts as part of the grace."""
+    """A hook has exactly one kind. A sleep counts against the grace period, so it must leave time to exit."""
     yield from duration(termination.grace_period_ms, f"{path}.gracePeriod")
     hook = termination.pre_stop
     if hook is not None:

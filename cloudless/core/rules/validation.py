@@ -73,7 +73,7 @@ _VALUE_REMEDY: Final = "use at most 63 letters, digits, -, _ and ., with a lette
 
 
 def validate(metadata: Metadata, spec: WorkloadSpec) -> tuple[Violation, ...]:
-    """Everything that is wrong with this workload, in the order of the manifest; empty when it is well formed."""
+    """All violations of a workload, in manifest order; empty if it is valid."""
     return validate_metadata(metadata) + tuple(ordinal_name_violations(metadata.name, spec)) + validate_spec(spec)
 
 
@@ -94,7 +94,7 @@ def validate_spec(spec: WorkloadSpec) -> tuple[Violation, ...]:
 
 
 def validate_name(text: str, path: str) -> tuple[Violation, ...]:
-    """Violations of a name that must be a DNS label: of workloads, namespaces, nodes and people."""
+    """Violations of a name that must be a DNS label: of workloads, namespaces, nodes and users."""
     if is_dns_label(text):
         return ()
     what = f"{text[:80]!r} is not a valid name" if text else "a name is required"
@@ -120,7 +120,7 @@ def validate_replicas(replicas: int, path: str = "spec.replicas") -> tuple[Viola
 
 
 def validate_scale(spec: WorkloadSpec, replicas: int) -> tuple[Violation, ...]:
-    """Violations of a scale request for a workload with this spec, which must be as good a spec afterwards."""
+    """Violations of a scale request, after which the workload's spec must still be valid."""
     if (what := too_few(spec, replicas)) is None:
         return tuple(ordinal_count_violations(spec, replicas, "replicas"))
     least = spec.rollout.min_available
@@ -175,7 +175,7 @@ def _spec(spec: WorkloadSpec) -> Iterator[Violation]:
         yield from security_violations(spec.security_context, path)
         yield from runtime_class_violations(all_containers(spec), spec.security_context.runtime_class_name, path)
         for container in all_containers(spec):
-            if container.process or container.module:  # the first speaks for all
+            if container.process or container.module:  # checking the first one is enough
                 yield from outside_violations(container, spec.security_context, path)
                 break
 

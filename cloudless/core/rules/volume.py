@@ -31,7 +31,7 @@ MOUNT_PATH_LENGTH_MAX: Final = 1024
 SIZE_LIMIT_BYTES_MIN: Final = 2**20  # an empty file system needs some of it
 SIZE_LIMIT_BYTES_MAX: Final = 2**50
 
-# The kernel's own, and what every container has of them.
+# The kernel's file systems, which every container has mounted.
 _KERNEL: Final = ("/proc", "/sys", "/dev")
 _RESERVED: Final = "is reserved for the kernel"
 _KINDS: Final = {

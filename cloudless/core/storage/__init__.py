@@ -1,1 +1,1 @@
-"""What coordinators and nodes agree on about buckets, chunks and the work on volumes."""
+"""Definitions that coordinators and nodes share for buckets, chunks and volume tasks."""

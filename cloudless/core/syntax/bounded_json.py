@@ -1,4 +1,4 @@
-"""Reads and writes JSON from outside in bounded memory, without keeping the interpreter from other threads."""
+"""Reads and writes untrusted JSON in bounded memory, without holding the GIL for long."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Any, Final
 from cloudless.core import allowance
 
 VALUES_MAX: Final = 500_000  # each takes up to 100 bytes of memory, for as little as 3 of text
-# What the C scanner, which nothing interrupts, reads in a few milliseconds.
+# As much as the uninterruptible C scanner reads in a few milliseconds.
 _AT_ONCE_VALUES_MAX: Final = 30_000
 _AT_ONCE_CHARS_MAX: Final = 256 * 2**10
 CHARS_PER_UNIT: Final = 32
@@ -30,7 +30,7 @@ def loads(text: str | bytes, *, object_pairs_hook: Callable[[list[tuple[str, Any
     if not isinstance(text, str):
         text = text.decode(json.detect_encoding(text), "surrogatepass")
     if len(text) <= _AT_ONCE_CHARS_MAX and (values := sum(map(text.count, ",[{"))) <= _AT_ONCE_VALUES_MAX:
-        allowance.spend(2 * values)  # with what the caller does for each
+        allowance.spend(2 * values)  # includes the caller's work for each value
         return json.loads(text, object_pairs_hook=object_pairs_hook)
     return _CountingDecoder(object_pairs_hook).decode(text)
 

@@ -36,7 +36,7 @@ EXPRESSION_LENGTH_MAX: Final = 256
 FIELDS_REMEDY: Final = "give minute, hour, day of month, month and day of week, as in */5 * * * *"
 
 _EPOCH: Final = datetime(1970, 1, 1)  # noqa: DTZ001 (what a clock on the wall shows has no zone)
-_YEAR_9000_S: Final = 221_845_392_000  # far from where dates end
+_YEAR_9000_S: Final = 221_845_392_000  # well before `datetime` overflows
 _DAY_S: Final = 86_400
 _FIRST_WINDOW_S: Final = 3_600
 
@@ -62,7 +62,7 @@ _FIELDS: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """Why a text is no cron expression, and what to write instead."""
+    """Why a cron expression is invalid, and what to write instead."""
 
     message: str
     remedy: str
@@ -124,7 +124,7 @@ def _first_change(zone: ZoneInfo, from_s: int, to_s: int) -> int | None:
 
 
 def problem(expression: str) -> Problem | None:
-    """What is wrong with a cron expression and where; None when it is well formed and comes again."""
+    """What is wrong with a cron expression and where; None if it is valid and recurs."""
     text = _MACROS.get(expression.strip().upper(), expression)
     if len(text) > EXPRESSION_LENGTH_MAX:
         return Problem(f"the expression has {len(text)} characters", f"use at most {EXPRESSION_LENGTH_MAX}")
@@ -172,7 +172,7 @@ def _accepted(term: str, number: int) -> bool:
 def next_due(schedule: Schedule, after_ms: int) -> int | None:
     """The first due time after `after_ms`; None when there is none within fifty years.
 
-    Raises ValueError for a schedule that does not validate. Takes no notice of `suspend`.
+    Raises ValueError for a schedule that does not validate. Ignores `suspend`.
     """
     return _next_due(schedule.cron, schedule.time_zone, after_ms // 1000)
 
@@ -196,9 +196,9 @@ def in_words(schedule: Schedule, at_ms: int) -> str:
 
 
 def due_between(schedule: Schedule, after_ms: int, until_ms: int, limit: int) -> tuple[int, ...]:
-    """The due times after `after_ms`, up to and with `until_ms`, in order: the newest `limit` of them.
+    """The due times after `after_ms`, up to and including `until_ms`, in order: the newest `limit` of them.
 
-    The cost is that of `limit`, however long the time between. Raises ValueError as `next_due`.
+    The cost depends on `limit`, not on the length of the interval. Raises ValueError as `next_due`.
     """
     after_s, until_s = after_ms // 1000, until_ms // 1000
     window_s = _FIRST_WINDOW_S
@@ -229,19 +229,19 @@ def _by_clock_time(expression: str, zone: ZoneInfo, after_s: int) -> Iterator[in
     last_s = after_s
     for wall in CronSim(expression, _wall(after_s + _offset_s(zone, after_s))):
         at_s = _first_instant(zone, wall)
-        if at_s > last_s:  # two times of one gap are one, and the second pass of an hour is none
+        if at_s > last_s:  # all times in one gap run once, and a repeated hour does not run again
             yield at_s
             last_s = at_s
 
 
 def _first_instant(zone: ZoneInfo, wall: datetime) -> int:
-    """When a clock on the wall first shows this time, or when it first shows a later one."""
+    """The first instant at which local time reaches `wall`, or skips past it."""
     before, after = (wall.replace(tzinfo=zone, fold=fold).utcoffset() for fold in (0, 1))
     assert before is not None
     assert after is not None
     at_s = _seconds(wall - before)
     if before >= after:
-        return at_s  # it exists; of two, the first
+        return at_s  # the time exists; if it is ambiguous, this is its first occurrence
     change_s = _first_change(zone, _seconds(wall - after), at_s)
     assert change_s is not None
     return change_s
@@ -249,7 +249,7 @@ def _first_instant(zone: ZoneInfo, wall: datetime) -> int:
 
 def _by_elapsed_time(expression: str, zone: ZoneInfo, after_s: int) -> Iterator[int]:
     start_s = after_s + 1
-    while True:  # once for each stretch of one offset
+    while True:  # once for each period with a constant offset
         offset_s = _offset_s(zone, start_s)
         for wall in CronSim(expression, _wall(start_s + offset_s - 1)):
             at_s = _seconds(wall) - offset_s

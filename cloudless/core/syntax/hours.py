@@ -48,12 +48,12 @@ def parse(text: str) -> Window:
 
 
 def inside(windows: Sequence[Window], *, weekday: int, minute: int) -> bool:
-    """Whether one of them holds on that weekday (0: Monday) at that minute of the day. None at all: always."""
+    """Whether any window contains that weekday (0: Monday) and minute of the day. True if there are no windows."""
     return not windows or any(window.holds(weekday * DAY_MINUTES + minute) for window in windows)
 
 
 def next_change(windows: Sequence[Window], *, weekday: int, minute: int) -> tuple[int, int] | None:
-    """The next weekday and minute of the day at which `inside` answers otherwise; None: it never does."""
+    """The next weekday and minute of the day at which the result of `inside` changes; None if it never does."""
     now = weekday * DAY_MINUTES + minute
     here = inside(windows, weekday=weekday, minute=minute)
     edges = {

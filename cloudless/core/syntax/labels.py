@@ -7,14 +7,14 @@ from typing import Final
 
 NAME_LENGTH_MAX: Final = 63
 DNS_NAME_LENGTH_MAX: Final = 253
-RESTRICTED: Final = ("restricted/", "cloudless.dev/")  # how labels of nodes begin that no device gives itself
-# Of what was a service of a Compose file: Docker's own labels.
+RESTRICTED: Final = ("restricted/", "cloudless.dev/")  # prefixes of node labels that a device may not set itself
+# Docker's own labels, set on resources translated from a Compose service.
 COMPOSE_PROJECT: Final = "com.docker.compose.project"
 COMPOSE_SERVICE: Final = "com.docker.compose.service"
 COMPOSE_UNNAMED: Final = "compose.cloudless.dev/unnamed"  # annotation: the project has its directory's name
 COMPOSE_DIRECTORY: Final = "com.docker.compose.project.working_dir"  # annotation: that directory
 COMPOSE_UPLOAD: Final = "compose.cloudless.dev/upload"  # label: config maps that are versions of one directory
-# How the names begin that a workload gives to the Volume of a local directory or file.
+# The name prefixes of a workload's volumes for a local directory or file.
 BIND_DIRECTORY: Final = "bind-directory-"
 BIND_FILE: Final = "bind-file-"
 
@@ -23,7 +23,7 @@ _DNS_NAME: Final = re.compile(rf"{_DNS_LABEL.pattern}(?:\.{_DNS_LABEL.pattern})*
 _SUBDOMAIN: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]*[a-z0-9])?(?:\.[a-z0-9](?:[a-z0-9-]*[a-z0-9])?)*")
 _PART: Final = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?")
 
-# Names and keys come again and again. Those that were found valid lately are found here, for a tenth of the cost.
+# Names and keys recur, so recently validated ones are cached. A lookup costs a tenth of a validation.
 _KEPT: Final = 4096  # of each
 _names: Final[set[str]] = set()
 _keys: Final[set[str]] = set()
@@ -51,7 +51,7 @@ def is_label_key(text: str) -> bool:
 
 def is_label_value(text: str) -> bool:
     """Empty, or 1 to 63 of A-Z, a-z, 0-9, `-`, `_`, `.` with a letter or digit at both ends."""
-    if text.isalnum() and text.isascii() and len(text) <= NAME_LENGTH_MAX:  # as most are: that much is cheap to see
+    if text.isalnum() and text.isascii() and len(text) <= NAME_LENGTH_MAX:  # fast path for the common case
         return True
     return text == "" or _PART.fullmatch(text) is not None
 

@@ -32,7 +32,7 @@ _DURATION_UNITS_NS: Final = {
 
 
 class QuantityError(ValueError):
-    """The text is no quantity of this kind; the message says what was expected."""
+    """The text is not a quantity of this kind; the message says what was expected."""
 
 
 def _times(number: str, unit: int) -> Decimal:

@@ -32,15 +32,15 @@ class Credential:
 
 
 def find(known: Mapping[str, Credential], registry: str, repository: str) -> Credential | None:
-    """The one for the longest part of `registry/repository` that is named; None: none is for it."""
+    """The credential with the longest matching prefix of `registry/repository`, or None."""
     name = f"{canonical(registry)}/{repository}"
     fitting = [key for key in known if name == key or name.startswith(f"{key}/")]
     return known[max(fitting, key=len)] if fitting else None
 
 
 def parse(data: bytes) -> Mapping[str, Credential] | None:
-    """The credentials of a file as `docker login` writes it, by registry or part of one; None where it is none. Keys
-    that name no registry, or have nothing in them, are left out."""
+    """Parses a file written by `docker login` into credentials by registry or registry path; None if it is malformed.
+    Keys that are empty of credentials or name no registry are skipped."""
     try:
         document = json.loads(data) if len(data) <= CONFIG_BYTES_MAX else None
     except (ValueError, RecursionError):
@@ -59,7 +59,7 @@ def parse(data: bytes) -> Mapping[str, Credential] | None:
 
 
 def of_secret(data: Mapping[str, bytes]) -> Mapping[str, Credential] | None:
-    """The credentials in a secret's data; None where it is not one for registries."""
+    """The credentials in a secret's data; None if it is not a registry secret."""
     if set(data) == {CONFIG}:
         return parse(data[CONFIG])
     if set(data) != {SERVER, USERNAME, PASSWORD}:
@@ -103,11 +103,11 @@ def _credential(entry: Any) -> Credential | None:
     if auth:
         try:
             username, _, password = base64.b64decode(auth, validate=True).decode().partition(":")
-        except ValueError:  # no base64, or no text in it
+        except ValueError:  # invalid base64 or UTF-8
             return None
     return Credential(username, password.rstrip("\0"), identity_token)
 
 
 def _is_text(value: Any) -> bool:
-    """JSON can hold halves of characters, which nobody can be sent."""
+    """Rejects lone surrogates, which JSON allows but which cannot be encoded for sending."""
     return isinstance(value, str) and not any("\ud800" <= character <= "\udfff" for character in value)

@@ -91,7 +91,8 @@ def _volumes(filled: WorkloadSpec, stored: WorkloadSpec) -> tuple[Volume, ...] |
             limit, from_image = 0, not volume.persistent.start_empty
         else:
             return None
-        from_image = from_image and before.ephemeral is not None and before.ephemeral.from_image  # once always empty
+        # the first translation always left it empty
+        from_image = from_image and before.ephemeral is not None and before.ephemeral.from_image
         found.append(Volume(f"volume-{number}", EphemeralVolume(limit, from_image)))
     return tuple(found)
 
@@ -111,7 +112,7 @@ def _container(container: Container, stored: Container) -> Container:
     mounts = container.volume_mounts
     return replace(
         container,
-        init=container.init and stored.init,  # once accepted and ignored
+        init=container.init and stored.init,  # the first translation accepted and ignored it
         substitution=None,
         health_check=None,
         liveness_probe=probe,
@@ -124,7 +125,8 @@ def _container(container: Container, stored: Container) -> Container:
 
 
 def _resources(resources: Resources) -> list[Resources]:
-    """What the first translation may have made of them: a request that equals the default may have been stated."""
+    """The resources that the first translation may have produced. A request equal to the default may have been
+    explicit."""
     requests, limits = resources.requests, resources.limits
     cpu, memory = [requests.cpu_millis], [requests.memory_bytes]
     cpu += [0] * (cpu[0] == min(CPU_REQUEST_MILLIS, limits.cpu_millis or CPU_REQUEST_MILLIS))

@@ -30,7 +30,7 @@ SCHEMA: Final = 17  # of the coordinators and agents that do this
 KEEP: Final = "compose.cloudless.dev/keep-image-volumes"
 ADDED: Final = "compose.cloudless.dev/image-volumes"
 REQUESTED: Final = "CreatingImageVolumes"  # the reason of a container that waits for them
-_GUEST: Final = "with-"  # begins the name of the container of a service that shares another's network
+_GUEST: Final = "with-"  # the name prefix of the container of a service that shares another's network
 
 
 def keeps(spec: WorkloadSpec) -> bool:

@@ -90,7 +90,7 @@ def as_first_translated(
 
 
 def _rollout(filled: WorkloadSpec, stored: Rollout) -> Rollout:
-    """Kubernetes' default bounds did not use to be filled in."""
+    """The first translation did not fill in Kubernetes' default bounds."""
     rollout, replicas = filled.rollout, filled.replicas
     unstated = (0, 1) if filled.type is WorkloadType.SYSTEM else (-(-replicas // 4), replicas // 4)
     if (rollout.max_surge, rollout.max_unavailable) == unstated and (stored.max_surge, stored.max_unavailable) == (
