@@ -22,8 +22,8 @@ class AssignmentEncoder:
     def encode(
         self, assignments: Iterable[Assignment], rest: session_pb2.AssignmentList
     ) -> tuple[bytes, list[session_pb2.AssignmentsPiece]]:
-        """The AssignmentList of `assignments` and the other fields of `rest`, and its patch; no patch if nothing of the
-        previous set is left."""
+        """Encodes `assignments` and the other fields of `rest` as an AssignmentList. Returns it with its patch, which
+        is empty if nothing from the previous set is reused."""
         data, spans, patch = bytearray(), {}, _Patch()
         for assignment in assignments:
             start, known = len(data), self._spans.get(assignment.replica_id)
@@ -44,7 +44,7 @@ class AssignmentEncoder:
 
 class _Patch:
     def __init__(self) -> None:
-        self.end = 0  # of what was kept last, in the previous set
+        self.end = 0  # the end of the last kept span in the previous set
         self._pieces: list[tuple[int, int, bytearray]] = [(0, 0, bytearray())]
 
     def keep(self, start: int, end: int) -> None:

@@ -24,14 +24,14 @@ from cloudless.core.model import AssignedVolume, Assignment
 from cloudless.core.storage.volume_tasks import VolumeTask
 from cloudless.identity.signing import ASSIGNMENT_LEASE, Signer
 
-_PHASE_MIN: Final = 0.75  # of the interval of renewals
+_PHASE_MIN: Final = 0.75  # the earliest renewal, as a fraction of the renewal interval
 
 RENEWALS = Counter("cloudless_assignment_leases_renewed_total", "Assignment leases renewed for connected nodes.")
 
 
 class Granting:
-    """What one node was told last in this session, and when that has to be renewed. With `patches`, a set has only
-    its differences from the one before. Event loop only."""
+    """Tracks the set last sent to a node in this session, and when its lease must be renewed. With `patches`, a set is
+    sent as its differences from the previous one. Event loop only."""
 
     def __init__(self, signer: Signer, node_id: str, clock: Clock, *, patches: bool = False) -> None:
         self._encoder = AssignmentEncoder()
@@ -53,7 +53,7 @@ class Granting:
         volumes: Iterable[AssignedVolume] = (),
         tasks: Iterable[VolumeTask] = (),
     ) -> session_pb2.SignedAssignments:
-        """The set to send now, in place of the one before, after `config_maps.parts()`."""
+        """Signs the set that replaces the previous one. Send it after `config_maps.parts()`."""
         assignments = tuple(assignments)
         listed = session_pb2.AssignmentList()
         for volume in volumes:
@@ -82,7 +82,7 @@ class Granting:
         return due and self._clock.monotonic_ms() >= self._due_at_ms
 
     def renewal(self) -> session_pb2.SignedLease:
-        """The same set for longer. Only while `renewal_due`."""
+        """Extends the lease of the current set. Call it only while `renewal_due`."""
         assert self._lease is not None, "nothing was granted yet"
         RENEWALS.inc()
         return self._signed(self._lease)
@@ -100,6 +100,6 @@ class Granting:
         return session_pb2.SignedLease(lease=data, signature=signature.signature, certificates=certificates)
 
     def _phase(self, issued_at_ms: int) -> float:
-        """In [0, 1): of this node and this renewal, the same in every run of a simulation."""
+        """Jitter in [0, 1), derived from the node and the renewal so that simulations are deterministic."""
         digest = hashlib.sha256(f"{self._node_id}/{issued_at_ms}".encode()).digest()
         return int.from_bytes(digest[:4], "big") / 2**32

@@ -28,14 +28,14 @@ log = structlog.get_logger(__name__)
 OPEN_TIMEOUT_MS = 10_000
 CHANNELS_PER_NODE_MAX = 256
 _BUFFERED_FRAMES_MAX = 16
-_RELAY_GRACE_MS = 2_000  # for the way there: its own refusal says more than our giving up
+_RELAY_GRACE_MS = 2_000  # allows for transit: the other coordinator's error is more useful than a local timeout
 
 OPEN_CHANNELS = Gauge("cloudless_channels_open", "Open channels to nodes.")
 CHANNEL_REQUESTS = Counter("cloudless_channel_requests_total", "Channel requests by outcome.", ["kind", "result"])
 
 ChannelStream = MessageStream[session_pb2.ChannelResponse, session_pb2.ChannelRequest]
 RelayClientStream = MessageStream[member_pb2.RelayChannelRequest, member_pb2.RelayChannelResponse]
-_LAST_WORDS_S = 5.0  # in which the other coordinator reads to the end
+_LAST_WORDS_S = 5.0  # how long the other coordinator has to read the remaining frames
 RelayServerStream = MessageStream[member_pb2.RelayChannelResponse, member_pb2.RelayChannelRequest]
 
 
@@ -50,8 +50,8 @@ class Channel(Protocol):
         ...
 
     async def receive(self) -> session_pb2.ChannelRequest | None:
-        """The next frame; None once the node ended the channel in good order (its last frame was `end`) or `close`
-        was called. Raises Unavailable when it broke."""
+        """The next frame; None once the node ended the channel gracefully (its last frame was `end`) or `close` was
+        called. Raises Unavailable when it broke."""
         ...
 
     async def close(self) -> None:
@@ -89,13 +89,13 @@ class NodeChannel:
         await self._stream.send(frame)
 
     async def receive(self) -> session_pb2.ChannelRequest | None:
-        """The next frame; None once the node ended the channel in good order (its last frame was `end`) or `close`
-        was called. Raises Unavailable when it broke."""
+        """The next frame; None once the node ended the channel gracefully (its last frame was `end`) or `close` was
+        called. Raises Unavailable when it broke."""
         if self._frames.empty():
             if self._ended.is_set():
                 self._raise_failure()
                 return None
-            # Not Queue.get: the end must wake a reader even where no room was left to say so in the queue.
+            # Queue.get alone is not enough: the end must wake a reader even if the queue has no room for a marker.
             frame = asyncio.ensure_future(self._frames.get())
             ended = asyncio.ensure_future(self._ended.wait())
             try:
@@ -131,8 +131,8 @@ class NodeChannel:
             # Also when the call is cancelled: then the node has gone.
             OPEN_CHANNELS.dec()
             self.abandon(_broke(self.node_id))
-            # A cancelled task keeps the frames it was in, and they keep this channel: the call would stay, and count as
-            # an open stream of the connection, until the garbage collector runs.
+            # A cancelled task references its stack frames, which reference this channel. The call would then count as
+            # an open stream of the connection until the garbage collector runs.
             self._reader = None
             await self._stream.close()
 
@@ -154,7 +154,7 @@ class NodeChannel:
 
     def _raise_failure(self) -> None:
         if self._failure is not None:
-            raise self._failure.copy()  # one that was raised keeps this channel, which keeps it: see `run`
+            raise self._failure.copy()  # a copy, because a raised error would form a reference cycle: see `run`
 
     async def __aenter__(self) -> NodeChannel:
         return self
@@ -166,8 +166,8 @@ class NodeChannel:
 
 
 class RemoteChannel:
-    """A channel to a node that is connected to another coordinator, over one call to that coordinator. Nothing is
-    kept here: what one side sends waits for the other's transport."""
+    """A channel to a node that is connected to another coordinator, over one call to that coordinator. It buffers
+    nothing: each send waits for the transport."""
 
     def __init__(self, node_id: str, stream: RelayClientStream) -> None:
         self.node_id = node_id
@@ -184,8 +184,8 @@ class RemoteChannel:
         *,
         timeout_ms: int = OPEN_TIMEOUT_MS,
     ) -> RemoteChannel:
-        """Raises what the other coordinator refused it with, as `ChannelTable.open` does, and Unavailable with reason
-        `ChannelNotOpened` where it does not answer."""
+        """Raises the other coordinator's error (see `ChannelTable.open`), or Unavailable with reason `ChannelNotOpened`
+        if it does not respond."""
         self = cls(node_id, stream)
         try:
             await stream.send(
@@ -249,13 +249,13 @@ class RemoteChannel:
 
 
 async def relay(channel: Channel, stream: RelayServerStream) -> None:
-    """The other coordinator's side of a RemoteChannel: moves frames until either side ends. Each is handed on before
-    the next is taken, so that the slowest of node, coordinators and client sets the pace."""
+    """The other coordinator's side of a RemoteChannel: moves frames until either side ends. Each frame is forwarded
+    before the next is read, so that the slowest of node, coordinators and client sets the pace."""
 
     async def to_node() -> None:
         while (message := await _or_none(stream)) is not None:
             if message.WhichOneof("message") == "frame":
-                with contextlib.suppress(CloudlessError):  # that the channel ended is said by what comes from it
+                with contextlib.suppress(CloudlessError):  # the receiving side reports that the channel ended
                     await channel.send(message.frame)
         await channel.close()  # the other coordinator has closed its side, or is gone
 
@@ -264,14 +264,14 @@ async def relay(channel: Channel, stream: RelayServerStream) -> None:
         await stream.send(member_pb2.RelayChannelResponse(opened=True))
         while (frame := await channel.receive()) is not None:
             await stream.send(member_pb2.RelayChannelResponse(frame=frame))
-        # A call that ends while the other coordinator writes to it is a failure there, which hides what was not read
-        # yet: so that one ends it.
+        # Let the other coordinator end the call. Ending it while that one is writing would cause an error there, and
+        # discard its unread frames.
         await asyncio.wait((downward,), timeout=_LAST_WORDS_S)
     finally:
         downward.cancel()
         await first_done(downward)
         if not downward.cancelled():
-            downward.exception()  # seen: the channel's own failure says it better
+            downward.exception()  # mark it as retrieved; the channel's own error is more informative
 
 
 async def _or_none(stream: RelayServerStream) -> member_pb2.RelayChannelRequest | None:
@@ -282,7 +282,7 @@ async def _or_none(stream: RelayServerStream) -> member_pb2.RelayChannelRequest 
 
 
 class _Wanted:
-    """A channel that was asked for and not yet dialled."""
+    """A channel that was requested, but that the node has not dialled yet."""
 
     def __init__(self, node_id: str, request: session_pb2.OpenChannel) -> None:
         self.node_id = node_id
@@ -366,12 +366,11 @@ class ChannelTable:
                 self._open.pop(node_id, None)
 
     def requests(self, node_id: str) -> list[session_pb2.OpenChannel]:
-        """What the open channels of a node are for."""
+        """The requests of a node's open channels."""
         return [channel.request for channel in self._open.get(node_id, ())]
 
     def session_ended(self, node_id: str) -> None:
-        """Those that were asked for over the session will not be dialled. Open ones go on: they are calls of their
-        own."""
+        """Fails the node's pending channel requests. Open channels continue, because they are separate calls."""
         for wanted in self._wanted.values():
             if wanted.node_id == node_id and not wanted.dialled.done():
                 wanted.dialled.set_exception(not_connected(node_id))
@@ -385,7 +384,7 @@ class ChannelTable:
 
 
 def not_connected(node_id: str) -> FailedPrecondition:
-    """The error for what needs a session that is not there."""
+    """The error for an operation that needs a session with a disconnected node."""
     return FailedPrecondition(
         f"node {node_id} is not connected",
         reason="NodeNotConnected",

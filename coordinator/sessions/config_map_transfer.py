@@ -20,7 +20,7 @@ PART_BYTES: Final = 16 * 2**10
 
 
 class ConfigMapTransfer:
-    """Of one session. The node keeps the contents of the last set, and no others."""
+    """One per session. The node keeps only the contents that the last set uses."""
 
     def __init__(self) -> None:
         self._last: dict[tuple[str, str], tuple[ConfigMapData, bytes]] = {}  # with its digest, by namespace and name

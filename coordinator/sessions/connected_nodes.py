@@ -16,15 +16,15 @@ from cloudless.coordinator.sessions.session import AgentSession
 from cloudless.coordinator.workloads.core.scheduler.table import Usages
 from cloudless.core.model import NodeUsage
 
-_ALWAYS_CURRENT_MAX = 200  # nodes at other coordinators, whose changes of pressure `usages_changed` does not announce
+# with up to this many remote nodes, usages are not cached: `usages_changed` does not cover their pressure
+_ALWAYS_CURRENT_MAX = 200
 
 
 @dataclass(frozen=True, slots=True)
 class LiveNode:
-    """What is known of a connected node and is in no log. `usage` is None before the first heartbeat;
-    `heartbeat_age_ms` counts from the last message; `clock_skew_ms` is how far the node's wall clock was ahead of
-    its coordinator's at its Hello, the way there included. `coordinator_id` is the coordinator that it is connected
-    to."""
+    """The live status of a connected node, which is not replicated. `usage` is None before the first heartbeat;
+    `heartbeat_age_ms` counts from the last message; `clock_skew_ms` is how far the node's wall clock was ahead of its
+    coordinator's at its Hello, including transit time. `coordinator_id` is the coordinator that it is connected to."""
 
     usage: NodeUsage | None
     heartbeat_age_ms: int
@@ -37,7 +37,7 @@ class LiveNode:
 
 
 class LiveNodes:
-    """A view of `sessions`, the hub's own table by node id, and of what other coordinators say. Event loop only."""
+    """A merged view of the hub's `sessions`, by node id, and of other coordinators' reports. Event loop only."""
 
     def __init__(
         self,
@@ -56,7 +56,7 @@ class LiveNodes:
         self._usages, self._usages_until_ms = Usages(), 0
 
     def get(self, node_id: str) -> LiveNode | None:
-        """What the node last said of itself; None while it is connected nowhere."""
+        """The node's latest status; None while it is disconnected."""
         sighting = self.elsewhere(node_id)
         if sighting is not None:
             return self._live(sighting.coordinator_id, sighting, sighting.usage)
@@ -76,18 +76,18 @@ class LiveNodes:
         )
 
     def ids(self) -> frozenset[str]:
-        """Of every connected node."""
+        """The ids of all connected nodes."""
         return frozenset(self._sessions) | {sighting.node_id for sighting in self._observations.all()}
 
     def elsewhere(self, node_id: str) -> Sighting | None:
-        """The word of another coordinator on a node, where that is the freshest."""
+        """Another coordinator's report on the node, if it is newer than the local session's."""
         session, sighting = self._sessions.get(node_id), self._observations.get(node_id)
         fresher = sighting is not None and (session is None or sighting.heard_at_ms > session.heard_at_ms)
         return sighting if fresher else None
 
     def incumbent(self, node_id: str, instance_id: str) -> tuple[AgentSession | Sighting, int] | None:
-        """Who has the node's session, unless it is of this instance, and how late its word is in ms: what other
-        coordinators say is an interval old."""
+        """The node's current session, unless it belongs to `instance_id`, and its reporting delay in ms: another
+        coordinator's reports are up to one interval old."""
         session = self._sessions.get(node_id)
         if session is not None:
             return None if session.instance_id == instance_id else (session, 0)
@@ -97,8 +97,8 @@ class LiveNodes:
         return sighting, self._interval_ms
 
     def heard(self) -> dict[str, tuple[str, int]]:
-        """The holder of each node, as `failure_detector` calls it, and when that heard it last. Of a coordinator
-        that is away nothing is known: its nodes have time to come to another."""
+        """Each node's holder (see `failure_detector`) and last contact time. Omits the reports of lost coordinators,
+        whose nodes get time to reconnect elsewhere."""
         heard = {
             sighting.node_id: (sighting.coordinator_id, sighting.heard_at_ms)
             for sighting in self._observations.all()
@@ -110,9 +110,8 @@ class LiveNodes:
         return heard
 
     def usages(self) -> Mapping[str, NodeUsage]:
-        """The live use of every connected node that has sent a heartbeat, by node id; for the scheduler. Asked for each
-        plan, with thousands of nodes: so it may be half a configured interval old, unless `usages_changed` was
-        called."""
+        """The live usage of every connected node that has sent a heartbeat, by node id. The scheduler reads it for each
+        plan, with thousands of nodes, so it is cached for half a configured interval or until `usages_changed`."""
         now_ms = self._clock.monotonic_ms()
         few_elsewhere = 0 < len(observed := self._observations.usages()) <= _ALWAYS_CURRENT_MAX
         if now_ms < self._usages_until_ms and not few_elsewhere:
@@ -125,5 +124,5 @@ class LiveNodes:
         return usages
 
     def usages_changed(self) -> None:
-        """A node came, went or came under another pressure: the scheduler has to know at once."""
+        """Invalidates the cached usages, because a node connected, disconnected or changed its pressure."""
         self._usages_until_ms = 0

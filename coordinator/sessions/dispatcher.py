@@ -29,15 +29,15 @@ from cloudless.errors import Compacted, Unavailable, WatchLagged
 
 log = structlog.get_logger(__name__)
 
-# About a thousand sessions a second are told what many have to be told at once: what that makes them say, and the
-# log write, takes as long as the telling, and heartbeats are to be answered meanwhile.
+# Limits a broadcast to about a thousand sessions per second. Their responses and the resulting log writes take as long
+# as the broadcast itself, and heartbeats must be answered meanwhile.
 _CALLS_PER_TURN = 32
 _BETWEEN_CALLS_S = 0.03
 
 
 class Follower:
-    """`sessions`: by node, as they are at each moment. `node_ready` and `node_removed` are told of nodes that are so by
-    the log, `coordinators_changed` that there may be others."""
+    """`sessions`: the live table, by node id. `node_ready` and `node_removed` are called when the log records those
+    transitions, and `coordinators_changed` when the membership may have changed."""
 
     def __init__(
         self,
@@ -61,15 +61,15 @@ class Follower:
         self._node_ready = node_ready
         self._node_removed = node_removed
         self._tell_observer = coordinators_changed
-        self._to_call: dict[Callable[[], None], None] = {}  # what sessions have still to be told, in this order
-        self._to_call_last: dict[Callable[[], None], None] = {}  # news for all nodes, behind each one's own
-        self._all_told = asyncio.Event()  # pulsed whenever those calls are through
-        self._map_news: dict[str, None] = {}  # nodes that changed since they began
+        self._to_call: dict[Callable[[], None], None] = {}  # pending session notifications, in order
+        self._to_call_last: dict[Callable[[], None], None] = {}  # broadcasts, which follow the per-node notifications
+        self._all_told = asyncio.Event()  # pulsed whenever the broadcasts are done
+        self._map_news: dict[str, None] = {}  # nodes that changed since the broadcasts began
         self._map_state = store.snapshot.state  # as of the last of those changes
         self._call_due = asyncio.Event()
 
     async def run(self) -> None:
-        """Until the store is closed."""
+        """Runs until the store is closed."""
         while True:
             snapshot = self._store.snapshot
             state = snapshot.state
@@ -93,7 +93,7 @@ class Follower:
             except (WatchLagged, Compacted) as error:
                 log.info("sessions.watch_restarted", cause=error.message)
             except Unavailable:
-                return  # the store is closed; whoever closed it ends this coordinator
+                return  # the store is closed, so this coordinator is shutting down
 
     def _after_gap(self, session: AgentSession, state: State) -> None:
         if session.node_id in state.nodes:
@@ -133,8 +133,8 @@ class Follower:
             self._node_ready(change.key)
 
     def _nodes_changed(self, state: State, changed: Sequence[str] | None = None) -> None:
-        """Tells every node who came into the overlay network, moved or went. While one change is being told to
-        thousands, the next ones wait: all nodes then need the same message, which is made once."""
+        """Broadcasts changes of the overlay network's nodes. While one change is being sent to thousands of nodes,
+        later ones wait, so that all nodes need the same message, which is built once."""
         self._map_state = state
         if changed is not None and self._to_call_last:
             self._map_news.update(dict.fromkeys(changed))
@@ -147,7 +147,7 @@ class Follower:
         self._to_all([session.coordinators_changed for session in self._sessions.values()])
 
     async def keep_catalogue(self) -> None:
-        """Tells sessions where services lead now. Ends by cancellation."""
+        """Keeps the service catalog current and notifies the sessions. Runs until cancelled."""
 
         def present() -> tuple[State, int]:
             snapshot = self._store.snapshot
@@ -164,8 +164,8 @@ class Follower:
         )
 
     def _to_each(self, calls: Sequence[Callable[[], None]]) -> None:
-        """Makes all sessions that a batch concerns do something; where they are many, a few at a time: thousands at
-        once, each of which signs and writes, would be seconds in which no heartbeat is read."""
+        """Notifies the affected sessions, a few at a time if there are many. Each one signs and writes, so thousands at
+        once would block heartbeats for seconds."""
         if self._to_call or len(calls) > _CALLS_PER_TURN:
             self._to_call.update(dict.fromkeys(calls))
             self._call_due.set()
@@ -174,7 +174,8 @@ class Follower:
             call()
 
     def _to_all(self, calls: Sequence[Callable[[], None]]) -> None:
-        """As `_to_each`, for what takes seconds to tell thousands of nodes: no assignment waits for that."""
+        """Like `_to_each`, for broadcasts. These can take seconds, so they have their own queue and never delay
+        assignments."""
         if self._to_call_last or len(calls) > _CALLS_PER_TURN:
             self._to_call_last.update(dict.fromkeys(calls))
             self._call_due.set()
@@ -182,7 +183,7 @@ class Follower:
             self._to_each(calls)
 
     async def call_in_turns(self) -> None:
-        """Makes the calls that were put off. Ends by cancellation."""
+        """Sends the queued notifications. Runs until cancelled."""
         while True:
             await self._call_due.wait()
             self._call_due.clear()
@@ -200,8 +201,8 @@ class Follower:
 
 
 def _tells_nobody(changes: Sequence[Change], state: State) -> bool:
-    """Whether a batch concerns no session, as most do that are about workloads alone: services choose those by their
-    labels, and what runs of them hears of other labels only where policies or the downward API may read them."""
+    """Whether a batch affects no session, like most that change only workloads. The exceptions: services select
+    workloads by label, and running replicas depend on labels if policies or the downward API can read them."""
     if state.table(Service) or has_policies(state):
         return False
     for change in changes:

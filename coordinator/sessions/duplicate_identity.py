@@ -22,14 +22,14 @@ from cloudless.errors import CloudlessError, FailedPrecondition
 log = structlog.get_logger(__name__)
 
 EVENT: Final = "security.identity_conflict"
-EVENT_INTERVAL_MS: Final = 60_000  # per node: the second agent tries again and again
+EVENT_INTERVAL_MS: Final = 60_000  # per node, because the second agent keeps retrying
 _NODES_MAX: Final = 1_000  # nodes whose last event is remembered
 
 CONFLICTS: Final = Counter("cloudless_identity_conflicts_total", "Agents refused because their identity is in use.")
 
 
 class Party(Protocol):
-    """An agent's session, here or in the words of another coordinator."""
+    """An agent's session, either local or as reported by another coordinator."""
 
     @property
     def node_id(self) -> str: ...
@@ -50,8 +50,8 @@ class Party(Protocol):
 
 
 class Contests:
-    """Event loop only. `incumbent` gives the session that a node has, here or elsewhere, unless it is of that instance;
-    the int is how late it is told of what is heard there. `propose` brings an event into the log."""
+    """Event loop only. `incumbent(node, instance)` returns the node's session on any coordinator, unless it belongs to
+    that instance, and its reporting delay in ms. `propose` writes an event to the log."""
 
     def __init__(
         self,
@@ -68,12 +68,13 @@ class Contests:
         self._propose = propose
         self._waiting: dict[str, asyncio.Event] = {}
         self._told_at_ms: dict[str, int] = {}
-        self._first_words: dict[str, tuple[str, int]] = {}  # of agents elsewhere, since the one here came: see `lives`
+        # a remote agent's first message since the local one connected: see `lives`
+        self._first_words: dict[str, tuple[str, int]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def settle(self, node_id: str, *, instance_id: str, boot_id: str, address: str) -> None:
-        """Returns when this instance may have the node's session: at once where no other one has it, at the latest when
-        the other's last word is old. Raises FailedPrecondition (`IdentityInUse`)."""
+        """Returns when this instance may take the node's session: at once if there is no incumbent, and at the latest
+        when the incumbent's last report expires. Raises FailedPrecondition (`IdentityInUse`)."""
         arrived_at_ms = self._clock.monotonic_ms()
         first: tuple[str, int] | None = None
         while (found := self._incumbent(node_id, instance_id)) is not None:
@@ -115,7 +116,8 @@ class Contests:
             event.set()
 
     def yields(self, session: Party, sighting: Party) -> FailedPrecondition | None:
-        """Why the session here ends, now that another coordinator has one of another instance; None: it stays."""
+        """Resolves a conflict between the local session and another instance's on another coordinator. Returns the
+        error that ends the local session, or None if it stays."""
         mine, theirs = _claim(session), _claim(sighting)
         if came_first(mine, theirs):
             silent = self._clock.monotonic_ms() - mine.heard_at_ms >= self._timeout_ms(session)
@@ -123,11 +125,11 @@ class Contests:
         first = _first_word(self._first_words.get(session.node_id), theirs, since_ms=mine.began_at_ms)
         self._first_words[session.node_id] = first
         if not lives(theirs, came_at_ms=mine.began_at_ms, first_at_ms=first[1], interval_ms=self._interval_ms):
-            return None  # it may be the former self of the agent here
+            return None  # it may be the local agent's previous process
         return self.refusal(sighting, instance_id=session.instance_id, boot_id=session.boot_id, address=session.address)
 
     def refusal(self, incumbent: Party, *, instance_id: str, boot_id: str, address: str) -> FailedPrecondition:
-        """Tells the operator; the answer is for the agent."""
+        """Reports the conflict to the operator, and returns the error for the agent."""
         CONFLICTS.inc()
         node_id = incumbent.node_id
         log.warning(
@@ -183,7 +185,7 @@ class Contests:
         try:
             await self._propose(event)
         except CloudlessError as error:
-            self._told_at_ms.pop(event.resource, None)  # it comes again
+            self._told_at_ms.pop(event.resource, None)  # the agent's next attempt records it
             log.warning("session.conflict_not_recorded", resource=event.resource, cause=error.message)
 
     def close(self) -> None:
@@ -192,7 +194,7 @@ class Contests:
 
 
 def replaced(node_id: str) -> FailedPrecondition:
-    """Why a session ends that was silent when another agent came."""
+    """The error that ends a silent session when another agent connects."""
     return FailedPrecondition(
         f"another agent with the identity of node {node_id} connected",
         reason="SessionReplaced",
@@ -205,7 +207,7 @@ def _claim(party: Party) -> Claim:
 
 
 def _first_word(known: tuple[str, int] | None, claim: Claim, *, since_ms: int) -> tuple[str, int]:
-    """The instance and when it spoke first since then, as far as that was seen."""
+    """The instance id, and the time of its first observed message since `since_ms`."""
     if known is None or known[0] != claim.instance_id or known[1] < since_ms:
         return claim.instance_id, spoke_at_ms(claim)
     return known

@@ -10,18 +10,18 @@ from cloudless.coordinator.core.commands import RecordEvent
 from cloudless.coordinator.core.state import State
 from cloudless.core.model import Severity
 
-EVERY_MS: Final = 600_000  # of one replica
+EVERY_MS: Final = 600_000  # minimum time between events per replica
 _PLACES_MAX: Final = 5
 _PLACE_LENGTH_MAX: Final = 64
 
 
 class EgressDenials:
-    """Of the replicas on one node."""
+    """Collects the egress denials of one node's replicas."""
 
     def __init__(self, node_id: str, clock: Clock) -> None:
         self._node_id = node_id
         self._clock = clock
-        self._told_ms: dict[str, int] = {}  # by replica; those that are gone are forgotten
+        self._told_ms: dict[str, int] = {}  # by replica; deleted replicas are pruned
         self._due: dict[str, RecordEvent] = {}
 
     def take(self, said: EgressDenial, state: State) -> bool:
@@ -47,7 +47,7 @@ class EgressDenials:
         return True
 
     def next(self) -> RecordEvent | None:
-        """The same until it is `recorded`."""
+        """The next event to record. Returns the same one until `recorded` is called."""
         return next(iter(self._due.values()), None)
 
     def recorded(self) -> None:

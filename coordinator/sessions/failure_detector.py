@@ -44,10 +44,10 @@ log = structlog.get_logger(__name__)
 
 _LOOK_INTERVAL_MS_MIN = 20
 _LOOK_INTERVAL_MS_MAX = 10_000
-_LOOK_REST = 20  # so many times as long as a look at thousands of nodes took, there is no other
+_LOOK_REST = 20  # pause after a scan, as a multiple of its duration; matters with thousands of nodes
 _PROPOSALS_AT_ONCE = 128
 _terms_of = functools.lru_cache(maxsize=256)(Terms.adapted)
-HERE = ""  # the holder of the sessions of this coordinator
+HERE = ""  # the holder value for local sessions
 LEADERSHIP_LOST = "LeadershipLost"
 
 TRANSITIONS = from_zero(
@@ -58,8 +58,8 @@ TRANSITIONS = from_zero(
 
 
 class _Told(NamedTuple):
-    """Another coordinator's judgement of a node: the silence that it takes for its end, and whether that is over.
-    `current`: it is heard itself."""
+    """Another coordinator's report on a node: its timeout, and whether that has expired. `current`: that coordinator is
+    itself still reporting."""
 
     patience_ms: int
     silent: bool
@@ -67,9 +67,12 @@ class _Told(NamedTuple):
 
 
 class Leases:
-    """The contacts of all coordinators with every node. Event loop only; `run` records who fell silent, while this
-    coordinator leads. `shared` says whether there are other coordinators; `on_silent` is told of a node with a session
-    here that fell silent, while another one leads; `fabric_interval_ms` is the heartbeat interval in force."""
+    """Tracks each node's contact with any coordinator. Event loop only.
+
+    While this coordinator is leader, `run` records the nodes that time out. Otherwise it calls `on_silent` for a local
+    session that does. `shared` returns whether there are other coordinators, and `fabric_interval_ms` the current
+    heartbeat interval.
+    """
 
     def __init__(
         self,
@@ -90,32 +93,32 @@ class Leases:
         self._on_silent = on_silent
         interval_ms = config.heartbeat_interval_ms
         self._fabric_interval_ms = fabric_interval_ms or (lambda: interval_ms)
-        self._stretch: dict[str, int] = {}  # by how much a node's interval is longer than the configured one, if at all
-        # No node is given up for a shorter silence.
+        self._stretch: dict[str, int] = {}  # how far a node's interval exceeds the configured one, if it does
+        # No node times out after fewer missed heartbeats.
         self._least_misses = min(config.silence_misses_min, config.heartbeat_misses)
         self._contacts: dict[str, Contact] = {}
         self._arrivals: dict[str, Arrivals] = {}  # of the nodes that have, or had, a session here
         self._weather = Weather()
         self._backlog = Backlog()
         self._bad_weather, self._behind_ms, self._weather_known_until_ms = False, 0, 0
-        self._told: dict[str, _Told] = {}  # what the coordinator that has a node's session has learned
-        self._said_silent: dict[str, int | None] = {}  # nodes that `on_silent` was told of, and when they were heard
+        self._told: dict[str, _Told] = {}  # reports from the coordinator that holds each session
+        self._said_silent: dict[str, int | None] = {}  # nodes passed to `on_silent`, with their last contact
         self._holders: dict[str, str] = {}  # the coordinator that has, or had last, the session of a node
         self._term: int | None = None  # the one in which this coordinator leads
         self._recording: dict[asyncio.Task[None], None] = {}
         self._began_at_ms = clock.monotonic_ms()
         self._to_judge: dict[str, None] = {}
         self._look_again_at_ms = 0  # monotonic; when the earliest deadline of any node comes
-        self._rest_until_ms = 0  # monotonic; no look at all of them before
+        self._rest_until_ms = 0  # monotonic; no full scan before this
         self._judge_due = asyncio.Event()
 
-    # What happened. Times are monotonic; `holder` is the coordinator whose word it is.
+    # Inputs. Times are monotonic; `holder` is the reporting coordinator.
 
     def connected(
         self, node_id: str, *, at_ms: int, holder: str = HERE, patience_ms: int = 0, interval_ms: int = 0
     ) -> None:
-        """A session of the node began, and was last heard at `at_ms`. An older claim than the one that is known
-        changes nothing. `patience_ms`, `interval_ms`: see `heard`."""
+        """Records a new session, last heard from at `at_ms`. Ignored if another holder has a more recent one.
+        `patience_ms`, `interval_ms`: see `heard`."""
         if holder == HERE:
             arrivals = self._arrivals_of(node_id)
             arrivals.pause()
@@ -144,10 +147,13 @@ class Leases:
         late_ms: int | None = None,
         interval_ms: int = 0,
     ) -> None:
-        """A message came over its session. Of the holder, the newest word counts; another becomes the holder where it
-        heard the node later. `patience_ms`: the silence that the other coordinator takes for the node's end; 0: it does
-        not say. `late_ms`: how much longer a heartbeat took than others of the node; None: not known.
-        `interval_ms`: within it the next heartbeat is due; 0: the configured one."""
+        """Records a message on a node's session. The current holder's latest report counts; another coordinator becomes
+        the holder if it heard from the node later.
+
+        `patience_ms`: the other coordinator's timeout for the node, or 0 if not reported. `late_ms`: how much longer
+        the heartbeat took than the node's others, or None if unknown. `interval_ms`: when the next heartbeat is due, or
+        0 for the configured interval.
+        """
         if holder == HERE:
             if late_ms is not None:
                 self._backlog.read(late_ms, at_ms=at_ms)
@@ -168,7 +174,7 @@ class Leases:
     def _note_interval(self, node_id: str, interval_ms: int) -> None:
         stretch_ms = max(interval_ms - self._config.heartbeat_interval_ms, 0)
         if stretch_ms < self._stretch.get(node_id, 0):
-            self._judge_soon(node_id)  # its deadline may be earlier than the next look
+            self._judge_soon(node_id)  # its deadline may be before the next scan
         if stretch_ms:
             self._stretch[node_id] = stretch_ms
         else:
@@ -195,8 +201,8 @@ class Leases:
             self._judge_soon(node_id)
 
     def disconnected(self, node_id: str, *, left: str, holder: str = HERE) -> bool:
-        """Its session ended; `left` is why it said goodbye, empty when it did not. Says nothing where the node is
-        connected elsewhere by now; returns whether it says something."""
+        """Records the end of a session. `left` is the reason in the node's goodbye, or empty. Returns False, changing
+        nothing, if the node has connected elsewhere meanwhile."""
         if self._holders.get(node_id, holder) != holder:
             return False
         self._holders[node_id] = holder
@@ -206,8 +212,8 @@ class Leases:
         return True
 
     def recorded_ready(self, node_id: str) -> None:
-        """The log says that the node is ready again: some coordinator hears it. Where that one cannot tell this one of
-        it, the log's word is the only one, and is good for as long as a heartbeat."""
+        """Called when the log records the node as ready again, so some coordinator hears from it. That counts as a
+        heartbeat, in case the other coordinator cannot report to this one."""
         contact = self._contacts.get(node_id, NO_CONTACT)
         now_ms = self._clock.monotonic_ms()
         if is_heard(contact, self._terms(node_id, shared=False), now_ms=now_ms):
@@ -218,8 +224,8 @@ class Leases:
         self._judge_soon(node_id)
 
     def holder_lost(self, holder: str) -> None:
-        """A coordinator fell silent. The silence of its nodes is its own until proven otherwise: each has the time of
-        a heartbeat timeout, from now, to turn up elsewhere."""
+        """Called when a coordinator stops reporting. Its nodes are not presumed down: each gets a heartbeat timeout,
+        from now, to reconnect elsewhere."""
         now_ms = self._clock.monotonic_ms()
         for node_id, its_holder in self._holders.items():
             contact = self._contacts.get(node_id, NO_CONTACT)
@@ -236,8 +242,8 @@ class Leases:
             table.pop(node_id, None)
 
     def began_to_lead(self, heard: Mapping[str, tuple[str, int]]) -> None:
-        """Leases are the leader's: a new one has to hear of every node first. `heard`: the holder of each connected
-        node, and when that heard it last."""
+        """Resets the leases, which are local to a leader: a new one must first hear of every node. `heard`: each
+        connected node's holder and last contact time."""
         self._term = self._store.term
         self._began_at_ms = self._clock.monotonic_ms()
         self._contacts = {node_id: Contact(heard_at_ms=at_ms) for node_id, (_, at_ms) in heard.items()}
@@ -246,18 +252,18 @@ class Leases:
         self._judge_due.set()
 
     def ceased_to_lead(self) -> None:
-        """Judges no more, at once. What was proposed already carries the term, so that the log refuses it unless it
-        was in time."""
+        """Stops recording transitions at once. Pending proposals are fenced to the term, so the log refuses
+        late ones."""
         self._term = None
         self._look_again_at_ms = self._clock.monotonic_ms()
         self._judge_due.set()
         for task in self._recording:
             task.cancel()
 
-    # What it means
+    # Decisions
 
     async def run(self) -> None:
-        """Judges for ever, while this coordinator leads."""
+        """Evaluates the nodes until cancelled. Records transitions only while this coordinator is leader."""
         self._look_again_at_ms = self._clock.monotonic_ms()
         while True:
             self._judge_due.clear()
@@ -275,7 +281,7 @@ class Leases:
             if verdicts:
                 # Once more soon: a proposal may have failed.
                 self._look_again_at_ms = min(self._look_again_at_ms, now_ms + self._config.heartbeat_interval_ms)
-            # Never longer than it takes to notice that this process stood still.
+            # Wake at least once per interval, to detect a stall of this process.
             wait_ms = min(self._look_again_at_ms - now_ms, self._config.heartbeat_interval_ms)
             wait_ms = max(wait_ms, _LOOK_INTERVAL_MS_MIN, rest_ms)
             with contextlib.suppress(TimeoutError):
@@ -284,14 +290,14 @@ class Leases:
             self._look_for_standstill(now_ms, wait_ms)
 
     def _look_for_standstill(self, began_ms: int, wait_ms: int) -> None:
-        """After a wait that began at `began_ms` and was to take `wait_ms` at most."""
+        """Detects a stall during a wait that began at `began_ms` and should have taken at most `wait_ms`."""
         late_ms = self._clock.monotonic_ms() - began_ms - wait_ms
         if late_ms > self._config.heartbeat_interval_ms:
-            self._stood_still(late_ms + wait_ms)  # it began somewhere in the wait
+            self._stood_still(late_ms + wait_ms)  # the stall may have begun anywhere in the wait
 
     def _stood_still(self, late_ms: int) -> None:
-        """This process did not run (it was stopped, the disk or the machine stalled): what the nodes said meanwhile
-        is not read yet. That time counts against nobody. What was read already is as of now."""
+        """Discounts the time for which this process was suspended or stalled, because the messages sent meanwhile are
+        still unread. Timestamps move forward by that time, but not past now."""
         log.warning("leases.stood_still", late_ms=late_ms)
         now_ms = self._clock.monotonic_ms()
 
@@ -328,17 +334,18 @@ class Leases:
         )
 
     def patience_ms(self, node_id: str) -> int:
-        """The silence that is taken for the end of a node with a session here; 0: nothing is known of it."""
+        """The timeout of a node with a local session; 0 if it has no history."""
         arrivals = self._arrivals.get(node_id)
         return 0 if arrivals is None else self._learned_ms(node_id, arrivals, bad_weather=self._is_weather_bad())
 
     def _is_weather_bad(self) -> bool:
-        """Asked for each of thousands of nodes: so it may be a moment old, as how far behind this coordinator is."""
+        """Whether many nodes are late. Called per node, so the result is cached briefly, as is the backlog."""
         now_ms = self._clock.monotonic_ms()
         if now_ms >= self._weather_known_until_ms:
             interval_ms = self._config.heartbeat_interval_ms
             self._weather_known_until_ms = now_ms + interval_ms // 20
-            # A clock that was set back looks like that too: it may cost some time, not the verdict.
+            # A clock that was set back also looks like a backlog. The cap lets that delay a verdict, but not prevent
+            # it.
             behind_ms = self._backlog.behind_ms(now_ms=now_ms)
             self._behind_ms = min(behind_ms, self._config.silence_misses_max * interval_ms)
             fabric_ms = self._fabric_interval_ms()
@@ -355,8 +362,8 @@ class Leases:
         return patience_ms + self._stretch_patience_ms(node_id) + self._behind_ms
 
     def _patience_ms(self, node_id: str, *, bad_weather: bool) -> int | None:
-        """As `judge` takes it. Of a node elsewhere the word is up to an interval old, unless it says just that: that
-        the node is silent."""
+        """The timeout to pass to `judge`. A remote report is up to an interval old, which is added unless the report
+        already says that the node is silent."""
         if self._holders.get(node_id, HERE) == HERE:
             arrivals = self._arrivals.get(node_id)
             return None if arrivals is None else self._learned_ms(node_id, arrivals, bad_weather=bad_weather)
@@ -366,7 +373,7 @@ class Leases:
         return told.patience_ms if told.silent else told.patience_ms + self._config.heartbeat_interval_ms
 
     def _tell_silent(self) -> list[tuple[Node, Judgement]]:
-        """While another coordinator leads: it hears at once of a node here that fell silent. Judges nobody."""
+        """On a follower, reports silent local nodes to the leader at once. Returns no verdicts."""
         now_ms = self._clock.monotonic_ms()
         happened, self._to_judge = self._to_judge, {}
         nodes = self._store.snapshot.state.nodes
@@ -391,8 +398,9 @@ class Leases:
         return []
 
     def _look(self) -> list[tuple[Node, Judgement]]:
-        """Every judgement that says something, by node id: of all nodes when the earliest deadline has come, else of
-        those that something happened to, so that a thousand agents that connect cost no thousand looks at all."""
+        """The transitions to record, sorted by node id. Scans all nodes only when the earliest deadline is due, and
+        otherwise just those with new events, so that a thousand connecting agents do not cause a thousand full scans.
+        """
         now_ms = self._clock.monotonic_ms()
         nodes = self._store.snapshot.state.nodes
         shared = self._shared()
@@ -417,7 +425,7 @@ class Leases:
                 and before.connected
                 and before.unreachable_since_ms is None
             ):
-                # Nothing can be said of it yet: so it is with nearly all of thousands.
+                # The fast path for nearly all nodes: too recently heard from to time out.
                 self._look_again_at_ms = min(self._look_again_at_ms, heard_at_ms + least_ms)
                 continue
             contact = leased(before, node.state, now_ms=now_ms)
@@ -482,5 +490,5 @@ class Leases:
 
 
 def is_leadership_lost(error: CloudlessError) -> bool:
-    """Whether a leader's work came too late: it leads no more in that term. Its successor looks at everything anew."""
+    """Whether a proposal failed because its leader's term ended. The next leader evaluates everything again."""
     return error.reason == LEADERSHIP_LOST

@@ -45,7 +45,7 @@ class Pacer:
         INTERVAL.set(interval_ms / 1000)
 
     async def run(self) -> None:
-        """Ends by cancellation."""
+        """Runs until cancelled."""
         while True:
             if self._interval(len(self._nodes()), Load(HALVINGS_MAX))[1] is Cause.CONFIGURED:
                 self._load = Load()  # no load would change anything, so an idle coordinator is not woken to measure it

@@ -56,8 +56,8 @@ HELLO_TIMEOUT_MS = 10_000
 _ADDRESS_LENGTH_MAX = 128
 _LOOP_RESTART_DELAY_S = 1.0
 _LEADER_KEPT_MS = 100
-_CALLS_MAX = 256  # of nodes that are asked at a time to begin a session with another one
-_STALE_MS_MIN = 5_000  # coordinators may pause where heartbeats are quick
+_CALLS_MAX = 256  # concurrent requests for a node to start an overlay session with another
+_STALE_MS_MIN = 5_000  # a floor for short heartbeat intervals, because coordinators may pause
 
 SESSIONS = Gauge("cloudless_sessions", "Agents connected to this coordinator.")
 SESSIONS_ENDED = Counter("cloudless_sessions_ended_total", "Sessions that ended, by cause.", ["cause"])
@@ -78,10 +78,10 @@ class _Alone:
 
 
 class SessionHub:
-    """All sessions of one coordinator. `coordinator_addresses` is asked at each Welcome and whenever the log says
-    something new of the coordinators; `peers` reaches the others; `signer` signs what nodes keep (None: they get it
-    unsigned); `services_network` is that of virtual IPs; `new_channel_id` gives ids that cannot be guessed, `jitter`
-    numbers in [0, 1)."""
+    """All sessions of one coordinator. `coordinator_addresses` is called for each Welcome and whenever the
+    coordinators' records change. `peers` reaches the other coordinators. `signer` signs the assignments that nodes
+    store (None: they are sent unsigned). `services_network` is the range of virtual IPs. `new_channel_id` returns
+    unguessable ids, and `jitter` numbers in [0, 1)."""
 
     def __init__(
         self,
@@ -167,11 +167,10 @@ class SessionHub:
         self._calls: set[asyncio.Task[None]] = set()
         self._closing = False
 
-    # Life
+    # Lifecycle
 
     async def start(self) -> None:
-        """Begins to follow the store and to judge the silent. Nodes recorded as ready get the return grace from
-        here."""
+        """Starts watching the store and detecting failures. The return grace of ready nodes starts now."""
         self._store.on_leadership(self._on_leadership)
         self._tasks = [
             asyncio.create_task(self._keep(self._follower.run), name="sessions-follow"),
@@ -184,7 +183,7 @@ class SessionHub:
         ]
 
     async def close(self) -> None:
-        """Ends every session and channel with Unavailable: the agents dial again. Records nothing of it."""
+        """Ends every session and channel with Unavailable, so that the agents reconnect. Writes nothing to the log."""
         self._closing = True
         self._announcer.close()
         for task in self._tasks:
@@ -208,8 +207,8 @@ class SessionHub:
         address: str = "",
         is_other: Callable[[Node], bool] = lambda node: False,
     ) -> None:
-        """Runs one agent's session; `node_id` comes from its certificate, `address` is where it is, for people.
-        `is_other`: whether the node of that name, as the log has it, is another device by now.
+        """Runs one agent's session; `node_id` comes from its certificate, and `address` is for display. `is_other`:
+        whether the log's node of that name is now a different device.
 
         Returns when the node ended it, it broke, or the same agent has a newer one. Raises PermissionDenied
         (`NodeRemoved`), InvalidArgument (`HelloExpected`), DeadlineExceeded (no Hello), FailedPrecondition
@@ -273,11 +272,11 @@ class SessionHub:
     # Every node, wherever it is connected
 
     def live(self, node_id: str) -> LiveNode | None:
-        """What the node last said of itself; None while it is connected nowhere."""
+        """The node's latest status; None while it is disconnected."""
         return self._live_nodes.get(node_id)
 
     def usages(self) -> Mapping[str, NodeUsage]:
-        """The live use of every connected node that has sent a heartbeat, by node id; for the scheduler."""
+        """The live usage of every connected node that has sent a heartbeat, by node id; for the scheduler."""
         return self._live_nodes.usages()
 
     def connected(self) -> frozenset[str]:
@@ -289,14 +288,14 @@ class SessionHub:
         return frozenset(self._sessions)
 
     def observe(self) -> AsyncGenerator[member_pb2.ObserveResponse, None]:
-        """What the nodes connected here say, for another coordinator that asks, for as long as it does."""
+        """Streams the status of the local sessions to a subscribing coordinator."""
         return self._announcer.observe()
 
     # Channels
 
     async def open_channel(self, node_id: str, request: session_pb2.OpenChannel) -> Channel:
-        """Opens a channel to a node, wherever it is connected; `request` says what for, its id is filled in. Close
-        what you get.
+        """Opens a channel to a node, wherever it is connected; `request` gives its purpose, and its id is filled in.
+        The caller must close the channel.
 
         Raises FailedPrecondition with reason `NodeNotConnected`, Unavailable with reason `ChannelNotOpened` when the
         node does not dial in time, ResourceExhausted with reason `TooManyChannels`.
@@ -307,18 +306,18 @@ class SessionHub:
         return await self.open_channel_here(node_id, request)
 
     async def open_channel_here(self, node_id: str, request: session_pb2.OpenChannel) -> Channel:
-        """As `open_channel`, for a node that is connected here: what another coordinator asks for goes no further."""
+        """Like `open_channel`, but only for a local session, so that a relayed request is never relayed again."""
         session = self._sessions.get(node_id)
         if session is None:
             raise not_connected(node_id)
         return await self._channels.open(node_id, request, session.open_channel)
 
     def pulled_by_hand(self, node_id: str) -> list[str]:
-        """Images that somebody has a node pull just now, which is connected here."""
+        """The images that a locally connected node is pulling at a user's request."""
         return [each.pull_image.reference for each in self._channels.requests(node_id) if each.HasField("pull_image")]
 
     def _call_back(self, node_id: str, wanted: str) -> None:
-        """Has a node begin a session of the overlay with the one that is `wanted`, if it can be asked now."""
+        """Asks a node to start an overlay session with the node `wanted`. Best effort."""
         if len(self._calls) >= _CALLS_MAX:
             return
 
@@ -341,7 +340,7 @@ class SessionHub:
         await self._admit(node_id)
         await self._channels.accept(node_id, stream)
 
-    # One session's begin and end
+    # Session start and end
 
     async def _admit(self, node_id: str) -> None:
         if node_id in self._store.snapshot.state.nodes:
@@ -351,7 +350,7 @@ class SessionHub:
             raise removed(node_id)
 
     def _leaderless(self) -> bool:
-        """Whether no leader is known here. Asked at each heartbeat of each node, so it may be a moment old."""
+        """Whether this coordinator knows no leader. Called for every heartbeat, so the result is cached briefly."""
         if self._store.leading:
             return False
         now_ms = self._clock.monotonic_ms()
@@ -428,7 +427,7 @@ class SessionHub:
         self._announcer.departed(node_id, session.left)
         self._contests.ended(node_id)
 
-    # What other coordinators say (`peer_sessions.Listener`)
+    # Reports from other coordinators (`peer_sessions.Listener`)
 
     def observed(self, sighting: Sighting, *, new: bool) -> None:
         tell = self._leases.connected if new else self._leases.heard
@@ -444,7 +443,7 @@ class SessionHub:
             return
         if sighting.instance_id == session.instance_id:
             if sighting.began_at_ms > session.began_at_ms:
-                session.end()  # its agent moved, and the connection here was not given up yet
+                session.end()  # the agent moved, and this connection is stale
             return
         error = self._contests.yields(session, sighting)
         if error is not None:
@@ -456,8 +455,8 @@ class SessionHub:
         self._contests.ended(sighting.node_id)
 
     def _goes_on(self, ended: AgentSession | Sighting) -> None:
-        """A session that ended may have been an old one, which a coordinator that had stood still took for fresh: where
-        the same agent has a newer one, nothing broke, and that one's word counts as before."""
+        """Restores the node's contact if the same agent has a newer session. The one that ended may have been stale,
+        and mistaken for current by a coordinator that had stalled."""
         session, sighting = self._sessions.get(ended.node_id), self._observations.get(ended.node_id)
         if session is not None and _is_newer(session, ended):
             self._leases.connected(ended.node_id, at_ms=session.heard_at_ms, interval_ms=session.interval_ms)
@@ -485,7 +484,7 @@ class SessionHub:
             self._leases.ceased_to_lead()
 
     async def _keep(self, job: Callable[[], Awaitable[None]]) -> None:
-        """A bug in a loop is said aloud and must not silence the loop: it begins anew from the present state."""
+        """Runs a loop. After an unexpected exception, logs it and restarts the loop from the current state."""
         while True:
             try:
                 return await job()

@@ -38,19 +38,19 @@ log = structlog.get_logger(__name__)
 FETCHES = Counter("cloudless_image_fetches_total", "Blob requests between nodes, by outcome.", ["result"])
 
 BUSY: Final = "NeighboursBusy"
-_NODE_BUSY: Final = "NeighbourBusy"  # of one node
+_NODE_BUSY: Final = "NeighbourBusy"  # the reason that a single node gives
 NO_NEIGHBOUR: Final = "NoNeighbour"
-ASKED_MAX: Final = 24  # nodes, for one blob
+ASKED_MAX: Final = 24  # nodes queried per blob
 _ASKED_AT_ONCE: Final = 4
 ASK_TIMEOUT_S: Final = 15.0
-PER_NODE_MAX: Final = 4  # transfers to one node, so that none keeps all others waiting
+PER_NODE_MAX: Final = 4  # concurrent transfers to one node, so that it cannot starve the others
 _LACKING_MS: Final = 30_000
 _HAVING_MS: Final = 3_600_000
-_REMEMBERED_MAX: Final = 512  # images, and blobs
-_NODES_MAX: Final = 64  # that are remembered of each
+_REMEMBERED_MAX: Final = 512  # keys (images or blobs) per cache
+_NODES_MAX: Final = 64  # nodes cached per key
 _EXCLUDED_MAX: Final = 1024
 _IMAGE_LENGTH_MAX: Final = 512
-_METADATA_MAX: Final = 256  # characters, as the log admits them
+_METADATA_MAX: Final = 256  # characters; the log's limit
 _DIGEST: Final = re.compile(r"sha256:[0-9a-f]{64}")
 
 
@@ -72,21 +72,21 @@ class Source:
 
 
 class Neighbours:
-    """Event loop only. `at_once`: transfers at a time, which is what they take here: 4 MiB each."""
+    """Event loop only. `at_once` limits the concurrent transfers, each of which takes 4 MiB on this coordinator."""
 
     def __init__(self, hub: Hub, state: Callable[[], State], clock: Clock, *, at_once: int) -> None:
         self._hub = hub
         self._state = state
         self._clock = clock
         self._at_once = at_once
-        self._transfers: Count[str] = Count()  # by the node that gets them
-        self._having = _Remembered()  # by repository: nodes that gave something of it
-        self._lacking = _Remembered()  # by repository and digest: nodes that do not give it
-        self._given = _Remembered()  # by who got it and digest: nodes that gave it
+        self._transfers: Count[str] = Count()  # by receiving node
+        self._having = _Remembered()  # by repository: nodes that served a blob of it
+        self._lacking = _Remembered()  # by repository and digest: nodes that cannot serve it
+        self._given = _Remembered()  # by receiver and digest: nodes that served it
 
     @contextlib.asynccontextmanager
     async def source(self, node_id: str, wanted: session_pb2.FetchBlobStart) -> AsyncIterator[Source]:
-        """Somebody who gives the blob to this node, for as long as the block runs. Raises InvalidArgument
+        """Yields a peer that serves the blob to this node; its channel is open within the block. Raises InvalidArgument
         (`BadDigest`), PermissionDenied (`ImageNotAssigned`), NotFound (`NoNeighbour`), ResourceExhausted
         (`NeighboursBusy`: there may be one later)."""
         with _counted():
@@ -110,8 +110,8 @@ class Neighbours:
                 del self._transfers[node_id]
 
     def altered(self, node_id: str, wanted: session_pb2.FetchBlobStart) -> RecordEvent | None:
-        """What is to be recorded where a node says that it got wrong bytes; None: it says nothing of the kind, or got
-        none from there."""
+        """The event for a node's report of corrupt data. None if it reports none, or names a node that did not serve
+        it."""
         by, digest = wanted.altered_by, wanted.digest
         if not by or by not in self._given.of(f"{node_id} {digest}", self._clock.monotonic_ms()):
             return None
@@ -172,7 +172,7 @@ class Neighbours:
 
 
 class _Search:
-    """Asks one node after the other, a few at a time, until one is ready to send."""
+    """Queries nodes in order, a few at a time, until one is ready to send."""
 
     def __init__(self, hub: Hub, repository: str, wanted: session_pb2.FetchBlobStart) -> None:
         self._hub = hub
@@ -183,7 +183,7 @@ class _Search:
         self.busy: list[str] = []
 
     async def run(self, nodes: list[str]) -> Source | None:
-        """None: nobody gives it."""
+        """Returns None if no node can serve the blob."""
         waiting = iter(nodes)
         asking: dict[asyncio.Task[Source | None], str] = {}
         found: Source | None = None
@@ -210,7 +210,7 @@ class _Search:
         try:
             channel = await self._hub.open_channel(node_id, self._opening)
         except CloudlessError:
-            return None  # it went, or is too slow
+            return None  # it disconnected, or is too slow
         frame = None
         try:
             with contextlib.suppress(Unavailable):
@@ -227,7 +227,7 @@ class _Search:
 
 
 class _Remembered:
-    """Nodes by key, each until its time; the oldest key goes first."""
+    """Sets of nodes by key, with an expiry per node. The oldest key is evicted first."""
 
     def __init__(self) -> None:
         self._nodes: OrderedDict[str, dict[str, int]] = OrderedDict()

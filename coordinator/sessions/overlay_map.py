@@ -15,13 +15,13 @@ from cloudless.api.v1.session_pb2 import NetworkMap, NetworkPeer
 from cloudless.core.model import Node
 from cloudless.core.overlay.subnets import parse_endpoint
 
-_CHANGES_KEPT: Final = 4096  # who is further behind is told everything
+_CHANGES_KEPT: Final = 4096  # a node that is further behind gets the full map
 _DIGEST_BYTES: Final = 16
 
 
 class NetworkMaps:
     """`replicas`: the fabric's network of replicas; `own_subnets`: networks beside it in which nodes may set subnets of
-    their own. `version` grows with each change; it is this coordinator's own."""
+    their own. `version` grows with each change; it is local to this coordinator."""
 
     def __init__(self, replicas: str, own_subnets: Sequence[str] = ()) -> None:
         self.replicas = replicas
@@ -42,14 +42,14 @@ class NetworkMaps:
         return node_id in self._peers
 
     def follow(self, nodes: Mapping[str, Node], changed: Iterable[str] | None = None) -> bool:
-        """Takes over what became of these nodes (None: of all). Returns whether it is news."""
+        """Updates the map for the `changed` nodes (None: all). Returns whether the map changed."""
         before = self.version
         for node_id in sorted(set(nodes) | set(self._peers)) if changed is None else changed:
             self._put(node_id, _peer(nodes.get(node_id)))
         return self.version != before
 
     def since(self, version: int | None) -> NetworkMap:
-        """What a node has to be told that knows the map of this version; None: it has none of this coordinator's."""
+        """The update for a node that has `version` of the map; None if it has no version from this coordinator."""
         asked = -1 if version is None or version < self._forgotten else version
         message = self._messages.get(asked)
         if message is None:

@@ -34,9 +34,10 @@ log = structlog.get_logger(__name__)
 RETRY_DELAY_MS_MIN: Final = 100
 RETRY_DELAY_MS_MAX: Final = 2_000
 CONNECT_TIMEOUT_MS: Final = 5_000
-# Heartbeat intervals without an answer, after which a coordinator counts as away.
+# Heartbeat intervals without a response after which a coordinator counts as lost.
 SILENT_INTERVALS: Final = 2
-# Who connects within this time is told together: a thousand agents that return make no thousand answers.
+# Connections within this time are reported together, so that a thousand reconnecting agents do not cause a thousand
+# messages.
 _GATHER_MS: Final = 25
 
 OBSERVED = Gauge("cloudless_coordinators_observed", "Other coordinators whose agent sessions this one tracks.")
@@ -51,7 +52,7 @@ class Peers(Protocol):
     """The other coordinators, as the session hub reaches them."""
 
     def ids(self) -> Sequence[str]:
-        """Those that are members now and can be reached, by id, without this one."""
+        """The ids of the other current members that can be reached."""
         ...
 
     def observe(self, coordinator_id: str) -> AsyncGenerator[member_pb2.ObserveResponse, None]:
@@ -65,26 +66,26 @@ class Peers(Protocol):
 
 
 class Listener(Protocol):
-    """Who has to hear of what other coordinators say. Times are monotonic ms of this coordinator."""
+    """Receives other coordinators' reports. Times are monotonic ms of this coordinator."""
 
     def observed(self, sighting: Sighting, *, new: bool) -> None:
         """A node has a session there; `new`: it had none a moment ago."""
         ...
 
     def departed(self, sighting: Sighting, left: str) -> None:
-        """The session there ended, of which this was the last word; `left` is why the node said goodbye, empty when it
-        did not."""
+        """The remote session ended, and `sighting` was its last report. `left` is the reason in the node's goodbye, or
+        empty."""
         ...
 
     def coordinator_lost(self, coordinator_id: str) -> None:
-        """That coordinator fell silent: of its nodes nothing is known from now on."""
+        """That coordinator stopped reporting, so the status of its nodes is now unknown."""
         ...
 
 
 @dataclass(frozen=True)
 class Sighting:
-    """One node in the words of the coordinator that it is connected to. Times are monotonic ms of this coordinator,
-    late by the way between the two. `reported` is None before its first heartbeat."""
+    """A node as reported by the coordinator that holds its session. Times are monotonic ms of this coordinator, and
+    late by the transit time between the two. `reported` is None before the first heartbeat."""
 
     node_id: str
     coordinator_id: str
@@ -94,13 +95,13 @@ class Sighting:
     boot_id: str
     instance_id: str
     reported: types_pb2.NodeUsage | None
-    address: str = ""  # from where it is connected
-    patience_ms: int = 0  # the silence that is taken for its end there; 0: that version does not say
+    address: str = ""  # the agent's remote address
+    patience_ms: int = 0  # that coordinator's timeout for it; 0: its version does not report one
     interval_ms: int = 0  # between its heartbeats; 0: the configured one
 
     @property
     def spoke_at_ms(self) -> None:
-        """The other coordinator does not say how long what it heard last was on its way."""
+        """Always None: the other coordinator does not report the transit time of the last message."""
 
     @cached_property
     def usage(self) -> NodeUsage | None:
@@ -121,8 +122,8 @@ class Sighting:
 
 
 class Observations:
-    """The nodes that are connected to other coordinators. What a coordinator that fell silent has said is kept until
-    it is `stale_ms` old: its agents move, and until they did it is the best that is known."""
+    """The nodes that are connected to other coordinators. A lost coordinator's reports are kept until they are
+    `stale_ms` old: they are the best information until its agents reconnect elsewhere."""
 
     def __init__(self, clock: Clock, listener: Listener, *, stale_ms: int) -> None:
         self._clock = clock
@@ -130,10 +131,10 @@ class Observations:
         self._stale_ms = stale_ms
         self._tables: dict[str, dict[str, Sighting]] = {}  # by coordinator, then node
         self._lost: dict[str, None] = {}  # coordinators that fell silent
-        self._usages: dict[str, NodeUsage] | None = None  # None: to be made anew
+        self._usages: dict[str, NodeUsage] | None = None  # a cache; None: must be rebuilt
 
     def get(self, node_id: str) -> Sighting | None:
-        """The freshest word on a node; None where no other coordinator has it."""
+        """The newest report on a node; None if no other coordinator has its session."""
         freshest: Sighting | None = None
         for table in self._tables.values():
             sighting = table.get(node_id)
@@ -144,7 +145,7 @@ class Observations:
         return freshest
 
     def all(self) -> Iterator[Sighting]:
-        """The freshest word on each node."""
+        """The newest report on each node."""
         names = dict.fromkeys(name for table in self._tables.values() for name in table)
         for name in names:
             sighting = self.get(name)
@@ -152,7 +153,7 @@ class Observations:
                 yield sighting
 
     def usages(self) -> Mapping[str, NodeUsage]:
-        """What those nodes use that have said so, by node id. Made once per answer, for it is asked for often."""
+        """The usage of the nodes that have reported it, by node id. Cached until the next response."""
         if self._usages is None:
             self._usages = {s.node_id: s.usage for s in self.all() if s.usage is not None}
         return self._usages
@@ -162,11 +163,11 @@ class Observations:
         return coordinator_id in self._lost
 
     def take(self, coordinator_id: str, answer: member_pb2.ObserveResponse) -> None:
-        """Takes in one answer of a coordinator."""
+        """Merges one response from a coordinator."""
         now_ms = self._clock.monotonic_ms()
         self._usages = None
         table = self._tables.setdefault(coordinator_id, {})
-        # It may have been restarted meanwhile: what it does not know any more need not have left.
+        # It may have restarted meanwhile, so a node that it no longer lists has not necessarily disconnected.
         returned = coordinator_id in self._lost
         self._lost.pop(coordinator_id, None)
         for departure in answer.departures:
@@ -199,7 +200,7 @@ class Observations:
                 self._listener.departed(ended, "")
 
     def lost(self, coordinator_id: str) -> None:
-        """Its subscription broke, or it said nothing for too long."""
+        """Called when a coordinator's subscription breaks or times out."""
         if coordinator_id not in self._tables:
             return
         if coordinator_id not in self._lost:
@@ -211,7 +212,7 @@ class Observations:
             del table[name]
 
     def forget(self, coordinator_id: str) -> None:
-        """It is no member any more."""
+        """Drops a coordinator that is no longer a member."""
         self.lost(coordinator_id)
         self._tables.pop(coordinator_id, None)
         self._lost.pop(coordinator_id, None)
@@ -298,7 +299,7 @@ class Observer:
 async def _patiently(
     answers: AsyncIterator[member_pb2.ObserveResponse], first_s: float, then_s: float
 ) -> AsyncIterator[member_pb2.ObserveResponse]:
-    """The answers; raises TimeoutError when the next one does not come in time."""
+    """Yields the responses. Raises TimeoutError if the next one is late."""
     patience_s = first_s
     while True:
         try:
@@ -316,7 +317,7 @@ async def _cancel(task: asyncio.Task[None]) -> None:
 
 
 class ObservedSession(Protocol):
-    """What of a session other coordinators hear. Times are monotonic ms."""
+    """The fields of a session that are reported to other coordinators. Times are monotonic ms."""
 
     node_id: str
     boot_id: str
@@ -330,20 +331,22 @@ class ObservedSession(Protocol):
 
 
 class _Subscription:
-    """One coordinator that asks: what it has not been told yet."""
+    """One subscribing coordinator, and the updates that are pending for it."""
 
     def __init__(self) -> None:
         self.connected: dict[str, None] = {}
         self.departed: dict[str, str] = {}
         self.due = asyncio.Event()
-        self.told: dict[str, types_pb2.NodeUsage | None] = {}  # the use that it knows
+        self.told: dict[str, types_pb2.NodeUsage | None] = {}  # the usage last sent, by node
 
 
 class Announcer:
-    """Tells other coordinators of the sessions here: all of them once per interval, and who comes or goes at once.
-    `sessions` is the hub's own table, by node id; `patience_ms` says how long a node may be silent.
-    While the fabric's heartbeat interval is longer than `interval_ms`, all are told only once in that; in between,
-    only the nodes that were heard since or are overdue."""
+    """Reports the local sessions to other coordinators: all of them once per interval, and connects and disconnects at
+    once. `sessions` is the hub's table, by node id. `patience_ms` returns a node's timeout.
+
+    While the fabric's heartbeat interval exceeds `interval_ms`, the full list is sent only once per fabric interval.
+    Reports in between list only the nodes that were heard from since, or are overdue.
+    """
 
     def __init__(
         self,
@@ -363,7 +366,7 @@ class Announcer:
         self._closed = False
 
     def connected(self, node_id: str) -> None:
-        """There is news of a node with a session here: it began, or the node fell silent."""
+        """Queues a report on a local session that began or became silent."""
         for subscription in self._subscriptions:
             subscription.connected[node_id] = None
             subscription.due.set()
@@ -374,14 +377,14 @@ class Announcer:
             subscription.due.set()
 
     def close(self) -> None:
-        """Ends every subscription. What the sessions do from now on is told to nobody: that a coordinator stops says
-        nothing of its nodes."""
+        """Ends every subscription. Later session changes are not reported, because a coordinator's shutdown is no
+        evidence about its nodes."""
         self._closed = True
         for subscription in self._subscriptions:
             subscription.due.set()
 
     async def observe(self) -> AsyncGenerator[member_pb2.ObserveResponse, None]:
-        """One subscription; it ends with `close`. A reader that is slow is told less often."""
+        """One subscription, which ends with `close`. A slow reader gets fewer updates."""
         subscription = _Subscription()
         self._subscriptions[subscription] = None
         told_at_ms, partial_rounds = 0, 0
@@ -408,7 +411,7 @@ class Announcer:
                 subscription.connected[node_id] = None
 
     async def _happened(self, subscription: _Subscription, until_ms: int) -> bool:
-        """Whether there is something to tell before the time is over."""
+        """Waits until `until_ms` for an update, and returns whether there is one."""
         left_ms = until_ms - self._clock.monotonic_ms()
         if left_ms <= 0 or self._closed:
             return False

@@ -45,7 +45,7 @@ class HealthKeeper:
         self._look_at_ms = 0  # monotonic
 
     def replica_changed(self, change: Change, before: State, after: State) -> None:
-        """A replica of a batch of the log."""
+        """Counts a failed start, or observes the start latency, from a committed replica change."""
         was, replica = before.replicas.get(change.key), after.replicas.get(change.key)
         if was is None or replica is None or not self._store.leading:
             return
@@ -55,7 +55,7 @@ class HealthKeeper:
             START_SECONDS.observe(max(0, replica.phase_since_ms - replica.assigned_at_ms) / 1000)
 
     async def run(self) -> None:
-        """For ever."""
+        """Runs until cancelled."""
         while True:
             await asyncio.sleep(_TURN_S)
             if self._store.leading:
@@ -93,5 +93,5 @@ class HealthKeeper:
         try:
             await self._store.propose(report, actor=self._actor, term=term)
         except CloudlessError as error:
-            # Nothing is lost but a detail: the next look finds the record old still.
+            # Little is lost: the record is still stale at the next scan, and is retried then.
             log.debug("node.health_not_recorded", node=node_id, reason=error.reason, cause=error.message)

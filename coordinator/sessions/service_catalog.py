@@ -29,9 +29,9 @@ from cloudless.resources.networkpolicy.model import NetworkPolicy
 SERVICES = Gauge("cloudless_services", "Services in the catalog that this coordinator sends to nodes.")
 
 GATHER_S: Final = 0.05
-REST_S_PER_ENDPOINT: Final = 0.0001  # a service is built and sent whole for each change, so a large one less often
-PART_BYTES: Final = 2**20  # of one message; the transport takes four times as much
-GONE_KEPT: Final = 1000  # of what is no more, told to those who were away meanwhile
+REST_S_PER_ENDPOINT: Final = 0.0001  # each change resends the whole service, so large ones are sent less often
+PART_BYTES: Final = 2**20  # per message; a quarter of the transport's limit
+GONE_KEPT: Final = 1000  # tombstones kept for nodes that were disconnected
 DIGESTS_KEPT: Final = 4096  # of earlier versions, from which a node that connects is sent only the changes
 _DIGEST_BYTES: Final = 16
 _ANSWERS_KEPT: Final = 16
@@ -49,20 +49,21 @@ class Catalogue:
         self._index = 0
         self._selection: Selection | None = None
         self._entries: dict[Key, Entry] = {}
-        self._changed: dict[Key, int] = {}  # when each entry changed last, those that are gone included
-        self._forgotten = 0  # what went before this version is no longer known
+        self._changed: dict[Key, int] = {}  # the version of each entry's last change, including deletions
+        self._forgotten = 0  # deletions before this version are no longer known
         self._dirty: set[Key] = set()
         self._due = asyncio.Event()
-        self._policies: Mapping[ServiceKey, NetworkPolicy] = {}  # as the entries have them
+        self._policies: Mapping[ServiceKey, NetworkPolicy] = {}  # the policies that the entries reflect
         self._vocabulary: policies.Vocabulary | None = None
         self._announced = 0  # the version that all sessions were told of
         self._sum = 0  # of the entries' hashes: the same on every coordinator, whatever the order of the changes was
         self._digest = b""
         self._versions: dict[bytes, int] = {}  # by digest, the newest last
-        self._answers: dict[int, list[session_pb2.Catalogue]] = {}  # of `since`, by the version that a node has
+        self._answers: dict[int, list[session_pb2.Catalogue]] = {}  # cached results of `since`, by the node's version
 
     def version_of(self, digest: bytes, revision: int, *, state: State, index: int) -> int:
-        """The version of a node that has this catalog, from any coordinator; 0: it needs all of it."""
+        """The local version of the catalog with this digest, which may come from any coordinator; 0 if the node needs
+        the full catalog."""
         if not digest or revision > index:
             return 0
         if not self.version or self._index < revision:  # the node would ignore changes of an earlier revision
@@ -72,7 +73,7 @@ class Catalogue:
         return self._versions.get(digest, 0)
 
     def note(self, before: State, after: State, changes: Iterable[Change]) -> None:
-        """Takes note of what a batch of the log changed."""
+        """Marks the entries that a committed batch affects as dirty."""
         changes = tuple(changes)
         touched = services_touched(before, after, changes) | nodes_touched(before, after, changes)
         touched |= policies.members_touched(before, after, changes)
@@ -81,7 +82,7 @@ class Catalogue:
             self._due.set()
 
     def restart(self, state: State) -> None:
-        """The present state may differ from the last one in anything."""
+        """Marks every entry as dirty, after a gap in the watch."""
         self._dirty |= {*state.table(Service), *state.nodes, *self._entries}
         self._due.set()
 
@@ -92,8 +93,8 @@ class Catalogue:
         *,
         ready: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
-        """Brings the entries up to `state` (and its log index) soon after something changed, once `ready` has
-        returned. Ends by cancellation."""
+        """Brings the entries up to `state` (and its log index) soon after something changed, once `ready` has returned.
+        Runs until cancelled."""
         while True:
             await self._due.wait()
             await asyncio.sleep(GATHER_S)
@@ -211,7 +212,7 @@ def _hash(entry: Entry | None) -> int:
 
 
 def _entry(state: State, key: Key, selection: Selection, vocabulary: policies.Vocabulary | None) -> Entry | None:
-    """What nodes are told of it; None: it is gone."""
+    """The catalog entry for `key`; None if it was deleted."""
     if isinstance(key, str):
         node = residents_of(state, key)
         if node is not None and vocabulary is not None:
@@ -228,7 +229,7 @@ def _entry(state: State, key: Key, selection: Selection, vocabulary: policies.Vo
 
 
 def _parts(entries: Sequence[Entry]) -> Iterator[list[Entry]]:
-    """The entries in order, as many at a time as fit into one message; at least one time, if with none."""
+    """Splits the entries into groups that each fit in a message. Yields at least one group, which may be empty."""
     part: list[Entry] = []
     size_bytes = 0
     for entry in entries:

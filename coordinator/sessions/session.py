@@ -49,8 +49,8 @@ log = structlog.get_logger(__name__)
 CHANNELS_WAITING_MAX = 64
 HELD_REPORTS_MAX = 8
 _SKEWS_KEPT = 16
-_LAST_WORD_MS = 5_000  # so long a node that was removed is tried to be told to stop what it runs
-FIRST_ASSIGNMENTS_MS = 250  # they come before all else but the Welcome, unless it takes longer to be sure of them
+_LAST_WORD_MS = 5_000  # how long to try telling a removed node to stop its replicas
+FIRST_ASSIGNMENTS_MS = 250  # how long later messages wait after the Welcome, so that the first assignments precede them
 
 HEARTBEATS = Counter("cloudless_heartbeats_total", "Heartbeats received.")
 ASSIGNMENT_SETS = Counter("cloudless_assignment_sets_total", "Assignment sets sent to nodes.")
@@ -85,27 +85,28 @@ class AgentSession:
     ) -> None:
         self._storage_role = storage_role
         self.node_id = node_id
-        self._is_other = is_other  # whether the node of this name, as the log has it, is another device
+        self._is_other = is_other  # whether the log's node of this name is now a different device
         self.address = address
         self.instance_id = hello.instance_id[:ID_LENGTH_MAX]
         self.boot_id = hello.boot_id[:ID_LENGTH_MAX]
         self.usage: NodeUsage | None = None
-        self.reported: types_pb2.NodeUsage | None = None  # the same, as it came
-        self.pressed_anew = False  # the newest use is the first, or of another pressure than the one before
+        self.reported: types_pb2.NodeUsage | None = None  # `usage` as received
+        self.pressed_anew = False  # the newest usage is the first, or its pressure changed
         self._skews_ms: deque[int] = deque(maxlen=_SKEWS_KEPT)
         self.clock_skew_ms = 0
-        self.late_ms: int | None = None  # how long the newest heartbeat took, beyond the quickest; None: it says not
+        self.late_ms: int | None = None  # the newest heartbeat's delay beyond the fastest one's; None: unknown
         self._measure_skew(hello.wall_clock_ms, clock.now_ms())
-        self.began_at_ms = self.heard_at_ms = self.spoke_at_ms = clock.monotonic_ms()  # the last: it sent a heartbeat
+        # `spoke_at_ms`: when the node sent its last heartbeat
+        self.began_at_ms = self.heard_at_ms = self.spoke_at_ms = clock.monotonic_ms()
         self.left = ""
         self._stream = stream
         self._store = store
         self._clock = clock
         self._config = config
-        self.interval_ms = config.heartbeat_interval_ms  # within which the next heartbeat is due, as the node said
+        self.interval_ms = config.heartbeat_interval_ms  # when the next heartbeat is due, as announced by the node
         self._adaptive = hello.adaptive_heartbeat
         self._fabric_interval_ms = fabric_interval_ms
-        self._asked_ms = self._asked_ms_max = self.interval_ms  # the interval that it was told last, and the longest
+        self._asked_ms = self._asked_ms_max = self.interval_ms  # the last and the longest interval requested
         self._coordinator_id = coordinator_id
         self._addresses = addresses
         self._leaderless = leaderless
@@ -124,7 +125,7 @@ class AgentSession:
             ),
             recorded=self._acknowledge_report,
         )
-        # What the writer has still to send. Welcome and the first assignments come before all else.
+        # The writer's pending messages. The Welcome and the first assignments are sent first.
         self._heartbeat_ack: int | None = None
         self._report_ack: int | None = None
         self._channels: deque[session_pb2.OpenChannel] = deque()
@@ -135,17 +136,18 @@ class AgentSession:
         self._granting: Granting | None = None  # None: an agent of an earlier version
         if signer is not None and hello.signed_assignments:
             self._granting = Granting(signer, node_id, clock, patches=hello.assignment_patches)
-        self._catalogue = catalogue if hello.catalogue else None  # None: it was not asked for
+        self._catalogue = catalogue if hello.catalogue else None  # None: the agent did not request it
         self._catalogue_version = 0  # that the node has
-        self._catalogue_due = True  # only when the dispatcher says so: it paces thousands of sessions
+        self._catalogue_due = True  # set only by the dispatcher, which paces thousands of sessions
         self._catalogue_offered = (hello.catalogue_digest, hello.catalogue_revision)  # until it is looked up
-        self._current = asyncio.Event()  # the state here is as new as any that the node has been shown
+        self._current = asyncio.Event()  # the local state is at least as new as any that the node has seen
         self._maps = maps
         self._call = call  # asks a node to begin a session of the overlay with this one
         self._endpoints: session_pb2.NodeEndpoints | None = None  # None: it takes no part in the overlay network
-        self._map_version: int | None = None  # that the node was told; None: none yet
+        self._map_version: int | None = None  # the last version sent; None: none yet
         self._network_due = False
-        self._dismissal: CloudlessError | None = None  # the node was removed: why the session ends, once it was told
+        # for a removed node: the error that ends the session once it is notified
+        self._dismissal: CloudlessError | None = None
         self._told_addresses: tuple[str, ...] = ()
         self._addresses_due = False
         self._write_due = asyncio.Event()
@@ -153,7 +155,7 @@ class AgentSession:
         peer = IngressPeer(node_id, address, hello.ingress_running, is_other, self._write_due.set)
         self._ingress = ingress.attach(peer) if ingress is not None and hello.ingress else None
         self._ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self.interval_ms = self._asked_ms_max = self._wanted_interval_ms()  # the first one may be read late
+        self.interval_ms = self._asked_ms_max = self._wanted_interval_ms()  # the first heartbeat may be read late
 
     # From the hub
 
@@ -169,18 +171,18 @@ class AgentSession:
         self._recorder.look_again()
 
     def catalogue_changed(self) -> None:
-        """Tells the node where services lead now, if it wants to know."""
+        """Sends the node the catalog's changes, if it requested the catalog."""
         if self._catalogue is not None:
             self._catalogue_due = True
             self._write_due.set()
 
     def network_changed(self) -> None:
-        """Looks at the overlay network's map again and sends what the node does not know of it."""
+        """Sends the node the changes of the overlay network's map."""
         self._network_due = True
         self._write_due.set()
 
     def replicas_changed(self) -> None:
-        """Looks again whether the log has the node's newest word on its replicas."""
+        """Schedules a comparison of the log with the node's latest replica reports."""
         self._recorder.replicas_changed()
 
     def open_channel(self, message: session_pb2.OpenChannel) -> None:
@@ -194,8 +196,8 @@ class AgentSession:
         self._write_due.set()
 
     def dismiss(self, error: CloudlessError) -> None:
-        """Ends the session of a node that was removed, as `end` does; but first tells the node that nothing is assigned
-        to it any more: what it ran is started elsewhere now."""
+        """Ends the session of a removed node, like `end`. First sends it an empty assignment set, because its replicas
+        are now started elsewhere."""
         if self._dismissal is None:
             self._dismissal = error
             asyncio.get_running_loop().call_later(_LAST_WORD_MS / 1000, self.end, error)
@@ -278,7 +280,8 @@ class AgentSession:
             # A message of a later version has no kind here: it is ignored.
 
     def _measure_skew(self, wall_clock_ms: int, now_ms: int) -> None:
-        """A message that was long on its way makes the node's clock look late: the one that was quickest counts."""
+        """Estimates the clock offset from the fastest recent message, because transit time makes the node's clock look
+        late."""
         if wall_clock_ms:
             skew_ms = wall_clock_ms - now_ms
             self._skews_ms.append(skew_ms)
@@ -305,8 +308,8 @@ class AgentSession:
 
     def _on_report(self, report: session_pb2.ReplicaReport) -> None:
         if not self._current.is_set():
-            # Replicas that this coordinator does not know yet would be taken for strangers. What finds no room here is
-            # not acknowledged, so that it is repeated.
+            # Hold the report, or replicas that this coordinator has not applied yet would be dropped as unknown. A
+            # report that does not fit is not acknowledged, so the node resends it.
             if len(self._held_reports) < HELD_REPORTS_MAX:
                 self._held_reports.append(report)
             return
@@ -319,9 +322,9 @@ class AgentSession:
     # Writer
 
     async def _catch_up(self) -> None:
-        """Until the state here is known to be current. A coordinator that lags behind must not tell a node what it
-        shall run: the node would stop what another coordinator has assigned to it. Without a leader it waits; the
-        node runs meanwhile what it knows."""
+        """Waits until the local state is known to be current. A lagging coordinator must not send assignments, or the
+        node would stop replicas that another coordinator assigned. Without a leader this keeps waiting, and the node
+        keeps running its last assignments."""
         failures = 0
         while not self._current.is_set():
             try:
@@ -362,7 +365,8 @@ class AgentSession:
                     self.end(self._dismissal)
                     return
                 if self._heartbeat_ack is None and self._wanted_interval_ms() < self._asked_ms:
-                    # A short lease could end before the next heartbeat. This answers none, so it renews nothing.
+                    # Request the shorter interval now, or a short lease could expire before the next heartbeat. This
+                    # acknowledges no heartbeat, so it renews no lease.
                     await self._send(heartbeat_ack=self._acknowledgement(0))
             if self._catalogue is not None and self._catalogue_due and self._current.is_set():
                 self._catalogue_due = False
@@ -415,7 +419,7 @@ class AgentSession:
         self._assignments_due = False
         snapshot = self._store.snapshot
         node = snapshot.state.nodes.get(self.node_id)
-        # A device that was removed runs nothing: neither what it did, nor what its successor under this name does.
+        # A removed device runs nothing: neither its former replicas, nor those of a new node with its name.
         theirs = node is None or self._is_other(node)
         assignments = () if theirs else assignments_for(snapshot.state, self.node_id)
         volumes = () if theirs else assigned_volumes(snapshot.state, self.node_id)
@@ -483,13 +487,13 @@ class AgentSession:
 
 
 def _raise_failure(work: asyncio.Future[None]) -> None:
-    """As `work.result()`; but its error is kept there, and may not keep the frames that it is raised through: they have
-    the session, see `Recorder.close`."""
+    """Like `work.result()`, but raises a copy of the error. The future keeps the original, whose traceback would
+    reference the session; see `Recorder.close`."""
     if isinstance(error := work.exception(), CloudlessError):
         raise error.copy()
     work.result()
 
 
 def broke(error: BaseException) -> bool:
-    """Whether a session ended because its stream did, which there is nobody to tell of."""
+    """Whether a session ended because its stream broke, in which case no error can be sent."""
     return isinstance(error, Unavailable)

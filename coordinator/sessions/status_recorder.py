@@ -35,14 +35,14 @@ log = structlog.get_logger(__name__)
 
 REPORTS_PER_ENTRY_MAX = 500
 REPORT_BYTES_PER_ENTRY_MAX = 512 * 1024  # an engine may take no more than 1 MiB at once
-# What a node says goes into the log: no node may fill it with one message.
+# Reports go into the log, so their size is limited: no node may fill it with one message.
 DEVICE_BYTES_MAX = 64 * 1024
 STATUS_BYTES_MAX = 64 * 1024
 ID_LENGTH_MAX = 128
 _UNSIGNED_KEPT = 256
 RETRY_DELAY_MS_MIN = 100
 RETRY_DELAY_MS_MAX = 5_000
-LEADERLESS_DELAY_MS_MAX = 1_000  # there is a new leader soon, or there is nothing else to do
+LEADERLESS_DELAY_MS_MAX = 1_000  # short, because a new leader is imminent or there is nothing else to do
 
 REPORTS = Counter("cloudless_replica_reports_total", "Replica status reports received, by result.", ["result"])
 
@@ -68,9 +68,9 @@ class ReplicatedStore(Protocol):
 
 
 class Recorder:
-    """Of one session, from its `hello` on. `address`: where it comes from. `skew_ms` gives how far the node's clock is
-    off, `is_silent` whether nothing was heard of it for too long; `recorded` is told the sequence of the newest report
-    that the log has."""
+    """Records one session's reports, starting with its `hello`. `address`: the agent's remote address. `skew_ms`
+    returns the node's clock offset, and `is_silent` whether it has timed out. `recorded` is called with the sequence
+    number of the newest report that is in the log."""
 
     def __init__(
         self,
@@ -99,11 +99,11 @@ class Recorder:
         self._device = _device(hello.device) if hello.HasField("device") else None
         self._device_refused = False
         self._reports: dict[str, ReportedReplica] = {}
-        self._traceparents: dict[str, str] = {}  # of what the node said of replicas, where it knows
-        self._said: dict[str, ReportedReplica] = {}  # its newest word on each replica
+        self._traceparents: dict[str, str] = {}  # by replica, for reports that have one
+        self._said: dict[str, ReportedReplica] = {}  # the latest report on each replica
         self._sizes: dict[str, int] = {}  # of these, in bytes
-        self._compare_due = False  # the log may say otherwise by now
-        self._unsigned: deque[str] = deque(maxlen=_UNSIGNED_KEPT)  # refusals of images that were told
+        self._compare_due = False  # the log may now differ from `_said`
+        self._unsigned: deque[str] = deque(maxlen=_UNSIGNED_KEPT)  # image refusals that were already recorded
         self._journal_refused = hello.journal_refused[:ID_LENGTH_MAX]
         self._known_revision = hello.assignments_revision
         self._denials = EgressDenials(node_id, clock)
@@ -117,11 +117,11 @@ class Recorder:
         self._due.set()
 
     def close(self) -> None:
-        """Lets go of the session, which has ended: the two would keep each other, and its gRPC call, until the garbage
-        collector runs."""
+        """Breaks the reference cycle with the ended session, which would keep both objects and the gRPC call alive
+        until the garbage collector runs."""
         self._skew_ms, self._is_silent, self._recorded = int, bool, _nothing
 
-    # What the node says
+    # Reports from the node
 
     def take_device(self, message: types_pb2.DeviceInfo) -> None:
         """Raises InvalidArgument for one that is too long."""
@@ -137,11 +137,11 @@ class Recorder:
             self._due.set()
 
     def take_report(self, report: session_pb2.ReplicaReport) -> None:
-        """The state here has to be current: replicas that it does not know would be taken for strangers."""
+        """Queues a report. The local state must be current, because unknown replicas are dropped."""
         replicas = self._store.snapshot.state.replicas
         for observation in report.replicas:
             replica = replicas.get(observation.replica_id)
-            if replica is None or replica.node_id != self._node_id:  # bounds what waits here
+            if replica is None or replica.node_id != self._node_id:  # bounds the queue
                 REPORTS.labels("unknown").inc()
             elif observation.ByteSize() > STATUS_BYTES_MAX:
                 REPORTS.labels("refused").inc()
@@ -165,10 +165,10 @@ class Recorder:
         self._due.set()
 
     def take_heartbeat(self) -> None:
-        """The node is there, and its clock was measured anew."""
+        """Called for each heartbeat, after the clock offset was measured again."""
         node = self._store.snapshot.state.nodes.get(self._node_id)
         if node is None or node.state is not NodeState.READY:
-            self._due.set()  # it was given up while it was silent
+            self._due.set()  # it timed out while it was silent
         elif abs(self._skew_ms() - node.clock_skew_ms) > SKEW_STEP_MS:
             self._due.set()
         elif self._reports and self._was_silent:
@@ -179,23 +179,24 @@ class Recorder:
         if self._volumes.due(self._store.snapshot.state) is not None or self._ports_are_due():
             self._due.set()
 
-    # What the log says
+    # Changes of the log
 
     def state_is_current(self) -> None:
         self._is_current = True
         self._due.set()
 
     def look_again(self) -> None:
-        """The log may take more of what the node said than it did."""
+        """Wakes the recorder, because the log may now accept more of the node's reports."""
         self._due.set()
 
     def replicas_changed(self) -> None:
-        """Looks again whether the log has the node's newest word on its replicas. An older one can come behind it: what
-        the node said to a coordinator that stood still, before it moved here."""
+        """Schedules a comparison of the log with the node's latest replica reports. A stale report can be committed
+        after a newer one, if the node sent it to a stalled coordinator before it moved here."""
         self._compare_due = True
 
     def _compare(self) -> None:
-        """Once per heartbeat at most, so that a session that the node has left does not repeat its old words."""
+        """Requeues the reports that differ from the log. Runs at most once per heartbeat, so that an abandoned session
+        does not repeat stale reports."""
         self._compare_due = False
         replicas = self._store.snapshot.state.replicas
         for replica_id, said in list(self._said.items()):
@@ -208,8 +209,8 @@ class Recorder:
                 self._due.set()
 
     async def run(self) -> None:
-        """What the log cannot take now is tried again; the node goes on meanwhile. Raises PermissionDenied for a node
-        that was removed."""
+        """Records reports, and retries those that fail while the node keeps running. Raises PermissionDenied for a
+        removed node."""
         failures = 0
         while True:
             await self._due.wait()
@@ -299,14 +300,14 @@ class Recorder:
             "nothing was started from them",
             metadata={"node": self._node_id, "reason": self._journal_refused},
         )
-        # The agent says so in each session: once for each of its lives is enough.
+        # The agent reports this in every session; record it once per agent process.
         said_once = f"journal-refused/{self._node_id}/{self._instance_id}"
         await self._store.propose(event, actor=f"node/{self._node_id}", request_id=said_once)
         self._journal_refused = ""
 
     async def _record_set_back(self) -> None:
-        """An agent ignores assignments that are older than those that it has. A log that was set back, with a snapshot
-        of its machine or a backup of its files, reaches nobody, and everything else looks well."""
+        """Reports a log that was rolled back by a machine snapshot or a file backup. Agents ignore assignments older
+        than their own, so such a log's changes reach no node, while everything else looks healthy."""
         known = self._known_revision
         if known > self._store.snapshot.index and known > (index := await self._store.read_barrier()):
             event = RecordEvent(
@@ -341,7 +342,7 @@ class Recorder:
 
     async def _record_replicas(self) -> None:
         if self._reports and self._is_silent():
-            # The agent may be with another coordinator by now, and its word there is the newer one.
+            # The agent may have moved to another coordinator, which would have newer reports.
             self._was_silent = True
             return
         reports, self._reports = self._reports, {}
@@ -362,14 +363,14 @@ class Recorder:
             REPORTS.labels("refused").inc(len(reports))
             log.warning("session.report_refused", node=self._node_id, reason=error.reason, cause=error.message)
         except CloudlessError:
-            # What came meanwhile is newer.
+            # Reports that arrived meanwhile are newer, and take precedence.
             self._reports = {**reports, **self._reports}
             raise
         if sequence > 0:
             self._recorded(sequence)
 
     def _entries(self, reports: Sequence[ReportedReplica]) -> Iterator[tuple[ReportedReplica, ...]]:
-        """The reports in this order, as many to an entry as it may have."""
+        """Splits the reports, in order, into batches that each fit in a log entry."""
         start = size = 0
         for position, report in enumerate(reports):
             adds = self._sizes.get(report.replica_id, STATUS_BYTES_MAX)
@@ -387,7 +388,8 @@ class Recorder:
                 self._unsigned.append(name)
 
     async def _propose_report(self, command: ReportReplicas | ReportVolumes) -> None:
-        """Gives up after a while, so that what is repeated is the newest word, and only where the node still speaks."""
+        """Proposes with a timeout, so that a retry uses the newest report, and happens only if the node is still
+        connected."""
         try:
             async with asyncio.timeout(max(self._silence_ms, RETRY_DELAY_MS_MAX) / 1000):
                 await self._store.propose(command, actor=f"node/{self._node_id}")
@@ -419,7 +421,7 @@ def _log_transition(node_id: str, report: ReportedReplica) -> None:
 
 
 def removed(node_id: str) -> PermissionDenied:
-    """The refusal of a node that the fabric does not know (any more)."""
+    """The error for a node that is unknown or was removed."""
     return PermissionDenied(
         f"node {node_id} is not a member of this fabric",
         reason="NodeRemoved",

@@ -14,7 +14,7 @@ from cloudless.observe import tracing
 
 tracer = trace.get_tracer("cloudless.sessions")
 
-_NEW = (None, ReplicaPhase.PENDING, ReplicaPhase.ASSIGNED)  # the node has not said a word of it
+_NEW = (None, ReplicaPhase.PENDING, ReplicaPhase.ASSIGNED)  # the node has not reported on it yet
 
 
 @contextmanager
@@ -26,8 +26,8 @@ def assigning(
     now: Iterable[Assignment],
     traceparent_at: Callable[[int], str],
 ) -> Iterator[Mapping[str, str]]:
-    """A span for each replica that the node is now told to start or stop, and was not `before`, while the block does
-    so; their traceparents, by replica id. `traceparent_at` gives that of the entry at an index."""
+    """Opens a span, for the duration of the block, for each replica that the node is newly told to start or stop.
+    Yields their traceparents by replica id. `traceparent_at` returns the traceparent of the entry at an index."""
     spans: dict[str, trace.Span] = {}
     if tracing.on():
         known = {assignment.replica_id: assignment.stopping for assignment in before}
@@ -49,8 +49,8 @@ def assigning(
 
 @contextmanager
 def reporting(node_id: str, reports: Sequence[ReportedReplica], traceparents: Mapping[str, str]) -> Iterator[None]:
-    """A span while what a node said comes into the log. Reports that come together are one entry: it is in the trace of
-    the first that has one."""
+    """Opens a span while reports are written to the log. A batch is one entry, which joins the trace of the first
+    report that has one."""
     if not tracing.on():
         yield
         return

@@ -15,7 +15,7 @@ from cloudless.coordinator.volumes.core.reports import report_of
 from cloudless.coordinator.volumes.core.table import SCHEMA, VOLUMES_MAX
 from cloudless.core.model import VolumeObservation
 
-USE_INTERVAL_MS: Final = 5_000  # between two entries of a node that only update the use of its volumes
+USE_INTERVAL_MS: Final = 5_000  # minimum time between a node's entries that only update volume usage
 
 
 class VolumeRecorder:
