@@ -14,12 +14,12 @@ from typing import Final, TypeAlias
 
 from cloudless.errors import InvalidArgument, ResourceExhausted, Unavailable
 
-ServerFor: TypeAlias = Callable[[IPv4Address], str]  # the DNS server that a replica at this address asks; empty: none
+ServerFor: TypeAlias = Callable[[IPv4Address], str]  # the DNS server for a replica's address; empty: none
 
 _RESERVED = 2  # the network itself and the gateway
 _PREFIX_MIN, _PREFIX_MAX = 8, 29
 _LINK_NAME_MAX = 15
-# The group of all links of all agents on a machine: bridges, and devices that lead to other nodes.
+# The link group of all agents' links on a machine: bridges and overlay devices.
 LINK_GROUP: Final = 0xC10D
 
 
@@ -37,13 +37,13 @@ def parse_subnet(text: str) -> IPv4Network:
 
 
 def mesh_link(bridge: str) -> str:
-    """The name of the device that leads to other nodes, from that of the agent's bridge."""
+    """The name of the overlay device, derived from that of the agent's bridge."""
     name = f"{bridge}-m"
     return name if len(name) <= _LINK_NAME_MAX else "cm" + hashlib.sha256(bridge.encode()).hexdigest()[:12]
 
 
 def hardware_address(bridge: str) -> bytes:
-    """The bridge's own, always the same: otherwise it would change whenever a replica comes or goes."""
+    """A fixed MAC address for the bridge. Otherwise it would change as replicas are added and removed."""
     return b"\x02" + hashlib.sha256(bridge.encode()).digest()[:5]
 
 
@@ -53,7 +53,7 @@ def gateway(network: IPv4Network) -> IPv4Interface:
 
 
 def capacity(network: IPv4Network) -> int:
-    """How many replicas have room."""
+    """The number of replica addresses in the subnet."""
     return network.num_addresses - _RESERVED - 1
 
 
@@ -71,20 +71,19 @@ def choose(network: IPv4Network, replica_id: str, *, taken: Collection[IPv4Addre
 
 
 class AddressBook:
-    """The addresses in use. What runs is its only source: `restore` fills it from there. New ones are of `network`;
-    those that were given before it changed stay."""
+    """The addresses in use. Not persisted: `restore` rebuilds it from the running replicas. New addresses come from
+    `network`; existing ones are kept when that changes."""
 
     def __init__(self, network: IPv4Network | None) -> None:
-        self.network = network  # None: none was given to this node yet
+        self.network = network  # None: this node has no subnet yet
         self._by_replica: dict[str, IPv4Address] = {}
 
     def restore(self, known: Mapping[str, IPv4Address]) -> None:
-        """Takes over what is in use now; forgets the rest."""
+        """Replaces all entries with the addresses now in use."""
         self._by_replica = dict(known)
 
     def allocate(self, replica_id: str) -> IPv4Address:
-        """The replica's address; the same one when asked again. Raises ResourceExhausted, Unavailable(reason=
-        "NoSubnet")."""
+        """The replica's address, allocated on the first call. Raises ResourceExhausted or Unavailable (`NoSubnet`)."""
         if replica_id not in self._by_replica:
             if self.network is None:
                 raise Unavailable("this node has no subnet for its replicas yet", reason="NoSubnet")

@@ -61,7 +61,7 @@ _MTU = 1500
 _INNER = "eth0"
 _HARDWARE_PREFIX = b"\x02\xc1"  # locally administered
 _BRIDGE_NAME_MAX = 15
-# a handful: the kernel makes network namespaces one at a time
+# Few, because the kernel creates network namespaces one at a time.
 _THREADS = 4
 _RETRY_DELAY_S = 5.0
 _TABLES_RETRY_S = 10.0
@@ -79,8 +79,8 @@ class ReplicaNetworks:
         subnets: Subnets | None = None,
         isolation: Isolation | None = None,
     ) -> None:
-        """`directory` holds the namespaces' files. `subnets` says where addresses come from, and `subnet` where it is
-        not given. `isolation` is told of the replicas here; None: it keeps them apart without knowing any others.
+        """`directory` holds the namespace files. Addresses come from `subnets`, or from `subnet` if that is not given.
+        `isolation` is kept informed of the local replicas; if None, they are isolated without knowledge of other nodes.
         Raises InvalidArgument for a bad bridge or subnet."""
         if not 0 < len(bridge) <= _BRIDGE_NAME_MAX or not all(char.isalnum() or char in "._-" for char in bridge):
             raise InvalidArgument(
@@ -101,7 +101,7 @@ class ReplicaNetworks:
 
     @property
     def network(self) -> IPv4Network:
-        """Where new replicas get their addresses."""
+        """The subnet for new replicas."""
         assert self._book.network is not None, "no subnet was given yet"
         return self._book.network
 
@@ -113,18 +113,18 @@ class ReplicaNetworks:
         return self._directory / replica_id
 
     def exists(self, replica_id: str) -> bool:
-        """Whether the replica's namespace is there; it ends with the device's uptime."""
+        """Whether the replica's network namespace exists. It does not survive a reboot."""
         return namespaces.exists(self.namespace_path(replica_id))
 
     def reserve(self, replica_id: str) -> IPv4Address:
-        """The replica's address, before anything is made. Raises ResourceExhausted."""
+        """Allocates the replica's address, before its network is created. Raises ResourceExhausted."""
         address = self._book.allocate(replica_id)
         self._subnets.use(self._in_use())
         ADDRESSES_USED.set(len(self._book))
         return address
 
     async def ready(self) -> None:
-        """Returns once new replicas can have addresses, which on a new node are a coordinator's to give."""
+        """Waits until there is a subnet for new replicas. A new node gets it from a coordinator."""
         if self._book.network != await self._subnets.first():
             await self._take_subnets()
 
@@ -136,9 +136,9 @@ class ReplicaNetworks:
         egress: Mapping[str, Egress | None] | None = None,
         nameservers: Mapping[str, tuple[str, ...]] | None = None,
     ) -> None:
-        """Makes the bridge and the table, takes over the networks of `known` replicas and removes all others of
-        this agent; all of them serve their host ports until `set_serving`. `owners`, `egress` and `nameservers`: as in
-        `ensure`, by replica. Repeatable. Raises FailedPrecondition(reason="NetworkUnavailable")."""
+        """Creates the bridge and the table, adopts the networks of `known` replicas, and removes this agent's other
+        networks. All adopted replicas serve their host ports until `set_serving`. `owners`, `egress` and `nameservers`
+        are as in `ensure`, by replica. Idempotent. Raises FailedPrecondition(reason="NetworkUnavailable")."""
         self._book.restore({replica: address for replica, (address, _) in known.items()})
         ADDRESSES_USED.set(len(self._book))
         self._ports.close()
@@ -190,12 +190,15 @@ class ReplicaNetworks:
         users: Path | None = None,
         nameservers: tuple[str, ...] = (),
     ) -> IPv4Address:
-        """The replica's network, with its host ports, which replicas of the same `owner` share ("": not at all). An
-        owner is NAMESPACE/WORKLOAD, and replicas of other namespaces are kept out from the start.
-        `egress_bps`: how many bits a second the replica may send; 0: no limit. `egress`: to whom outside of the fabric;
-        None: to all. `users`: the file of the user namespace that the network belongs to; None: the agent's own.
-        `nameservers` replace the node's for names outside the fabric. Repeatable; repairs what a reboot took away.
-        Raises FailedPrecondition(reason="HostPortInUse"), ResourceExhausted(reason="NoAddress")."""
+        """Creates the replica's network and host ports. Idempotent; recreates what a reboot removed.
+
+        `owner` is NAMESPACE/WORKLOAD. Replicas with the same owner share host ports (an empty owner shares none), and
+        other namespaces are blocked from the start. `egress_bps`: the egress limit in bits per second; 0: none.
+        `egress`: the allowed destinations outside the fabric; None: all. `users`: the file of the user namespace that
+        owns the network; None: the agent's. `nameservers` replace the node's for names outside the fabric.
+
+        Raises FailedPrecondition(reason="HostPortInUse"), ResourceExhausted(reason="NoAddress").
+        """
         address = self.reserve(replica_id)
         wanted = ports.forwards(address, bindings)
         self._ports.claim(replica_id, wanted, owner=owner)
@@ -216,24 +219,24 @@ class ReplicaNetworks:
         return address
 
     async def set_serving(self, replica_ids: frozenset[str]) -> None:
-        """Only these get new connections through their host ports from now on. Repeatable."""
+        """Forwards new connections on host ports only to these replicas. Idempotent."""
         await self._table.write(changed=self._ports.set_serving(replica_ids))
 
     async def remove(self, replica_id: str) -> None:
-        """Takes the replica's network away. Repeatable."""
+        """Removes the replica's network. Idempotent."""
         await self._table.write(changed=self._ports.release(replica_id))
         await self._run(self._unmake, replica_id)
         self.isolation.drop(replica_id)
         await self.isolation.write()
         if (address := self._book.of(replica_id)) is not None:
-            # After the tables, so that what is sent from now on goes to somebody who is there.
+            # After the tables are written, so that new flows go to a remaining replica.
             await self._table.forget(address)
         self._book.release(replica_id)
         self._subnets.use(self._in_use())
         ADDRESSES_USED.set(len(self._book))
 
     async def remove_all(self) -> None:
-        """Removes every namespace, link and table of this agent, the bridge last. Repeatable."""
+        """Removes every namespace, link and table of this agent, the bridge last. Idempotent."""
         await self._end_followers()
         self._ports.close()
         self._book.restore({})
@@ -249,14 +252,14 @@ class ReplicaNetworks:
             self._table.lost()
 
     async def close(self) -> None:
-        """Lets go of threads and sockets; the networks stay. Returns once nothing of this changes the kernel any more:
-        somebody may be about to remove them."""
+        """Releases threads and sockets, and keeps the networks. Returns only when no kernel change is in progress, as
+        the caller may remove the networks next."""
         self._ports.close()
         await self._end_followers()
         await asyncio.to_thread(self._threads.shutdown)
 
     async def _end_followers(self) -> None:
-        """They would write the tables again."""
+        """Cancels the background tasks, which would write the tables again."""
         followers, self._followers = self._followers, []
         for follower in followers:
             follower.cancel()
@@ -298,7 +301,8 @@ class ReplicaNetworks:
         return await asyncio.get_running_loop().run_in_executor(self._threads, work, *arguments)
 
     async def _keep_tables(self) -> None:
-        """Others may remove them, as `nft flush ruleset` does, or begin to drop what is forwarded."""
+        """Restores the tables when another program removes them (`nft flush ruleset`), and the firewall exceptions when
+        one starts to drop forwarded traffic."""
         async with contextlib.aclosing(netfilter.changes()) as turns:
             async for _ in turns:
                 failed = False
@@ -312,7 +316,7 @@ class ReplicaNetworks:
                         await asyncio.sleep(_TABLES_RETRY_S)
 
     async def _restore_tables(self, *, anew: bool) -> None:
-        """Those that are not there any more; `anew`: all."""
+        """Rewrites the missing tables, or all of them with `anew`."""
         there = netfilter.tables()
         if anew or any(f"{each.name} {ports.table_name(self.bridge)}" not in there for each in self._families):
             log.warning("network.tables_lost", bridge=self.bridge)
@@ -343,11 +347,12 @@ class ReplicaNetworks:
         self._set("ipv4", "forwarding", "1")
         forwarding.enable()
         if self._subnets.ipv6 is not None:
-            self._set("ipv6", "accept_dad", "0")  # it would find no replica before it has asked for its own address
+            # duplicate address detection would delay neighbour discovery of replicas
+            self._set("ipv6", "accept_dad", "0")
             forwarding.enable_ipv6()
 
     def _reattach(self, known: frozenset[str]) -> None:
-        """Links that lost their bridge go to the new one."""
+        """Attaches the links of known replicas to a recreated bridge."""
         with Netlink() as kernel:
             bridge = kernel.link(self.bridge)
             mine = {self._link_name(replica) for replica in known}
@@ -364,12 +369,12 @@ class ReplicaNetworks:
             link, bridge = kernel.link(outer), kernel.link(self.bridge)
             if bridge is None:
                 raise OSError(errno.ENODEV, f"the bridge {self.bridge} is gone")
-            if not namespaces.exists(path):  # what runs in one keeps it, whatever happened to the rest
+            if not namespaces.exists(path):  # an existing namespace may be in use, so it is never replaced
                 if link is not None:
                     try:
                         kernel.delete_link(link.index)
                     except OSError as error:
-                        if error.errno != errno.ENODEV:  # the kernel removes it, too, some time after the namespace
+                        if error.errno != errno.ENODEV:  # the kernel also removes it, shortly after its namespace
                             raise
                     link = None
                 namespaces.create(path, users=users)
@@ -377,7 +382,7 @@ class ReplicaNetworks:
                 self._connect(kernel, outer, path, bridge=bridge.index, address=address)
             elif link.master != bridge.index:
                 kernel.set_master(link.index, master=bridge.index)
-            # also for one that was there: an agent may have been killed before this
+            # Also for an existing namespace: the agent may have been killed before it configured it.
             namespaces.inside(path, lambda: self._configure(address))
             made = kernel.link(outer)
             assert made is not None
@@ -394,7 +399,7 @@ class ReplicaNetworks:
                 master=bridge,
                 peer=_INNER,
                 peer_namespace=handle,
-                # the same for the same address: neighbours who remember the last replica there go on
+                # Derived from the IP address, so that ARP caches stay valid when the address is reused.
                 peer_address=_HARDWARE_PREFIX + address.packed,
                 mtu=_MTU,
             )
@@ -413,7 +418,7 @@ class ReplicaNetworks:
             gateway = addresses.gateway(subnet).ip
             kernel.add_default_route(inner.index, gateway)
             if (ipv6 := self._subnets.ipv6) is not None:
-                # All that it sends goes to the host, which is no neighbour that has to be found.
+                # All traffic goes through the host, so a static entry replaces neighbour discovery.
                 beside = ip_address(ipv6.of(gateway))
                 kernel.add_address(inner.index, ip_interface(ipv6.of(address)))
                 kernel.add_neighbour(inner.index, beside, addresses.hardware_address(self.bridge))
@@ -421,7 +426,7 @@ class ReplicaNetworks:
                 kernel.add_default_route(inner.index, beside)
             for network in self._subnets.fabric if self._subnets.mtu else ():
                 if not network.subnet_of(subnet):
-                    # Known from the first packet on, and not from its loss.
+                    # Set the route's MTU, so that no packet is lost to path MTU discovery.
                     kernel.add_narrow_route(inner.index, network, gateway=gateway, mtu=self._subnets.mtu)
                     if ipv6 is not None:
                         kernel.add_narrow_route(
@@ -439,7 +444,7 @@ class ReplicaNetworks:
         namespaces.remove(self.namespace_path(replica_id))
 
     def _remove_unknown(self, known: frozenset[str]) -> list[str]:
-        """Namespaces and links of this agent without a replica. Returns the replicas' ids."""
+        """Removes this agent's namespaces and links that belong to no known replica. Returns their replica ids."""
         removed = []
         if self._directory.is_dir():
             for path in list(self._directory.iterdir()):
@@ -464,7 +469,7 @@ class ReplicaNetworks:
             self._directory.rmdir()
 
     def _shaper_name(self, replica_id: str) -> str:
-        """Of the device that limits what the replica sends, where there is one."""
+        """The name of the device that limits the replica's egress, if it has a limit."""
         return "ce" + self._link_name(replica_id)[2:]
 
     def _resident(

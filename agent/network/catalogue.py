@@ -30,19 +30,19 @@ from cloudless.resources.networkpolicy.matching import admits_anyone
 from cloudless.resources.networkpolicy.model import NetworkPolicy, NetworkPolicySpec
 
 log = structlog.get_logger(__name__)
-_SETTLE_S: Final = 5.0  # a rollout is one write to the disk, not hundreds
+_SETTLE_S: Final = 5.0  # batches a rollout's hundreds of changes into one disk write
 _RETRY_DELAY_S: Final = 60.0
 
 
 class CatalogueCopy:
-    """Event loop only. `changed` is set whenever anything here did; whoever acts on it clears it."""
+    """Event loop only. `changed` is set on every change; its consumer clears it."""
 
     def __init__(self, path: Path, *, fabric: str) -> None:
         self.services: dict[tuple[str, str], CatalogueService] = {}
         self.nodes: dict[str, CatalogueNode] = {}  # by id
         self.policies: dict[tuple[str, str], NetworkPolicy] = {}
-        self.isolated = False  # whether coordinators tell of `nodes`; those of an earlier version do not
-        self.network = ""  # of virtual IPs; empty: no coordinator has said anything yet
+        self.isolated = False  # whether the coordinators send `nodes`; older versions do not
+        self.network = ""  # the virtual IP range; empty until a coordinator has sent it
         self.changed = asyncio.Event()
         self.followers: list[Callable[[], None]] = []  # called with each change
         self.told = False  # whether a coordinator has sent it since the agent started
@@ -57,13 +57,13 @@ class CatalogueCopy:
         return self._revision
 
     def announce(self) -> None:
-        """Something here changed, or in the node's view of it."""
+        """Signals a change of the catalog, or of the node's view of it."""
         self.changed.set()
         for follower in self.followers:
             follower()
 
     def load(self) -> None:
-        """Takes over what was kept, if anything. What is damaged is as good as nothing: the next session brings it."""
+        """Loads the saved copy, if any. A corrupt copy is ignored; the next session replaces it."""
         try:
             message = session_pb2.Catalogue.FromString(unframe(self._path.read_bytes(), fabric=self._fabric))
         except FileNotFoundError:
@@ -74,8 +74,8 @@ class CatalogueCopy:
         self._put([message])
 
     def take(self, parts: Sequence[session_pb2.Catalogue]) -> None:
-        """What a coordinator says: the whole, or what changed since it said it. A change that is older than what is
-        known comes from a session that is ending."""
+        """Applies a full catalog or a delta from a coordinator. A delta older than the current revision comes from a
+        closing session, and is ignored."""
         if parts and (parts[0].full or parts[0].revision >= self._revision):
             policies = dict(self.policies)
             self.told = True
@@ -122,7 +122,7 @@ class CatalogueCopy:
         self.announce()
 
     async def keep(self) -> None:
-        """Writes what changed to the disk, now and then, and once more at the end. Ends by cancellation."""
+        """Saves changes to disk periodically, and once more on exit. Runs until cancelled."""
         try:
             while True:
                 await self._unsaved.wait()
@@ -141,7 +141,7 @@ class CatalogueCopy:
     def _save(self, data: bytes) -> bool:
         try:
             write_private(self._path, data)
-        except OSError as error:  # a full disk: tried again
+        except OSError as error:  # the disk may be full; the write is retried
             log.warning("catalogue.not_kept", path=str(self._path), cause=error.strerror)
             return False
         return True
@@ -160,8 +160,8 @@ class CatalogueCopy:
 
 
 def _reachable(service: CatalogueService) -> CatalogueService:
-    """The service with what is an address, or a namespace: the coordinators see to that, and here it becomes firewall
-    rules."""
+    """The service without invalid addresses and namespaces. The coordinators validate them too, but here they become
+    firewall rules."""
     if any(port.node_address and parse_address(port.node_address) is None for port in service.ports):
         closed = (dataclasses.replace(port, node_port=0) if port.node_address else port for port in service.ports)
         service = dataclasses.replace(service, ports=tuple(closed), bound_node_ports=())
@@ -174,7 +174,7 @@ def _reachable(service: CatalogueService) -> CatalogueService:
 
 
 def _inhabited(node: CatalogueNode) -> CatalogueNode:
-    """As `_reachable`."""
+    """Like `_reachable`, for a node."""
     replicas = {
         address: namespace
         for address, namespace in node.replicas.items()
@@ -185,7 +185,7 @@ def _inhabited(node: CatalogueNode) -> CatalogueNode:
 
 
 def _network(text: str) -> str:
-    """The network as text; empty for what is none, of a later coordinator."""
+    """The normalized network; empty if it cannot be parsed, as may happen with a newer coordinator."""
     try:
         return str(IPv4Network(text))
     except ValueError:

@@ -22,7 +22,7 @@ from cloudless.agent.network.netfilter import attribute, attributes, header, tal
 from cloudless.core.overlay.embedded import Embedding
 
 Address: TypeAlias = IPv4Address | IPv6Address
-End: TypeAlias = tuple[Address, int]  # and port
+End: TypeAlias = tuple[Address, int]  # address and port
 
 _GET, _DELETE = 0x0101, 0x0102  # of the connection tracking subsystem
 _TUPLE_ORIG, _TUPLE_REPLY, _TUPLE_IP, _TUPLE_PROTO = 1, 2, 1, 2
@@ -35,21 +35,21 @@ _NESTED: Final = 0x8000
 
 @dataclass(frozen=True, slots=True)
 class Flow:
-    """Datagrams that a client (`sent_from`) sends to `sent_to`, and that `answered_from` gets."""
+    """A UDP flow from a client (`sent_from`) to `sent_to`, which is delivered to `answered_from`."""
 
     sent_to: End
     answered_from: Address
     sent_from: Address | None = None  # None: it does not matter
 
     def has(self, address: Address) -> bool:
-        """Whether it is one of the two ends."""
+        """Whether the address is at either end of the flow."""
         return address in (self.answered_from, self.sent_to[0], self.sent_from)
 
 
 def unanswered(network: IPv4Network, ipv6: Embedding | None = None) -> dict[bytes, tuple[str, int]]:
-    """The connections that were begun to an address of `network` and have had no answer yet: by what `forget` takes,
-    where each was led. `ipv6`: None where this node has none. Blocks for as long as the kernel takes to tell its table:
-    before Linux 5.18 all of it. Raises OSError."""
+    """The unanswered connections to addresses in `network`: each one's translated destination, by the key that `forget`
+    takes. `ipv6` is None if this node has no IPv6. Blocks while the kernel dumps its table, which it does not filter
+    before Linux 5.18. Raises OSError."""
     found = {}
     with netfilter.open_socket() as kernel:
         wanted = struct.pack("=HHI", 8, _STATUS, 0) + struct.pack("=HH", 8, _STATUS_MASK) + _SEEN_REPLY
@@ -64,7 +64,7 @@ def unanswered(network: IPv4Network, ipv6: Embedding | None = None) -> dict[byte
 
 
 def forget(flows: Iterable[bytes]) -> None:
-    """What comes for them next is led anew. Blocks. Raises OSError."""
+    """Deletes these entries, so that their next packets are translated again. Blocks. Raises OSError."""
     with netfilter.open_socket() as kernel:
         for original in flows:
             _forget(kernel, original)
@@ -73,9 +73,9 @@ def forget(flows: Iterable[bytes]) -> None:
 def forget_datagrams(
     unwanted: Callable[[Flow], bool], ipv6: Embedding | None = None, *, of: IPv4Address | None = None
 ) -> int:
-    """Deletes every tracked UDP flow that is `unwanted`; how many there were. `ipv6`: as in `unanswered`; `of`: those
-    without this address of the fabric are not looked at, which is quicker. Blocks for as long as the kernel takes to
-    tell its table. Raises OSError where connection tracking cannot be reached."""
+    """Deletes every tracked UDP flow that is `unwanted`, and returns the count. `ipv6`: as in `unanswered`. `of` is an
+    optimization: only flows with this fabric address are examined. Blocks while the kernel dumps its table. Raises
+    OSError if connection tracking is unavailable."""
     with netfilter.open_socket() as kernel:
         stale = []
         for found in _entries(kernel, ipv6, having=b"" if of is None else of.packed):
@@ -113,12 +113,12 @@ def _forget(kernel: socket.socket, original: bytes) -> None:
     try:
         list(talk(kernel, _DELETE, netfilter.F_ACK, header(family) + attribute(_TUPLE_ORIG | _NESTED, original)))
     except OSError as error:
-        if error.errno != errno.ENOENT:  # it ended by itself
+        if error.errno != errno.ENOENT:  # it has already expired
             raise
 
 
 def _datagrams(found: Mapping[int, bytes], ipv6: Embedding | None) -> Flow | None:
-    """The flow of an entry; None: it is none of UDP."""
+    """The flow of an entry; None if it is not UDP."""
     sent_to, client, protocol = _way(found.get(_TUPLE_ORIG, b""), ipv6)
     _, source, _ = _way(found.get(_TUPLE_REPLY, b""), ipv6)
     if protocol != socket.IPPROTO_UDP or not sent_to or not source:
@@ -127,7 +127,7 @@ def _datagrams(found: Mapping[int, bytes], ipv6: Embedding | None) -> Flow | Non
 
 
 def _way(direction: bytes, ipv6: Embedding | None) -> tuple[End | None, End | None, int]:
-    """Where the packets of one direction go and where they come from, and their protocol; None: they have no ports."""
+    """The destination, source and protocol of one direction. The ends are None for a protocol without ports."""
     parts = dict(attributes(direction))
     ip, protocol = dict(attributes(parts.get(_TUPLE_IP, b""))), dict(attributes(parts.get(_TUPLE_PROTO, b"")))
     to = _end(ip.get(_IP_DST) or ip.get(_IP6_DST, b""), protocol.get(_PROTO_DST_PORT, b""), ipv6)

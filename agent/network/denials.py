@@ -20,11 +20,11 @@ log = structlog.get_logger(__name__)
 DENIED = Counter("cloudless_egress_denied_total", "Replica packets denied by their workload's egress rules.")
 
 _EVERY_S: Final = 10.0
-_NAMED_MAX: Final = 5  # of each replica at a time: who scans a network is not to fill the log
+_NAMED_MAX: Final = 5  # per replica and check, so that a network scan does not flood the log
 
 
 async def watch(isolation: Isolation, tell: Callable[[EgressDenial], None]) -> None:
-    """`tell` brings it to the coordinators, or not. Ends by cancellation."""
+    """`tell` reports a denial to the coordinators, best effort. Runs until cancelled."""
     known: Mapping[Denial, int] = {}
     while True:
         await asyncio.sleep(_EVERY_S)
@@ -47,13 +47,13 @@ async def watch(isolation: Isolation, tell: Callable[[EgressDenial], None]) -> N
 
 
 def more(known: Mapping[Denial, int], found: Mapping[Denial, int]) -> int:
-    """How many packets were refused between two looks."""
+    """The number of packets denied between two readings."""
     grown = ((times, known.get(denial, 0)) for denial, times in found.items())
-    return sum(times - before if times >= before else times for times, before in grown)  # fewer: counted anew
+    return sum(times - before if times >= before else times for times, before in grown)  # lower: the counter was reset
 
 
 def fresh(known: Mapping[Denial, int], found: Mapping[Denial, int]) -> Mapping[str, list[str]]:
-    """The places that were not tried before, by the address of who tried."""
+    """The newly denied destinations, by source address."""
     places: defaultdict[str, list[str]] = defaultdict(list)
     for source, target, protocol, port in sorted(found.keys() - known.keys()):
         places[source].append(f"{endpoint(target, port)}/{protocol}")

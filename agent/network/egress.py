@@ -25,10 +25,11 @@ from cloudless.agent.network.tables import Table, script
 from cloudless.core.spec import Egress, EgressRule, Protocol
 from cloudless.errors import CloudlessError
 
-Denial: TypeAlias = tuple[str, str, str, int]  # from a replica's address (of IPv4), to an address, tcp or udp, port
+Denial: TypeAlias = tuple[str, str, str, int]  # replica's IPv4 address, destination, tcp or udp, port
 
-_NOTED: Final = "flags dynamic,timeout; size 4096; timeout 1h; counter"  # of each, since it was last seen to be tried
-# Without it, the host does not find its replicas.
+# the timeout counts from each entry's last attempt
+_NOTED: Final = "flags dynamic,timeout; size 4096; timeout 1h; counter"
+# The host needs neighbour discovery to reach its replicas.
 _NEIGHBOURS: Final = "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept"
 _TIMEOUT_S: Final = 20
 _HOST: Final = "host_"
@@ -42,9 +43,10 @@ def leaving(
     family: Family = IPV4,
     s3: Collection[tuple[str, int]] = (),
 ) -> Table:
-    """`held`: what each replica may, by its address; the others may go anywhere. `inside`: the fabric's networks; none:
-    they are not known yet. What may be meant for one of them is dropped then, to succeed when it is tried again.
-    `named`: the addresses that each `host` of a rule stands for. `s3`: address and port of this node's S3 gateway."""
+    """The egress table. `held`: the rules of each restricted replica, by address; others are unrestricted. `inside`:
+    the fabric's networks; while these are unknown (empty), packets that may be meant for them are dropped, so that a
+    retry can succeed. `named`: the addresses of each rule's `host`. `s3`: address and port of this node's S3
+    gateway."""
     here, ip, kind = f'"{bridge}"', family.name, family.address_type
     fabric = ", ".join(map(family.address, inside))
     chains = {
@@ -61,8 +63,8 @@ def leaving(
         "refuse": (
             *(() if inside else ("fib daddr type != local drop",)),
             f"meta l4proto {{ tcp, udp }} update @denied {{ {ip} saddr . {ip} daddr . meta l4proto . th dport }}",
-            # Where `br_netfilter` is at work, as beside Docker, a reset is not translated back to the virtual IP that
-            # was asked for, and who asked would wait. ICMP is.
+            # With `br_netfilter` loaded, as with Docker, a reset is not translated back to the virtual IP, so the
+            # client would hang. ICMP errors are translated.
             f"meta l4proto tcp ct status dnat reject with {family.icmp} port-unreachable",
             "meta l4proto tcp reject with tcp reset",
             f"reject with {family.icmp} admin-prohibited",
@@ -81,13 +83,13 @@ def leaving(
 
 
 def hosts(held: Iterable[Egress]) -> frozenset[str]:
-    """The names that they allow."""
+    """The host names that these rules allow."""
     return frozenset(rule.host for egress in held for rule in egress.allow if rule.host)
 
 
 def named(bridge: str, wanted: Iterable[str], families: Iterable[Family] = (IPV4,)) -> dict[str, frozenset[str]]:
-    """What the kernel has of these names, as of `leaving`: an agent that begins anew goes on with it. Blocks for about
-    10 ms a family. Nothing where there is no table yet."""
+    """Reads the addresses of these names from the kernel (see `leaving`), so that a restarted agent keeps them. Blocks
+    for about 10 ms per family. Empty if there is no table yet."""
     found: defaultdict[str, set[str]] = defaultdict(set)
     for family in families:
         try:
@@ -100,8 +102,8 @@ def named(bridge: str, wanted: Iterable[str], families: Iterable[Family] = (IPV4
 
 
 def denied(bridge: str, families: Iterable[Family] = (IPV4,)) -> dict[Denial, int]:
-    """What was refused in the last hour, and how often. Blocks for about 10 ms a family. Raises OSError where nft does
-    not answer."""
+    """The denials of the last hour, with their counts. Blocks for about 10 ms per family. Raises OSError if nft
+    fails."""
     try:
         return {
             denial: times
@@ -127,7 +129,7 @@ def _read(item: Mapping[str, Any], family: Family) -> Iterator[tuple[Denial, int
 
 
 def _matches(egress: Egress, family: Family) -> Iterator[str]:
-    """Without networks of the other family."""
+    """The nft matches of the rules, except for networks of the other family."""
     return (_match(rule, family) for rule in egress.allow if rule.host or family.own([rule.cidr]))
 
 
@@ -153,7 +155,7 @@ def table_name(bridge: str) -> str:
 
 @nft.remembered
 def why_not() -> str:
-    """Why this kernel cannot hold replicas to it; empty: it can. Blocks for about 10 ms the first time."""
+    """Why this kernel cannot enforce egress rules; empty if it can. Blocks for about 10 ms the first time."""
     rules = Egress((EgressRule("192.0.2.0/24", (443,)),))
     table = leaving(nft.probe_name(), {IPv4Address("192.0.2.1"): rules}, ["192.0.2.0/24"])
     try:

@@ -22,8 +22,8 @@ _SETTINGS: Final = Path("/proc/sys/net/ipv6/conf")
 
 @dataclass(frozen=True, slots=True)
 class Family:
-    """`name` is also that of its header's fields (`ip saddr`); `icmp_number`: its protocol; `loopback`: addresses that
-    lead to no other host."""
+    """`name` is also the header's name in nft (`ip saddr`). `icmp_number`: the protocol number of its ICMP. `loopback`:
+    its loopback addresses."""
 
     name: str
     address_type: str
@@ -33,7 +33,7 @@ class Family:
     embedding: Embedding | None = None
 
     def address(self, address: IPv4Address | IPv4Network | str) -> str:
-        """An address or a network of the fabric."""
+        """A fabric address or network in this family."""
         return str(address) if self.embedding is None else self.embedding.of(address)
 
     def end(self, address: str, port: int) -> str:
@@ -41,17 +41,17 @@ class Family:
         return f"{address}:{port}" if self.embedding is None else f"[{self.embedding.of(address)}]:{port}"
 
     def element(self, text: str) -> str:
-        """An element of a set that begins with an address of the fabric, as IPv4 has it."""
+        """Converts a set element that starts with a fabric IPv4 address to this family."""
         address, dot, rest = text.partition(" . ")
         return f"{self.address(address)}{dot}{rest}"
 
     def known(self, text: str) -> str:
-        """An address of the fabric as IPv4 has it; any other as it is."""
+        """The IPv4 form of a fabric address; any other address is unchanged."""
         carried = self.embedding.read(ip_address(text).packed) if self.embedding is not None else b""
         return str(ip_address(carried)) if carried else text
 
     def own(self, addresses: Iterable[str]) -> frozenset[str]:
-        """Those of any addresses or networks that are of this family."""
+        """The addresses or networks that belong to this family."""
         return frozenset(each for each in addresses if (":" in each) == (self.embedding is not None))
 
 
@@ -66,8 +66,8 @@ def families(embedding: Embedding | None) -> tuple[Family, ...]:
 
 
 def remove_tables(*names: str) -> None:
-    """The agent's tables of these names, whatever they are for. Repeatable. Nothing is asked of nft where there are
-    none: a device that never ran a container need not have it."""
+    """Deletes the agent's tables with these names, in all families. Idempotent. Does not run nft if there are none, as
+    a device that never ran a container may lack it."""
     try:
         found = sorted(table for table in netfilter.tables() if table.partition(" ")[2] in names)
     except OSError:  # the kernel has no nftables
@@ -78,9 +78,9 @@ def remove_tables(*names: str) -> None:
 
 @functools.cache
 def why_no_ipv6() -> str:
-    """Why replicas here have IPv4 alone; empty: they have both. Blocks for about 10 ms the first time."""
+    """Why replicas on this node have only IPv4; empty if they have IPv6 too. Blocks for about 10 ms the first time."""
     try:
-        # What links have that are made from now on; all: of those that are there.
+        # `default` applies to new links, `all` to existing ones.
         if any((_SETTINGS / name / "disable_ipv6").read_text().strip() != "0" for name in ("all", "default")):
             return "IPv6 is disabled on this device (net.ipv6.conf.default.disable_ipv6)"
     except OSError:

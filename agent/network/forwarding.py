@@ -17,21 +17,21 @@ _SETTINGS: Final = Path("/proc/sys/net")
 
 
 def enable(settings: Path = _SETTINGS) -> None:
-    """Repeatable. Raises OSError."""
+    """Idempotent. Raises OSError."""
     _switch_on(settings / "ipv4/ip_forward")
 
 
 def enable_ipv6(settings: Path = _SETTINGS) -> None:
-    """Repeatable. Raises OSError."""
+    """Idempotent. Raises OSError."""
     every = settings / "ipv6/conf"
-    if (every / "all/force_forwarding").exists():  # since Linux 6.17: the device passes packets on, and is no router
+    if (every / "all/force_forwarding").exists():  # since Linux 6.17: forwards without making the device a router
         _switch_on(every / "all/force_forwarding")
-        for link in every.glob("*/force_forwarding"):  # those that come later are as `default` is, not `all`
+        for link in every.glob("*/force_forwarding"):  # new links inherit from `default`, not from `all`
             with contextlib.suppress(FileNotFoundError):
                 link.write_text("1")
         return
     if (every / "all/forwarding").read_text().strip() == "0":
-        # A router takes no routes from other routers, unless it is told to: the device would lose its own.
+        # A router ignores router advertisements unless accept_ra is 2, so the device would lose its routes.
         for accepts in every.glob("*/accept_ra"):
             if accepts.read_text().strip() == "1":
                 accepts.write_text("2")

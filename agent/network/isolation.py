@@ -65,10 +65,12 @@ class Resident:
 
 @dataclass(frozen=True, slots=True)
 class Elsewhere:
-    """What the coordinators say. `replicas`: the namespace of each address on other nodes, None where they do not tell.
-    `nodes`: the addresses from which other nodes themselves send. `opened`: what may be connected to, as elements of a
-    set, by the namespaces to and from which. `services`: the network of virtual IPs; `inside`: that and all subnets,
-    none where they do not tell."""
+    """The rest of the fabric, according to the coordinators.
+
+    `replicas`: the namespace of each address on other nodes; None if the coordinators do not send it. `nodes`: the
+    source addresses of the other nodes themselves. `opened`: the allowed destinations as set elements, by destination
+    and source namespace. `services`: the virtual IP range. `inside`: that range and all subnets; empty if unknown.
+    """
 
     replicas: Mapping[str, str] | None = None
     nodes: frozenset[str] = frozenset()
@@ -80,7 +82,7 @@ class Elsewhere:
 def elsewhere(
     node_id: str, nodes: Iterable[CatalogueNode], services: Iterable[CatalogueService], *, network: str, told: bool
 ) -> Elsewhere:
-    """The catalogue as the node `node_id` needs it here."""
+    """The part of the catalog that node `node_id` needs for isolation."""
     nodes = tuple(nodes)
     inside = merged(IPv4Network(each) for each in (network, *(s for node in nodes for s in node.subnets)) if each)
     others = [node for node in nodes if node.node_id != node_id]
@@ -103,7 +105,7 @@ def elsewhere(
 
 
 def frames(bridge: str, residents: Iterable[Resident], ipv6: Embedding | None = None) -> Table:
-    """What passes between the links of the bridge. `ipv6`: None where this node has none."""
+    """The bridge table, which filters frames between the bridge's links. `ipv6` is None if this node has no IPv6."""
     residents = tuple(residents)
     unicast = "ether daddr & 1:0:0:0:0:0 == 0:0:0:0:0:0"
     to_host = f"{unicast} ether daddr set {hardware_address(bridge).hex(':')} meta pkttype set host accept"
@@ -134,7 +136,7 @@ def frames(bridge: str, residents: Iterable[Resident], ipv6: Embedding | None = 
 
 
 def packets(bridge: str, residents: Iterable[Resident], beyond: Elsewhere, family: Family = IPV4) -> Table:
-    """What this host forwards from and to its replicas."""
+    """The forward table, which filters the packets from and to this host's replicas."""
     homes = {**(beyond.replicas or {}), **{str(each.address): each.namespace for each in residents}}
     members: defaultdict[str, set[str]] = defaultdict(set)
     for address, home in homes.items():
@@ -148,7 +150,7 @@ def packets(bridge: str, residents: Iterable[Resident], beyond: Elsewhere, famil
     doors = {home: [f"{ip} saddr @{_from(home)} accept"] for home in members}
     for (home, source), endpoints in sorted(beyond.opened.items()):
         if home in members and (source in members or source == EVERYBODY):
-            # Namespaces have no `_`: no two pairs of them are one name.
+            # Namespace names contain no `_`, so each pair gets a distinct set name.
             name = f"opened_to_{home}_from_{'' if source == EVERYBODY else source}"
             elements = frozenset(family.element(each) for each in endpoints)
             sets[name] = (f"{kind} . inet_proto . inet_service", elements)
@@ -158,7 +160,7 @@ def packets(bridge: str, residents: Iterable[Resident], beyond: Elsewhere, famil
         "across": (
             f"iifname != {here} oifname != {here} accept",
             "ct state established,related accept",
-            # Through a host port, which is there for everybody.
+            # Host ports are open to all namespaces.
             f"ct status dnat ct original {ip} daddr != {written(beyond.services or '0.0.0.0/32')} accept",
             *((f"iifname != {here} accept",) if beyond.replicas is None else ()),
             f"iifname != {here} {ip} saddr @nodes accept",
@@ -188,7 +190,7 @@ def _from(namespace: str) -> str:
 
 
 class Isolation:
-    """Event loop only. `put`, `drop`, `restore` and `learn` say what is so; `write` brings it into the kernel."""
+    """Event loop only. `put`, `drop`, `restore` and `learn` set the desired state; `write` applies it to the kernel."""
 
     def __init__(
         self, bridge: str, ipv6: Embedding | None = None, *, restrictions: Callable[[], Policies] = Policies
@@ -203,14 +205,14 @@ class Isolation:
         self._residents: dict[str, Resident] = {}  # by replica
         self._by_address: dict[str, Resident] = {}
         self._beyond = Elsewhere()
-        self._by_name: dict[str, Egress] = {}  # of those that may connect to names, by address
+        self._by_name: dict[str, Egress] = {}  # the rules of replicas that have `host` rules, by address
         self._named = NamedAddresses(time.monotonic)
-        self._opening = 0  # replicas that wait to be told an address
-        self._written: tuple[Table, ...] | None = None  # None: what the kernel has is not known
+        self._opening = 0  # DNS responses that wait for a kernel update
+        self._written: tuple[Table, ...] | None = None  # None: the kernel's state is unknown
         self._writing = asyncio.Lock()
 
     def restore(self, residents: Mapping[str, Resident]) -> None:
-        """These are all the replicas there are, and the kernel may have anything."""
+        """Replaces all residents, and treats the kernel's state as unknown."""
         self._residents, self._by_address, self._by_name = {}, {}, {}
         for replica_id, resident in residents.items():
             self.put(replica_id, resident)
@@ -232,22 +234,22 @@ class Isolation:
         return self._by_address.get(address)
 
     def held(self) -> Mapping[str, str]:
-        """The replicas that are held to an egress, by address."""
+        """The ids of the replicas that have egress rules, by address."""
         return {str(each.address): id_ for id_, each in self._residents.items() if each.egress is not None}
 
     def tell(self, address: str, answer: bytes) -> Coroutine[Any, Any, None] | None:
-        """The replica at this address is about to hear this answer to its question for a name (a DNS message). Where it
-        may connect to that name and the kernel does not know an address yet, it is told when this is done."""
+        """Call before the DNS response `answer` is sent to the replica at `address`. If a rule allows the name and the
+        kernel lacks one of its addresses, returns a coroutine that must finish before the response is sent."""
         allowed = self._by_name.get(address)
         if allowed is None:
             return None
         try:
             name, addresses = dns.read_addresses(answer)
-        except ValueError:  # nobody can do anything with it
+        except ValueError:  # a malformed response is of no use to the replica either
             return None
         meant = [host for host in egress.hosts([allowed]) if egress_hosts.is_meant(host, name)]
         new = [self._named.learn(host, addresses) for host in meant]
-        # Who asks at the same time as another is not answered before that one is.
+        # A concurrent query must also wait for the kernel update in progress.
         if not any(new) and not (meant and self._opening):
             return None
         self._opening += 1
@@ -265,16 +267,16 @@ class Isolation:
         self._beyond = beyond
 
     def is_lost(self, there: Container[str]) -> bool:
-        """Whether the kernel lacks a table of what was written; `there`: the tables that it has, as of
-        `netfilter.tables`. The next `write` writes everything anew then."""
+        """Whether a written table is missing from `there`, the result of `netfilter.tables`. If so, the next `write`
+        rewrites everything."""
         lost = any(table.name not in there for table in self._written or ())
         if lost:
             self._written = None
         return lost
 
     async def write(self) -> None:
-        """Returns once the kernel has all that was said before. What is said meanwhile is written together. Raises
-        Internal, FailedPrecondition: the next call writes everything anew."""
+        """Returns once the kernel has all earlier changes. Concurrent changes are batched. Raises Internal or
+        FailedPrecondition, after which the next call rewrites everything."""
         async with self._writing:
             hosts = egress.hosts(self._by_name.values())
             if self._written is None and hosts:
@@ -297,7 +299,7 @@ class Isolation:
         before, self._written = self._written, None
         held = {each.address: each.egress for each in residents if each.egress is not None}
         wanted = [packets(self.bridge, residents, beyond, family) for family in self.families]
-        if not egress.why_not():  # else nobody asks it of this node
+        if not egress.why_not():  # otherwise no replica with egress rules is placed here
             wanted += [
                 egress.leaving(self.bridge, held, beyond.inside, known_hosts, family, self.s3)
                 for family in self.families
@@ -316,13 +318,14 @@ class Isolation:
 
 
 def remove_tables(bridge: str) -> None:
-    """Repeatable."""
+    """Idempotent."""
     remove_named(egress.table_name(bridge), policies.table_name(bridge), _name(bridge))
 
 
 @nft.remembered
 def why_not() -> str:
-    """Why this kernel cannot keep replicas of one node apart; empty: it can. Blocks for about 10 ms the first time."""
+    """Why this kernel cannot isolate the replicas of one node; empty if it can. Blocks for about 10 ms the first
+    time."""
     table = frames(nft.probe_name(), [Resident("none", IPv4Address("127.0.0.1"), "")])
     try:
         nft.run(f"{script(None, table)}delete table {table.name}\n")

@@ -26,7 +26,7 @@ from cloudless.agent.network.families import IPV4, Family, remove_tables
 from cloudless.core.service import WILDCARDS
 from cloudless.errors import CloudlessError
 
-# Of all tables alike, so that a client keeps its replica when the table is written again.
+# The same in all tables, so that a client keeps its replica when the table is rewritten.
 _HASH_SEED: Final = "0xc10d1e55"
 
 
@@ -41,8 +41,8 @@ def misled(
     *,
     is_own: Callable[[Address], bool],
 ) -> Callable[[Flow], bool]:
-    """Whether a flow of datagrams to a virtual IP, or through a port of this host, goes where the service does not lead
-    any more, or not yet did. `before`: the backends until now; `is_own`: whether this host has an address."""
+    """A predicate for stale UDP flows to a virtual IP or node port: those whose destination is not a current backend.
+    `before`: the previous backends. `is_own`: whether this host has an address."""
     leads: dict[End, frozenset[IPv4Address]] = {
         (IPv4Address(address), port): frozenset(IPv4Address(target) for target, _ in each.targets)
         for (address, _, port), each in of_datagrams(backends).items()
@@ -59,7 +59,7 @@ def misled(
             return flow.answered_from not in leads.get(flow.sent_to, leads.get((address, 0), ()))
         if port not in entered or flow.answered_from in entered[port]:
             return False
-        if flow.answered_from == address:  # it was led nowhere: this host itself got it, or somebody else's server does
+        if flow.answered_from == address:  # not translated: it goes to this host itself, or to an unrelated server
             return bool(entered[port]) and is_own(address)
         return True
 
@@ -95,7 +95,7 @@ def ruleset(
     # Only this host may use its loopback addresses, and the kernel cannot forward ::1 at all.
     enter = f"fib daddr type local {ip} daddr != {family.loopback} jump node_ports"
     enter_locally = enter if family.embedding else "fib daddr type local jump node_ports"
-    # Whoever entered here is answered from here, also by replicas of other nodes.
+    # Source NAT for node ports, so that replies from replicas on other nodes return through this node.
     leave = f'oifname "{mesh_link(bridge)}" ct status dnat ct original {ip} daddr != {virtual} snat to '
     return "\n".join(
         [
@@ -132,7 +132,7 @@ def ruleset(
             f"    reject with {family.icmp} port-unreachable",
             "  }",
             "  chain refuse_incoming {",
-            "    type filter hook forward priority filter - 1;",  # else what isolates replicas may drop it
+            "    type filter hook forward priority filter - 1;",  # before the isolation table, which might drop it
             f'    iifname "{bridge}" {ip} daddr {virtual} jump refuse',
             "  }",
             "  chain refuse_local {",
@@ -148,7 +148,7 @@ def ruleset(
 def changes(
     bridge: str, before: Mapping[Key, Backends], after: Mapping[Key, Backends], *, family: Family = IPV4
 ) -> str:
-    """The script that brings the table of `before` to `after`; empty: nothing differs. Pure."""
+    """The script that changes the table from `before` to `after`; empty if they are equal. Pure."""
     return "".join(f"{line}\n" for line in _changes(table_name(bridge), family, before, after))
 
 
@@ -179,7 +179,7 @@ def _chain(key: Key) -> str:
 
 
 def _elements(family: Family, key: Key, backends: Backends) -> dict[str, str]:
-    """The keys that lead to a chain, by the name of their map."""
+    """The map keys that select a chain, by map name."""
     address, protocol, port = key
     if protocol == ANY:
         return {"all_ports": family.address(address)}
@@ -218,13 +218,13 @@ def _rule(family: Family, key: Key, backends: Backends) -> str:
 
 
 def remove_table(bridge: str) -> None:
-    """Repeatable."""
+    """Idempotent."""
     remove_tables(table_name(bridge))
 
 
 def why_not() -> str:
-    """Why this node cannot lead connections to services; empty: it can. Asked of the kernel itself, in a transaction
-    that leaves nothing. Blocks for about 10 ms."""
+    """Why this node cannot forward connections to services; empty if it can. Probes the kernel with a transaction that
+    leaves no state. Blocks for about 10 ms."""
     bridge = nft.probe_name()
     two = Backends((("127.0.0.1", 1), ("127.0.0.1", 2)))
     tried = {("127.0.0.1", "tcp", 1): two, ("127.0.0.1", "udp", 1): Backends(two.targets, sticky=True)}

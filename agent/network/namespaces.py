@@ -29,8 +29,8 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def create(path: Path, *, users: Path | None = None, kind: Literal["net", "ipc", "uts"] = "net") -> None:
-    """A new namespace of this kind, bound to `path`. What stood there before is replaced. It belongs to the user
-    namespace that is bound to `users`, or to the agent's. Raises OSError."""
+    """A new namespace of this kind, bound to `path`. An existing one is replaced. It belongs to the user namespace that
+    is bound to `users`, or to the agent's. Raises OSError."""
 
     def make() -> None:
         _check(_libc.unshare(_CLONE_FLAGS[kind]), "unshare")
@@ -49,8 +49,8 @@ def create(path: Path, *, users: Path | None = None, kind: Literal["net", "ipc",
 
 
 def create_users(path: Path, *, first_id: int, count: int) -> None:
-    """A new user namespace, bound to `path`, whose users and groups 0 to `count` - 1 are the host's from `first_id`
-    on. What stood there before is replaced. Raises OSError."""
+    """A new user namespace, bound to `path`, whose users and groups 0 to `count` - 1 are the host's from `first_id` on.
+    An existing one is replaced. Raises OSError."""
     _prepare(path)
     try:
         with _running("unshare", "--user") as pid:
@@ -85,7 +85,7 @@ def inside(path: Path, work: Callable[[], T]) -> T:
 
 
 def remove(path: Path) -> None:
-    """Unbinds the namespace and removes the file. The kernel frees it when its last process is gone. Repeatable."""
+    """Unbinds the namespace and removes the file. The kernel frees it when its last process is gone. Idempotent."""
     while _libc.umount2(os.fsencode(path), _MNT_DETACH) == 0:
         pass
     number = ctypes.get_errno()
@@ -106,13 +106,13 @@ def _bind(source: str, path: Path) -> None:
 
 @contextmanager
 def _running(*command: str) -> Iterator[int]:
-    """The process id of a program that these words have put where it is wanted, and that waits there."""
+    """Runs a waiting process in the namespaces that `command` sets up, and yields its pid."""
     streams = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     with subprocess.Popen([*command, "--", "cat"], bufsize=0, **streams) as process:  # type: ignore[call-overload]
         try:
             with contextlib.suppress(BrokenPipeError):
                 process.stdin.write(b".")
-            if process.stdout.read(1) != b".":  # an echo: it is there
+            if process.stdout.read(1) != b".":  # the echo shows that the setup has finished
                 words = process.stderr.read(200).decode(errors="replace").strip()
                 raise OSError(errno.EPERM, words or f"{command[0]} exited")
             yield process.pid

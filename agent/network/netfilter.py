@@ -25,7 +25,7 @@ _CHAIN_TABLE, _CHAIN_NAME, _CHAIN_HOOK, _CHAIN_POLICY = 1, 3, 4, 5
 _RULE_TABLE, _RULE_CHAIN, _RULE_HANDLE = 1, 2, 3
 _HOOK_NUMBER: Final = 1
 _HOOKS: Final = {"input": 1, "forward": 2}
-_GROUP_TABLES: Final = 1 << 6  # who is told of each change of nftables
+_GROUP_TABLES: Final = 1 << 6  # the multicast group for nftables changes
 _FAMILIES: Final = {"inet": 1, "ip": 2, "bridge": 7, "ip6": 10}
 _NAMES: Final = {number: name for name, number in _FAMILIES.items()}
 
@@ -36,11 +36,11 @@ class Chain:
 
     table: str
     name: str
-    drops: bool  # what none of its rules decides
+    drops: bool  # its policy is DROP
 
 
 def open_socket(groups: int = 0) -> socket.socket:
-    """`groups`: whose news it hears. Raises OSError."""
+    """`groups`: the multicast groups to join. Raises OSError."""
     made = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, _NETLINK_NETFILTER)
     try:
         made.bind((0, groups))
@@ -51,11 +51,11 @@ def open_socket(groups: int = 0) -> socket.socket:
 
 
 async def changes(*, settle_s: float = 0.1, at_least_every_s: float = 30.0) -> AsyncGenerator[None, None]:
-    """One turn now, and one soon after somebody, also this agent, has changed anything in nftables; many changes at a
-    time are one. Where the kernel does not tell, there is a turn now and then."""
+    """Yields immediately, and then shortly after any change in nftables, including this agent's. Bursts are coalesced.
+    Also yields periodically, in case the kernel sends no notifications."""
     changed = asyncio.Event()
     with contextlib.ExitStack() as ending:
-        with contextlib.suppress(OSError, AttributeError):  # no such kernel, or no right to
+        with contextlib.suppress(OSError, AttributeError):  # unsupported, or not permitted
             told = ending.enter_context(open_socket(_GROUP_TABLES))
             told.setblocking(False)
             asyncio.get_running_loop().add_reader(told, _drain, told, changed)
@@ -71,7 +71,7 @@ async def changes(*, settle_s: float = 0.1, at_least_every_s: float = 30.0) -> A
 
 def _drain(told: socket.socket, changed: asyncio.Event) -> None:
     changed.set()
-    with contextlib.suppress(OSError):  # all is read; or there were too many at once, which is a change, too
+    with contextlib.suppress(OSError):  # drained, or the buffer overflowed, which also signals a change
         while True:
             told.recv(_BUFFER)
 
@@ -115,7 +115,7 @@ def header(family: int) -> bytes:
 
 
 def talk(kernel: socket.socket, kind: int, flags: int, body: bytes) -> Iterator[bytes]:
-    """The payloads of the answer, to its end. Raises OSError with the kernel's number."""
+    """Sends a request and yields the payloads of its response. Raises OSError with the kernel's errno."""
     kernel.send(struct.pack("=IHHII", 16 + len(body), kind, _F_REQUEST | flags, 1, 0) + body)
     while True:
         data = kernel.recv(_BUFFER)

@@ -35,7 +35,7 @@ _NLMSG_ERROR, _NLMSG_DONE = 2, 3
 _RTM_NEWLINK, _RTM_DELLINK, _RTM_GETLINK = 16, 17, 18
 _RTM_SETLINK, _RTM_NEWADDR, _RTM_DELADDR, _RTM_GETADDR = 19, 20, 21, 22
 _RTM_NEWROUTE, _RTM_DELROUTE, _RTM_GETROUTE, _RTM_NEWNEIGH = 24, 25, 26, 28
-_AF_BRIDGE = 7  # not on every system that Python has sockets for
+_AF_BRIDGE = 7  # `socket.AF_BRIDGE` is missing on some systems
 _FAMILIES: Final = {4: socket.AF_INET, 6: socket.AF_INET6}
 _F_REQUEST, _F_ACK, _F_REPLACE, _F_EXCL, _F_CREATE, _F_DUMP = 0x1, 0x4, 0x100, 0x200, 0x400, 0x300
 _IFLA_ADDRESS, _IFLA_IFNAME, _IFLA_MTU, _IFLA_MASTER, _IFLA_LINKINFO, _IFLA_NET_NS_FD = 1, 3, 4, 10, 18, 28
@@ -65,7 +65,7 @@ class Link:
 
 class Netlink:
     """A connection to the kernel's routing tables, for one thread at a time. Errors are OSError with the kernel's
-    number."""
+    errno."""
 
     def __init__(self) -> None:
         self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE)
@@ -129,12 +129,12 @@ class Netlink:
         self._change(_RTM_NEWLINK, 0, struct.pack("=BxHiII", 0, 0, index, _IFF_UP, _IFF_UP))
 
     def set_master(self, index: int, *, master: int) -> None:
-        """Puts a link on the bridge with index `master`. Repeatable."""
+        """Puts a link on the bridge with index `master`. Idempotent."""
         header = struct.pack("=BxHiII", 0, 0, index, 0, 0)
         self._change(_RTM_NEWLINK, 0, header + _attribute(_IFLA_MASTER, struct.pack("=I", master)))
 
     def set_hairpin(self, index: int) -> None:
-        """Lets the bridge send back what comes from this link. Repeatable."""
+        """Enables hairpin mode: the bridge may send a frame back out of this link. Idempotent."""
         header = struct.pack("=BxHiII", _AF_BRIDGE, 0, index, 0, 0)
         mode = _attribute(_BRPORT_MODE, b"\1")
         self._change(_RTM_SETLINK, 0, header + _attribute(_IFLA_PROTINFO | _F_NESTED, mode))
@@ -144,12 +144,12 @@ class Netlink:
         self._change(_RTM_NEWLINK, 0, header + _attribute(_IFLA_MTU, struct.pack("=I", mtu)))
 
     def set_group(self, index: int, group: int) -> None:
-        """Links of a group are told from others by packet filters. Repeatable."""
+        """Sets the link's group, which packet filters can match. Idempotent."""
         header = struct.pack("=BxHiII", 0, 0, index, 0, 0)
         self._change(_RTM_NEWLINK, 0, header + _attribute(_IFLA_GROUP, struct.pack("=I", group)))
 
     def addresses(self, index: int, *, version: int = 4) -> list[Interface]:
-        """The addresses of a link. `version`: of IP."""
+        """The addresses of a link for one IP version."""
         found = []
         header = struct.pack("=BBBBi", _FAMILIES[version], 0, 0, 0, 0)
         for kind, payload in self._request(_RTM_GETADDR, _F_DUMP, header):
@@ -161,14 +161,14 @@ class Netlink:
         return found
 
     def add_address(self, index: int, interface: Interface) -> None:
-        """Repeatable."""
+        """Idempotent."""
         body = _address(index, interface)
         if interface.version == 4 and interface.network.prefixlen < 31:
             body += _attribute(_IFA_BROADCAST, interface.network.broadcast_address.packed)
         self._change(_RTM_NEWADDR, _F_CREATE | _F_REPLACE, body)
 
     def add_link_route(self, index: int, network: Network) -> None:
-        """Leads a network to a link. Raises FileExistsError where a route to that network exists."""
+        """Routes a network to a link. Raises FileExistsError if a route to that network exists."""
         body = _route(network, 0) + _attribute(_RTA_OIF, struct.pack("=i", index))
         self._change(_RTM_NEWROUTE, _F_CREATE | _F_EXCL, body)
 
@@ -176,7 +176,7 @@ class Netlink:
         self._change(_RTM_DELADDR, 0, _address(index, interface))
 
     def routes(self, index: int, *, version: int = 4) -> list[Network]:
-        """Where the routes of a link in the main table lead. `version`: of IP."""
+        """The destinations of a link's routes in the main table, for one IP version."""
         found = []
         header = struct.pack("=BBBBBBBBI", _FAMILIES[version], 0, 0, 0, 0, 0, 0, 0, 0)
         for kind, payload in self._request(_RTM_GETROUTE, _F_DUMP, header):
@@ -189,15 +189,14 @@ class Netlink:
         return found
 
     def add_route(self, index: int, network: Network, *, metric: int = 0, source: Address | None = None) -> None:
-        """What is sent to `network` leaves by this link, unless a route of a lower metric leads there. `source`: the
-        address of this host that it sends from, where a program chose none. Repeatable."""
+        """Routes `network` to this link with this metric. `source`: the preferred source address. Idempotent."""
         body = _route(network, metric) + _attribute(_RTA_OIF, struct.pack("=i", index))
         if source is not None:
             body += _attribute(_RTA_PREFSRC, source.packed)
         self._change(_RTM_NEWROUTE, _F_CREATE | _F_REPLACE, body)
 
     def add_narrow_route(self, index: int, network: Network, *, gateway: Address, mtu: int) -> None:
-        """What is sent to `network` goes by the gateway, in packets of at most `mtu` bytes. Repeatable."""
+        """Routes `network` through the gateway, with a route MTU of `mtu` bytes. Idempotent."""
         body = _route(network, 0, scope=_RT_SCOPE_UNIVERSE) + _attribute(_RTA_OIF, struct.pack("=i", index))
         body += _attribute(_RTA_GATEWAY, gateway.packed)
         body += _attribute(_RTA_METRICS, _attribute(_RTAX_MTU, struct.pack("=I", mtu)))
@@ -207,7 +206,7 @@ class Netlink:
         self._change(_RTM_DELROUTE, 0, _route(network, metric) + _attribute(_RTA_OIF, struct.pack("=i", index)))
 
     def add_default_route(self, index: int, gateway: Address) -> None:
-        """Repeatable."""
+        """Idempotent."""
         body = struct.pack(
             "=BBBBBBBBI",
             _FAMILIES[gateway.version],
@@ -224,7 +223,7 @@ class Netlink:
         self._change(_RTM_NEWROUTE, _F_CREATE | _F_REPLACE, body)
 
     def add_neighbour(self, index: int, address: Address, hardware: bytes) -> None:
-        """Who has the address on this link, for ever: nobody is asked. Repeatable."""
+        """Adds a permanent neighbour entry. Idempotent."""
         header = struct.pack("=BxxxiHBB", _FAMILIES[address.version], index, _NUD_PERMANENT, 0, 0)
         body = header + _attribute(_NDA_DST, address.packed) + _attribute(_NDA_LLADDR, hardware)
         self._change(_RTM_NEWNEIGH, _F_CREATE | _F_REPLACE, body)
@@ -257,8 +256,8 @@ class Netlink:
 
 
 def watch_addresses() -> asyncio.Event:
-    """Set whenever an address of this host may have changed; for as long as the event loop runs. Where the system does
-    not tell, it stays as it is."""
+    """An event that is set whenever this host's addresses may have changed, for the life of the event loop. It is never
+    set if the system has no such notifications."""
     changed = asyncio.Event()
     loop = asyncio.get_running_loop()
     try:
@@ -269,7 +268,7 @@ def watch_addresses() -> asyncio.Event:
         return changed
 
     def read() -> None:
-        with contextlib.suppress(OSError):  # too many at once: it is a change all the same
+        with contextlib.suppress(OSError):  # a buffer overflow also signals a change
             told.recv(_BUFFER)
         changed.set()
 
@@ -279,7 +278,7 @@ def watch_addresses() -> asyncio.Event:
 
 def _address(index: int, interface: Interface) -> bytes:
     local = interface.ip.packed
-    # Nobody else has it: without the flag, the first second would go by with asking.
+    # The address is known to be unique, and duplicate address detection would take a second.
     flags = _IFA_F_NODAD if interface.version == 6 else 0
     body = struct.pack("=BBBBi", _FAMILIES[interface.version], interface.network.prefixlen, flags, 0, index)
     return body + _attribute(_IFA_LOCAL, local) + _attribute(_IFA_ADDRESS, local)

@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 
 def run(script: str) -> None:
-    """Blocks for about 10 ms. Raises Internal where nft refuses the script, FailedPrecondition where there is none."""
+    """Blocks for about 10 ms. Raises Internal if nft rejects the script, FailedPrecondition if nft is missing."""
     try:
         done = subprocess.run(
             [_PROGRAM, "-f", "-"],
@@ -57,9 +57,9 @@ async def to_its_end(work: Awaitable[T]) -> T:
 
 
 def remembered(probe: Callable[[], str]) -> Callable[[], str]:
-    """`probe` tells why this kernel cannot do something; empty: it can, which stays so. A failure may be one of the
-    moment, as on a machine that is busy, and is looked at again after a minute."""
-    known: tuple[str, float] | None = None  # and until when
+    """Caches a `probe` that returns why the kernel lacks a capability. Success (empty) is cached permanently. A failure
+    may be transient, as on a busy machine, so it is probed again after a minute."""
+    known: tuple[str, float] | None = None  # the result and its expiry
 
     @functools.wraps(probe)
     def ask() -> str:
@@ -73,5 +73,5 @@ def remembered(probe: Callable[[], str]) -> Callable[[], str]:
 
 
 def probe_name() -> str:
-    """A name that no bridge has, for tables that are only tried; another one for each thread."""
+    """A per-thread name for probe tables, which no bridge has."""
     return f"p{os.getpid():x}_{threading.get_native_id():x}"

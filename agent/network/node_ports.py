@@ -63,7 +63,7 @@ class Entrances:
         return frozenset(self._held)
 
     def retry(self) -> bool:
-        """Looks at the host again. True: a port became free, or an address or a name server came or went."""
+        """Checks the host again. True if a port became free, or the addresses or name servers changed."""
         before = dict(self._refused), self._absent, self.name_servers
         self.hold(frozenset((*self._held, *self._refused)))
         return before != (self._refused, self._absent, self.name_servers)
@@ -78,7 +78,7 @@ class Entrances:
             reported.set()
 
     async def next_report(self, last: NodePortReport | None) -> NodePortReport:
-        """The latest one, once that is not `last`."""
+        """Waits for a report other than `last`, and returns the latest."""
         while self._report is None or self._report is last:
             await self._reported.wait()
         return self._report

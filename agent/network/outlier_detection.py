@@ -24,21 +24,24 @@ Target: TypeAlias = tuple[str, int]  # address and port
 log = structlog.get_logger(__name__)
 SILENT = Gauge("cloudless_services_silent_endpoints", "Service endpoints that do not respond to this node.")
 
-# A look costs the kernel milliseconds, however few connections there are: seldom, until one of them waits.
+# A conntrack dump takes milliseconds even with few connections, so poll rarely until one is unanswered.
 _EVERY_S: Final = 5.0
-_RESTS: Final = 1000.0  # times as long as a look took
+_RESTS: Final = 1000.0  # the pause, as a multiple of a dump's duration
 _CLOSELY_S: Final = 1.0
 _CLOSELY_RESTS: Final = 50.0
-_RETRY_S: Final = 300.0  # a device without connection tracking is not to fill its log
+_RETRY_S: Final = 300.0  # so that a device without connection tracking does not flood its log
 _ANSWER_S: Final = 1.0
 _ASKED_MAX: Final = 32  # at a time
 _AGAIN_S, _AGAIN_S_MAX = 2.0, 60.0
 
 
 class Silent:
-    """Event loop only. `network` gives that of the virtual IPs, "" where there is none; `endpoints` the addresses that
-    services lead to, whether they answer or not; `changed` is called when `addresses` have; who has led new connections
-    elsewhere then calls `lead_anew`. `ipv6`: None where there is none."""
+    """Tracks unresponsive endpoints. Event loop only.
+
+    `network` returns the virtual IP range, or "". `endpoints` returns the addresses of all service endpoints,
+    responsive or not. `changed` is called when `addresses` changes; after rerouting new connections, the owner calls
+    `lead_anew`. `ipv6` is None if this node has no IPv6.
+    """
 
     def __init__(
         self,
@@ -52,12 +55,12 @@ class Silent:
         self._endpoints = endpoints
         self._changed = changed
         self._ipv6 = ipv6
-        self._away: dict[Target, tuple[float, float]] = {}  # when to ask again, and how long to wait then
+        self._away: dict[Target, tuple[float, float]] = {}  # the time of the next probe, and the delay after it
         self._waiting: Mapping[bytes, Target] = {}
-        self._suspects: set[Target] = set()  # where a connection has waited since the last look
+        self._suspects: set[Target] = set()  # targets with a connection unanswered since the last poll
 
     async def watch(self) -> None:
-        """Ends by cancellation."""
+        """Runs until cancelled."""
         while True:
             began_s, took_s = time.monotonic(), 0.0
             if known := self._network():
@@ -98,7 +101,7 @@ class Silent:
             self._changed()
 
     async def lead_anew(self) -> None:
-        """Connections that wait for who does not answer: the next packet of each goes to somebody else."""
+        """Deletes the pending connections to unresponsive endpoints, so that their next packets go to other ones."""
         if self.addresses and (known := self._network()):
             try:
                 await asyncio.to_thread(_forget, IPv4Network(known), self.addresses, self._ipv6)
@@ -107,7 +110,7 @@ class Silent:
 
 
 def _forget(network: IPv4Network, silent: frozenset[str], ipv6: Embedding | None) -> None:
-    """Looks again: to forget one that was answered meanwhile would break it."""
+    """Reads the table again, because deleting a connection that was answered meanwhile would break it."""
     waiting = conntrack.unanswered(network, ipv6)
     conntrack.forget(flow for flow, (address, _) in waiting.items() if address in silent)
 
@@ -117,7 +120,7 @@ def _written(target: Target) -> str:
 
 
 async def _answers(target: Target) -> bool:
-    """Refusing is an answer, too."""
+    """Whether the target responds to a TCP connect. A refusal counts as a response."""
     try:
         async with asyncio.timeout(_ANSWER_S):
             _, writer = await asyncio.open_connection(*target)

@@ -103,7 +103,7 @@ def table(bridge: str, known: Policies, around: Surroundings, family: Family = I
         ),
         "entering": (f"oifname {here} {ip} daddr vmap @ingress", "accept"),
         "refuse": (
-            # A replica that this node has not heard of yet may be allowed when it tries again.
+            # Drop, not reject: a replica that this node does not know yet may be allowed on a retry.
             f"{ip} saddr != @known drop",
             # As in `egress`: under br_netfilter, only ICMP is translated back to the virtual IP.
             f"meta l4proto tcp ct status dnat reject with {family.icmp} port-unreachable",
@@ -129,7 +129,7 @@ class _Compiler:
             for each in known.replicas
             if each.id in around.local
         }
-        # An address may have passed to another replica: this node knows best, and otherwise the later one has it.
+        # An address may have been reused. Local replicas take precedence; otherwise the later entry wins.
         by_address = {each.address: each for each in known.replicas if each.address}
         for _, address in around.local.values():
             by_address.pop(address, None)
@@ -224,7 +224,7 @@ def _merged(ranges: Iterable[range]) -> Iterator[str]:
 
 
 def _name(prefix: str, *parts: str) -> str:
-    """No text of a user becomes part of a rule."""
+    """A hashed name, so that no user-supplied text becomes part of a rule."""
     return f"{prefix}_{hashlib.sha256('/'.join(parts).encode()).hexdigest()[:24]}"
 
 

@@ -29,7 +29,7 @@ from cloudless.errors import CloudlessError, FailedPrecondition
 
 @dataclass(frozen=True, slots=True, order=True)
 class Forward:
-    """One host port and where it leads."""
+    """One host port and its target."""
 
     protocol: str  # tcp, udp
     host_port: int
@@ -38,7 +38,7 @@ class Forward:
 
 
 def forwards(address: IPv4Address, ports: Sequence[PortBinding]) -> tuple[Forward, ...]:
-    """What the bindings of one replica ask for; those without a host port ask for nothing."""
+    """The forwards for one replica's bindings. Bindings without a host port are skipped."""
     return tuple(
         Forward((binding.protocol or Protocol.TCP).value.lower(), binding.host_port, address, binding.container_port)
         for binding in ports
@@ -61,8 +61,8 @@ def ruleset(
     name_servers: Collection[str] = (),
 ) -> str:
     """The agent's whole table as an nft script that replaces it atomically. Pure. `networks` are those of its replicas,
-    `fabric` those of all nodes' replicas: what is sent there keeps its sender's address. `chunk_port` is the one
-    TCP port of this host that the overlay may reach; 0: none. `name_servers`: as in `reservations.sparing`."""
+    `fabric` those of all nodes' replicas: traffic to those is not masqueraded. `chunk_port` is the one TCP port of this
+    host that the overlay may reach; 0: none. `name_servers`: as in `reservations.sparing`."""
     ip, table = family.name, f"{family.name} {table_name(bridge)}"
     maps, chains, rules = [], [], []
     for protocol in ("tcp", "udp"):
@@ -91,10 +91,10 @@ def ruleset(
         f"    {ip} saddr {own} {ip} daddr {own} ct status dnat masquerade",
         f'    {ip} saddr {own}{beyond} oifname != "{bridge}" masquerade',
     ]
-    # The kernel answers nothing to ::1 that comes from another link. Who tries that first is refused, and goes on.
+    # The kernel cannot forward ::1 to another link. A client that tries it first is refused, and falls back.
     here = f" {ip} daddr != {family.loopback}" if family.embedding else ""
-    # Between nodes there is the mesh alone, also while the agent is away and its device with it: by the node's other
-    # routes the line would see what replicas say, and whoever there calls itself one would be let in.
+    # Traffic between nodes may use only the overlay, even while the agent and its overlay device are down. Over the
+    # node's other routes it would be unencrypted, and a spoofed replica address would be accepted.
     strangers, line = [], []
     if fabric and networks:
         everybody = f"{{ {', '.join(map(family.address, fabric))} }}"
@@ -106,7 +106,7 @@ def ruleset(
             f"    {elsewhere.replace('iif', 'oif')} {ip} saddr {own} {ip} daddr {everybody} drop",
             "  }",
         ]
-    # A replica that took the advice to go to its neighbour directly would be cut off from it (`isolation`).
+    # Drop ICMP redirects: a replica that sent to its neighbour directly would be blocked (`isolation`).
     advice = [
         "  chain advice {",
         "    type filter hook output priority filter;",
@@ -131,7 +131,7 @@ def ruleset(
             *strangers,
             "  }",
             *line,
-            "  chain from_nodes {",  # replicas elsewhere have business with replicas here, not with this host
+            "  chain from_nodes {",  # remote replicas may reach local replicas, but not this host
             "    type filter hook input priority filter;",
             *([f"    tcp dport {chunk_port} accept"] if chunk_port else []),
             f'    iifname "{mesh_link(bridge)}" ct state new meta l4proto != {family.icmp_number} drop',
@@ -160,7 +160,7 @@ class HostPorts:
     """The host ports of one agent. Not for several threads at once."""
 
     def __init__(self, bridge: str, *networks: IPv4Network) -> None:
-        self.shares = True  # whether the kernel can; else a port belongs to one replica
+        self.shares = True  # whether the kernel can share a port between replicas
         self._bridge = bridge
         self.networks: Sequence[IPv4Network] = networks  # as in `ruleset`
         self.fabric: Sequence[IPv4Network] = ()
@@ -169,12 +169,12 @@ class HostPorts:
         self._forwards: dict[str, tuple[Forward, ...]] = {}  # by replica
         self._owners: dict[str, str] = {}  # by replica
         self._sockets: dict[tuple[str, int], socket.socket] = {}
-        self._serving: frozenset[str] | None = None  # None: nobody said yet, and all serve
+        self._serving: frozenset[str] | None = None  # None: not set yet, so all replicas serve
 
     def claim(self, replica_id: str, wanted: Sequence[Forward], *, owner: str = "", adopted: bool = False) -> None:
-        """Takes the ports, or none of them. Repeatable. Replicas of the same `owner` share; one of none shares with
-        nobody. `adopted`: the replica already runs with them, and a port that somebody took meanwhile does not matter,
-        because forwarding comes first. Raises FailedPrecondition(reason="HostPortInUse")."""
+        """Reserves all the ports or none. Idempotent. Replicas with the same non-empty `owner` share ports. `adopted`:
+        the replica already runs with them, so a port that another program bound meanwhile is ignored, as forwarding
+        takes precedence. Raises FailedPrecondition(reason="HostPortInUse")."""
         if replica_id in self._forwards:
             return
         bound: list[tuple[str, int]] = []
@@ -201,7 +201,7 @@ class HostPorts:
         self._owners[replica_id] = owner
 
     def release(self, replica_id: str) -> bool:
-        """Gives the ports back. True: the table must be written again."""
+        """Releases the ports. True: the table must be rewritten."""
         forwards = self._forwards.pop(replica_id, ())
         self._owners.pop(replica_id, None)
         for forward in forwards:
@@ -211,7 +211,7 @@ class HostPorts:
         return bool(forwards)
 
     def datagram_ports(self) -> frozenset[int]:
-        """The UDP host ports that lead anywhere now."""
+        """The UDP host ports that currently have a target."""
         return frozenset(forward.host_port for forward in self._wanted() if forward.protocol == "udp")
 
     def set_serving(self, replica_ids: frozenset[str]) -> bool:
@@ -248,11 +248,11 @@ class HostPorts:
         ]
         if self.shares:
             return wanted
-        # Adopted from a time when it could: better one of them than none.
+        # Replicas adopted from when the kernel could share ports: forward to one of them rather than none.
         return list({(forward.protocol, forward.host_port): forward for forward in wanted}.values())
 
     def close(self) -> None:
-        """Lets go of the sockets; forwarding stays."""
+        """Closes the sockets. Forwarding stays in place."""
         for held in self._sockets.values():
             held.close()
         self._sockets.clear()
@@ -275,8 +275,8 @@ class HostPorts:
 
 
 def can_share() -> bool:
-    """Whether this kernel can send connections round several replicas. Asked of the kernel itself, in a transaction
-    that leaves nothing. Blocks for about 10 ms."""
+    """Whether this kernel can balance connections over several replicas. Probes the kernel with a transaction that
+    leaves no state. Blocks for about 10 ms."""
     table = f"cloudless_{nft.probe_name()}"
     rule = "meta l4proto tcp dnat ip addr . port to numgen inc mod 2 map { 0 : 127.0.0.1 . 1, 1 : 127.0.0.1 . 2 }"
     script = f"add table ip {table}\nadd chain ip {table} c {{ type nat hook prerouting priority dstnat; }}\n"
@@ -288,7 +288,7 @@ def can_share() -> bool:
 
 
 def remove_table(bridge: str) -> None:
-    """Deletes the agent's table. Repeatable."""
+    """Deletes the agent's table. Idempotent."""
     remove_tables(table_name(bridge))
 
 

@@ -26,18 +26,18 @@ class PortTable:
         self._ports = ports
         self._run = run
         self._ipv6 = ipv6
-        self._stale = True  # what the kernel has is old, or not known
-        self._served: frozenset[int] = frozenset()  # UDP host ports of the table that it has
+        self._stale = True  # the kernel's table is outdated or unknown
+        self._served: frozenset[int] = frozenset()  # the UDP host ports in the kernel's table
 
     async def write(self, *, changed: bool = True) -> None:
-        """Returns once the kernel has the ports as they are. `changed`: False: nothing is to be done, unless an earlier
-        write has failed. Raises as `nft.run`."""
+        """Returns once the kernel's table is current. With `changed` False, writes only if an earlier write failed.
+        Raises the errors of `nft.run`."""
         self._stale = self._stale or changed
         if not self._stale:
             return
         async with self.writing:
             if not self._stale:
-                return  # somebody else has written all of it meanwhile
+                return  # a concurrent call has already written it
             script, served = self._ports.table(), self._ports.datagram_ports()
             self._stale = False
             try:
@@ -47,7 +47,7 @@ class PortTable:
                 raise
             opened, self._served = served - self._served, served
         if opened:
-            # Who has sent there before, when nobody served, is taken to mean this host itself for as long as it sends.
+            # A flow that began while the port had no target would keep going to this host itself.
             await self._forget(
                 lambda flow: (
                     flow.sent_to[1] in opened
@@ -57,11 +57,11 @@ class PortTable:
             )
 
     def lost(self) -> None:
-        """The kernel has none of it any more."""
+        """Records that the kernel's table was removed."""
         self._stale, self._served = True, frozenset()
 
     async def forget(self, address: IPv4Address) -> None:
-        """Who sends datagrams to a replica that has gone is led anew. The next one at its address may be of another
+        """Deletes the UDP flows of a removed replica, as the next replica at its address may be in another
         namespace."""
         await self._forget(lambda flow: flow.has(address), of=address)
 

@@ -50,10 +50,10 @@ PROGRAMMED_SECONDS = Histogram(
 _GATHER_S: Final = 0.01
 _RETRY_S: Final = 1.0
 _PORTS_INTERVAL_S: Final = 2.0
-_RETRY_S_MAX: Final = 300.0  # a device without nftables says so in its features, and is not to fill its log
-# Every node hears of an endpoint that leaves at the same time, and needs this long at most to act on it.
+_RETRY_S_MAX: Final = 300.0  # a device without nftables reports that in its features, and must not flood its log
+# The time that all nodes need to act on an endpoint's removal, which they receive simultaneously.
 _SPREAD_S: Final = 0.5
-# A coordinator that is not in reach says nothing: what has to be stopped does not wait for it.
+# A stop must not wait long for an unreachable coordinator.
 _WITHDRAWAL_S: Final = 2.0
 
 
@@ -68,7 +68,7 @@ class ServiceNetwork:
         self._families = families(ipv6)
         self._bridge = bridge
         self._node_id = node_id
-        self.seen: dict[tuple[str, str], CatalogueService] = {}  # as this node sees them; always the same object
+        self.seen: dict[tuple[str, str], CatalogueService] = {}  # the services as this node sees them; updated in place
         self._names = Names(self.seen, ipv6)
         servers = HostServers(lambda address: self.resolver.is_own(address), now_s=time.monotonic)
         self.resolver = Resolver(
@@ -83,13 +83,13 @@ class ServiceNetwork:
         self.entrances = Entrances()
         self._programming = False  # a port that was taken meanwhile would be reported before it is forwarded
         self._silent = Silent(lambda: self.catalogue.network, self._endpoints, self.catalogue.changed.set, ipv6)
-        self._leads_here: frozenset[str] = frozenset()  # replicas of this node that the catalogue names
-        self._left_s: dict[str, float] = {}  # when it ceased to name them, for as long as that matters
+        self._leads_here: frozenset[str] = frozenset()  # local replicas that are endpoints in the catalog
+        self._left_s: dict[str, float] = {}  # when each recently left the catalog
         self._looked = asyncio.Condition()
         self._reports: ReportBook | None = None  # once all of the node's replicas are known
 
     def open(self, networks: Collection[IPv4Network]) -> None:
-        """Reads what is kept, and begins to answer the replicas of these networks."""
+        """Loads the saved catalog, and starts answering DNS queries from these networks."""
         self.catalogue.load()
         seen = self._look(None)
         self._isolate(seen)
@@ -97,7 +97,7 @@ class ServiceNetwork:
         self.listen(networks)
 
     def listen(self, networks: Collection[IPv4Network]) -> None:
-        """Answers the replicas of these networks. Where the resolver cannot listen, they have the host's servers."""
+        """Answers DNS queries from these networks. If the resolver cannot listen, replicas use the host's servers."""
         try:
             self.resolver.listen(networks)
         except CloudlessError as error:
@@ -114,8 +114,8 @@ class ServiceNetwork:
         *,
         denied: Callable[[EgressDenial], None] = lambda _: None,
     ) -> None:
-        """Keeps kernel and names up with the catalogue, and with the `reports` of the node's own replicas once all of
-        them are known. `denied` is told what replicas were refused. Ends by cancellation."""
+        """Keeps the kernel and DNS in sync with the catalog, and with the local replicas' `reports` once all replicas
+        are known. `denied` receives egress denials. Runs until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self.catalogue.keep())
             group.create_task(denials.watch(self.isolation, denied))
@@ -130,8 +130,8 @@ class ServiceNetwork:
         return self._look(self._reports)
 
     async def withdrawn(self, replica_id: str) -> None:
-        """Returns once no node leads new connections to a replica of this one, or it has waited long enough. At
-        once for a replica that is behind no service."""
+        """Waits, with a timeout, until no node routes new connections to this local replica. Returns immediately if it
+        is not an endpoint of any service."""
         if replica_id in self._leads_here:
             try:
                 async with asyncio.timeout(_WITHDRAWAL_S), self._looked:
@@ -165,7 +165,7 @@ class ServiceNetwork:
             await reports.wait_beyond(version)
 
     async def _keep_tables(self) -> None:
-        """Others may remove them, as `nft flush ruleset` does."""
+        """Restores the tables when another program removes them, as `nft flush ruleset` does."""
         own = {f"{family.name} {load_balancer.table_name(self._bridge)}" for family in self._families}
         async with contextlib.aclosing(netfilter.changes()) as turns:
             async for _ in turns:
@@ -189,7 +189,7 @@ class ServiceNetwork:
 
     async def _program(self, reports: Callable[[], ReportBook | None]) -> None:
         changed = self.catalogue.changed
-        changed.set()  # the kernel may have anything
+        changed.set()  # the kernel's state is unknown
         retry_s = _RETRY_S
         while True:
             await changed.wait()
@@ -208,9 +208,9 @@ class ServiceNetwork:
                     self.entrances.report()
                     await self._silent.lead_anew()
                 finally:
-                    self._answer(seen)  # last: an address that a name is answered with leads somewhere
+                    self._answer(seen)  # last, so that DNS returns only addresses that are already routed
                 retry_s = _RETRY_S
-            except (CloudlessError, OSError, ValueError) as error:  # of a later coordinator, perhaps
+            except (CloudlessError, OSError, ValueError) as error:  # ValueError: possibly data from a newer coordinator
                 self._written_as = None
                 self.entrances.report(f"the node cannot program nftables: {error}")
                 log.warning("services.not_programmed", cause=str(error), retry_in_ms=int(retry_s * 1000))
@@ -251,14 +251,14 @@ class ServiceNetwork:
             services = [without(service, silent) for service in services]
         distance = distance_from(self._node_id, self.catalogue.nodes)
         found: list[Mapping[Key, Backends]] = [backends_of(services, distance, held)]
-        if self._ipv6 is not None:  # which what is outside of the fabric has not beside its address of IPv4
+        if self._ipv6 is not None:  # endpoints outside the fabric have no IPv6 address
             reached = within(services, self._is_inside())
             alike = all(one is other for one, other in zip(reached, services, strict=True))
             found.append(found[0] if alike else backends_of(reached, distance, held))
         return found
 
     def _endpoints(self) -> frozenset[str]:
-        """The addresses of all of them."""
+        """The addresses of all service endpoints."""
         return frozenset(each.address for service in self.catalogue.services.values() for each in service.endpoints)
 
     def _is_inside(self) -> Callable[[str], bool]:
@@ -268,7 +268,7 @@ class ServiceNetwork:
         return functools.cache(lambda address: any(IPv4Address(address) in network for network in networks))
 
     async def _write(self, wanted: Sequence[Mapping[Key, Backends]]) -> bool:
-        """Brings the kernel to this; whether anything was to be done."""
+        """Writes these backends to the kernel, and returns whether anything changed."""
         before, network = self._written, IPv4Network(self.catalogue.network)
         here = self.catalogue.nodes.get(self._node_id)
         sender = gateway(IPv4Network(here.subnets[0])).ip if here and here.subnets else None
@@ -288,7 +288,7 @@ class ServiceNetwork:
             return False
         await nft.to_its_end(asyncio.to_thread(self._apply, script, network))
         if whole or load_balancer.of_datagrams(before[0]) != load_balancer.of_datagrams(wanted[0]):
-            # After the table, so that what is sent from now on goes to somebody who serves.
+            # After the table is written, so that new flows go to a serving replica.
             try:
                 misled = load_balancer.misled(network, wanted[0], before[0] if before else {}, is_own=conntrack.is_own)
                 await asyncio.to_thread(conntrack.forget_datagrams, misled, self._ipv6)
@@ -302,9 +302,9 @@ class ServiceNetwork:
         with Netlink() as kernel:
             link = kernel.link(self._bridge)
             if link is None:
-                return  # there is no runtime with replicas of their own network
-            # So that the node itself has an address to ask from which every replica can answer. The route may be there,
-            # of this agent or of another one on this machine.
+                return  # no runtime gives replicas their own network
+            # The route gives the node a source address that every replica can reply to. It may already exist, from this
+            # agent or another one on this machine.
             for family in self._families:
                 with contextlib.suppress(FileExistsError):
                     kernel.add_link_route(link.index, ip_network(family.address(network)))

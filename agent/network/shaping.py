@@ -20,7 +20,7 @@ _LATENCY_MS: Final = 100
 
 
 def why_not() -> str:
-    """Why this device cannot limit; empty: it can. Makes a device for a moment, to see."""
+    """Why this device cannot limit bandwidth; empty if it can. Probes by creating a temporary device."""
     for program in ("tc", "ip"):
         if shutil.which(program) is None:
             return f"{program} is not installed"
@@ -36,8 +36,8 @@ def why_not() -> str:
 
 
 def limit(link: str, shaper: str, *, bits_per_second: int) -> None:
-    """What arrives on `link` goes on at this speed at most. `shaper` is the name of the device that is made for it.
-    Repeatable. Raises OSError."""
+    """Limits the rate of the traffic that arrives on `link`. `shaper` names the device created for this. Idempotent.
+    Raises OSError."""
     remove(shaper)
     try:
         _run("ip", "link", "add", shaper, "type", "ifb")
@@ -54,7 +54,7 @@ def limit(link: str, shaper: str, *, bits_per_second: int) -> None:
 
 
 def remove(shaper: str) -> None:
-    """Takes the device away. Repeatable."""
+    """Removes the device. Idempotent."""
     subprocess.run(["ip", "link", "delete", shaper], capture_output=True, check=False, timeout=_TIMEOUT_S)
 
 

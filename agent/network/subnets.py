@@ -18,8 +18,8 @@ from cloudless.core.overlay.embedded import Embedding
 
 log = structlog.get_logger(__name__)
 
-# Where no coordinator gives subnets (all of them are of an earlier version), every node has the same one, and its
-# replicas are reached through host ports alone.
+# The fallback if the coordinators are too old to allocate subnets. Every node then uses this one, and its replicas are
+# reachable only through host ports.
 LOCAL: Final = IPv4Network("10.88.0.0/24")
 _GIVEN_WITHIN_S: Final = 5.0
 
@@ -34,9 +34,9 @@ class Subnets:
         self.ipv6 = ipv6
         self.own: tuple[IPv4Network, ...] = (parse_subnet(configured),) if configured else ()
         """New replicas get their addresses from the first."""
-        self.fabric: tuple[IPv4Network, ...] = ()  # what is sent there keeps its sender's address
-        self.used: frozenset[IPv4Network] = frozenset()  # in which replicas have addresses now
-        self.chunk_port = 0  # at which other nodes reach the chunk server on this node's first address; 0: none
+        self.fabric: tuple[IPv4Network, ...] = ()  # traffic to these is not masqueraded
+        self.used: frozenset[IPv4Network] = frozenset()  # the subnets in which replicas currently have addresses
+        self.chunk_port = 0  # the chunk server's port on this node's first address; 0: none
         self._given = asyncio.Event()
         self._watchers: list[Callable[[], None]] = []
 
@@ -46,7 +46,7 @@ class Subnets:
         return lambda: self._watchers.remove(watcher)
 
     def give(self, own: Iterable[IPv4Network], fabric: Iterable[IPv4Network]) -> None:
-        """What the coordinators say."""
+        """Records the coordinators' allocation."""
         own, fabric = tuple(own) or self.own, tuple(fabric)
         if own:
             self._given.set()
@@ -55,7 +55,7 @@ class Subnets:
             self._tell()
 
     def use(self, used: frozenset[IPv4Network]) -> None:
-        """What the replicas here have."""
+        """Records the subnets that local replicas use."""
         if used != self.used:
             self.used = used
             self._tell()
@@ -66,7 +66,7 @@ class Subnets:
             self._tell()
 
     async def first(self) -> IPv4Network:
-        """Where new replicas get their addresses. A new node waits a moment to be given a subnet."""
+        """The subnet for new replicas. A new node waits briefly for its allocation."""
         if not self.own:
             try:
                 async with asyncio.timeout(_GIVEN_WITHIN_S):
@@ -81,7 +81,7 @@ class Subnets:
         return self.own[0]
 
     def of(self, address: IPv4Address) -> IPv4Network:
-        """The subnet that an address here belongs to; of one that is not known any more, a /24 around it."""
+        """The subnet of a local address; its /24 if that subnet is no longer known."""
         return next((subnet for subnet in self.own if address in subnet), IPv4Network(f"{address}/24", strict=False))
 
     def _tell(self) -> None:

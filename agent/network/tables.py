@@ -21,8 +21,7 @@ class Table:
 
 
 def script(before: Table | None, after: Table) -> str:
-    """What `nft.run` is given. `before`: what the kernel has, None where that is not known; empty when nothing
-    differs."""
+    """The script for `nft.run`; empty if nothing differs. `before`: the kernel's current table, or None if unknown."""
     begin: list[str] = []
     if before is None:
         before = Table(after.name, after.entry, after.hook, {after.entry: ()}, {})
@@ -32,7 +31,7 @@ def script(before: Table | None, after: Table) -> str:
 
 
 def _changes(before: Table, after: Table) -> Iterator[str]:
-    """What is new comes before what refers to it, and what is gone after what referred to it."""
+    """Creates objects before their references, and deletes them after their references."""
     table = after.name
     for name in sorted(after.sets.keys() - before.sets.keys()):
         kind = after.sets[name][0]
@@ -52,7 +51,7 @@ def _changes(before: Table, after: Table) -> Iterator[str]:
         yield from _elements("add", f"{table} {name}", elements - known_elements)
     chains, sets = sorted(before.chains.keys() - after.chains.keys()), sorted(before.sets.keys() - after.sets.keys())
     maps = [name for name in sets if ":" in before.sets[name][0]]
-    # What is gone may refer to other things that are gone.
+    # Deleted objects may refer to each other, so flush them first.
     if maps or any("jump " in rule for name in chains for rule in before.chains[name]):
         yield from (f"flush chain {table} {name}" for name in chains)
         yield from (f"flush map {table} {name}" for name in maps)

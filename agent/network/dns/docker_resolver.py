@@ -16,7 +16,7 @@ _TABLE: Final = "ip cloudless_resolver"
 
 
 def redirect(namespace: Path, link: str, resolver: IPv4Address) -> None:
-    """Repeatable. Blocks for about 10 ms. Raises OSError, and as `nft.run`."""
+    """Idempotent. Blocks for about 10 ms. Raises OSError, and as `nft.run`."""
     script = f"""add table {_TABLE}
 delete table {_TABLE}
 table {_TABLE} {{

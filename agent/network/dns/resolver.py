@@ -40,14 +40,14 @@ PORT: Final = 53
 _IP_FREEBIND: Final = 15
 _CONNECTIONS_MAX: Final = 64
 _IDLE_S: Final = 10.0
-_REQUESTS_MAX: Final = 100  # of one connection
+_REQUESTS_MAX: Final = 100  # per connection
 _TASKS_MAX: Final = 1024
 _OWN_UPSTREAMS_MAX: Final = 256
 _FALLBACK_S: Final = 1.0  # a node without a link to its name servers still resolves services in time
 
 
 class _Shadowing(bytes):
-    """An answer of the fabric for a name outside its zones. An alias must not open an egress rule for that name."""
+    """A fabric answer for a name outside the fabric's zones. An alias must not open an egress rule for that name."""
 
 
 class Resolver:
@@ -62,27 +62,28 @@ class Resolver:
         tell: Tell = lambda *_: None,
         resident_at: Callable[[str], Resident | None] = lambda _: None,
     ) -> None:
-        """`tell`: a replica at this address is about to hear this answer; what it returns is waited for."""
+        """`tell` is called with a replica's address and an answer before it is sent; the coroutine that it returns, if
+        any, is awaited first."""
         self._resident_at = resident_at
         self._own_upstreams: dict[NameServers, Upstream] = {}
         self.port = port
         self._tell = tell
         self._names = names
         self._upstream = upstream
-        self._networks: dict[IPv4Network, str] = {}  # that it serves, with its address in each
+        self._networks: dict[IPv4Network, str] = {}  # the served networks, with the resolver's address in each
         self._tasks: set[asyncio.Task[None]] = set()
         self._connections = 0
 
     def server_for(self, address: IPv4Address) -> str:
-        """The server that a replica at this address asks; empty: there is none for it."""
+        """The DNS server for a replica at this address; empty if there is none."""
         return next((str(gateway(network).ip) for network in self._networks if address in network), "")
 
     def is_own(self, address: str) -> bool:
         return address in self._networks.values()
 
     def listen(self, networks: Collection[IPv4Network]) -> None:
-        """Serves these networks, too, from now on: what is asked at once waits in the kernel. Repeatable. Raises
-        FailedPrecondition (`PortInUse`, `ResolverUnavailable`) for one that it cannot serve; the others are."""
+        """Also serves these networks from now on; the kernel queues early queries. Idempotent. Raises
+        FailedPrecondition (`PortInUse`, `ResolverUnavailable`) if one cannot be served, but still serves the others."""
         refusal: FailedPrecondition | None = None
         for network in networks:
             if network not in self._networks:
@@ -105,7 +106,7 @@ class Resolver:
             raise
         self.port = port
 
-        def close(_: object) -> None:  # also where it never began to serve
+        def close(_: object) -> None:  # even if it never started serving
             datagrams.close()
             streams.close()
 
@@ -135,9 +136,9 @@ class Resolver:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def answer(self, message: bytes, source: str, network: IPv4Network, *, tcp: bool) -> bytes | _Pending | None:
-        """The answer to a message that came to this network's server; None where nobody is to be answered."""
+        """The response to a message received on this network; None if it must not be answered."""
         try:
-            # Of others who reach this address there may be many: nobody shall use the node to ask, or to flood.
+            # Ignore other sources, so that the node is neither an open resolver nor a flood amplifier.
             if IPv4Address(source) not in network:
                 raise ValueError("a stranger")
             query = dns.read_query(message)
@@ -157,7 +158,7 @@ class Resolver:
         fallback = self._names.unqualified(query, bytes_max=bytes_max, client=client)
         if fallback is None and (known := upstream.remembered(message)) is not None:
             _CACHED.inc()
-            # It may have come over TCP, for another client.
+            # It may have been cached from a TCP response, and be too long.
             return known if len(known) <= bytes_max else dns.truncated(query)
         _ASKED.inc()
         return partial(self._ask, upstream, message, query, source, tcp=tcp, fallback=fallback)
@@ -211,7 +212,7 @@ class Resolver:
             elif len(self._tasks) < _TASKS_MAX:
                 self._keep(self._reply_after(telling, found, reply))
             else:
-                telling.close()  # whoever asks so much asks again
+                telling.close()  # overloaded: drop the query, and the client retries
         elif found is not None and len(self._tasks) < _TASKS_MAX:
             self._keep(self._forward(found, reply))
 
@@ -248,7 +249,7 @@ class Resolver:
                 async with asyncio.timeout(_IDLE_S):
                     await writer.drain()
         except (OSError, TimeoutError, EOFError):
-            return  # it had enough
+            return  # the client disconnected or is idle
         finally:
             self._tasks.discard(task)
             self._connections -= 1

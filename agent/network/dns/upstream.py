@@ -26,7 +26,7 @@ FORWARDED = Counter(
 )
 
 CACHE_MAX: Final = 2048
-CACHE_BYTES_MAX: Final = 1232  # of one answer; longer ones are seldom asked for twice
+CACHE_BYTES_MAX: Final = 1232  # per response; longer ones are rarely requested twice
 _TTL_S_MAX: Final = 300
 _NEGATIVE_S_MAX: Final = 30
 _PENDING_MAX: Final = 256  # at a time
@@ -45,7 +45,7 @@ def nameservers(text: str) -> tuple[str, ...]:
 
 
 class HostServers:
-    """The servers of the host's resolv.conf as it is now, without this resolver, which would ask itself."""
+    """The current servers in the host's resolv.conf, except this resolver, which would loop."""
 
     def __init__(self, is_own: Callable[[str], bool], *, now_s: Callable[[], float], path: Path = RESOLV_CONF) -> None:
         self._is_own = is_own
@@ -79,16 +79,17 @@ class Upstream:
     ) -> None:
         """`namespace` is the network namespace to ask from; None: the node's."""
         self._namespace = namespace
-        # The server of one replica must not occupy the resolver of all.
+        # One replica's server must not exhaust the shared resolver.
         self._pending_max = _PENDING_MAX if namespace is None else _REPLICA_PENDING_MAX
         self._servers = servers
         self._now_s = now_s
         self._port = port
-        self._cache: OrderedDict[bytes, tuple[bytes, dns.Foreign, float, float]] = OrderedDict()  # from, until
+        # cached at, expires at
+        self._cache: OrderedDict[bytes, tuple[bytes, dns.Foreign, float, float]] = OrderedDict()
         self._pending = 0
 
     def remembered(self, message: bytes) -> bytes | None:
-        """The answer to this question, if it is still good."""
+        """The cached response to this query, unless it has expired."""
         found = self._cache.get(message[2:])
         if found is None:
             return None
@@ -102,7 +103,7 @@ class Upstream:
         return dns.aged(answer, foreign, number=number, age_s=int(now_s - since_s))
 
     async def ask(self, message: bytes, query: dns.Query, *, tcp: bool) -> bytes:
-        """What the servers answer; SERVFAIL where none does in time."""
+        """The upstream response; SERVFAIL if no server answers in time."""
         if self._pending >= self._pending_max:
             FORWARDED.labels("refused").inc()
             return dns.answer(query, code=dns.SERVER_FAILURE, authoritative=False)
@@ -136,14 +137,14 @@ class Upstream:
             self._cache.popitem(last=False)
 
     async def _exchange(self, server: str, message: bytes, query: dns.Query, *, tcp: bool) -> bytes:
-        """One question to one server, whose answer is to this very question."""
+        """Sends one query to one server, and returns the response that matches it."""
         number = secrets.token_bytes(2)
         asked = number + message[2:]
         if tcp:
             return await self._over_tcp(server, asked)
         loop = asyncio.get_running_loop()
         with self._socket(server, socket.SOCK_DGRAM) as asking:
-            # Connected: the kernel takes answers from this server alone, and says when nobody is there.
+            # A connected socket receives only from this server, and reports ICMP errors.
             asking.connect((server, self._port))
             await loop.sock_sendall(asking, asked)
             while True:

@@ -72,7 +72,8 @@ def blockages(rulesets: Iterable[Ruleset], needed: Sequence[Flow]) -> tuple[Bloc
 
 
 def _manager(ruleset: Ruleset, drop: Drop) -> str:
-    """The tool whose command overrides this drop. Rules that were added past ufw or firewalld are not theirs."""
+    """The tool whose command overrides this drop. Rules added directly, bypassing ufw or firewalld, do not count as
+    theirs."""
     if ruleset.table == "inet firewalld" or "FORWARD_ZONES" in ruleset.chains:  # its two backends
         return "firewalld"
     if ruleset.program == "nft":

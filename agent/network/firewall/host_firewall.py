@@ -26,8 +26,8 @@ _DNS: Final = ("udp", "tcp")
 
 
 def open_ways(bridge: str) -> None:
-    """Appends the rules where they are missing. Repeatable; costs microseconds where there is nothing to do. Raises
-    OSError, and as `nft.run`."""
+    """Appends the missing rules. Idempotent; takes microseconds if none is missing. Raises OSError and the errors of
+    `nft.run`."""
     comment, links = table_name(bridge), (bridge, mesh_link(bridge))
     for chain in _shared_chains():
         if chain.drops and not netfilter.rules_with(comment, chain):
@@ -65,7 +65,7 @@ def open_storage(bridge: str, ports: Collection[tuple[str, int]], *, anew: bool)
 
 
 def close_ways(bridge: str) -> None:
-    """Removes all those rules. Repeatable. Raises as `open_ways`."""
+    """Removes all those rules. Idempotent. Raises as `open_ways`."""
     _remove(table_name(bridge))
     _remove(_storage_comment(bridge))
 

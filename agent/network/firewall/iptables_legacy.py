@@ -22,7 +22,7 @@ log = structlog.get_logger(__name__)
 _KERNEL: Final = Path("/proc/thread-self/net")
 _PROGRAMS: Final = {"ip_tables_names": "iptables", "ip6_tables_names": "ip6tables"}
 _TIMEOUT_S: Final = 20
-_LOCK_S: Final = 5  # others change rules as well
+_LOCK_S: Final = 5  # the wait for the xtables lock, which other programs also take
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +31,7 @@ class LegacyChain:
 
     program: str
     chain: str
-    drops: bool  # what none of its rules decides
+    drops: bool  # its policy is DROP
     rules: tuple[tuple[str, ...], ...]
 
     @property
@@ -57,7 +57,7 @@ def programs() -> Iterator[str]:
     for names, program in _PROGRAMS.items():
         try:
             used = "filter" in (_KERNEL / names).read_text().split()
-        except OSError:  # the kernel knows no such filter, or this is not root
+        except OSError:  # the kernel has no legacy filter, or the agent is not root
             continue
         if used and (found := _program(program)):
             yield found
@@ -76,7 +76,7 @@ def chains(name: str) -> Iterator[LegacyChain]:
 
 
 def _program(name: str) -> str:
-    """The one that changes the old filter; empty: there is none here. `iptables` may be either."""
+    """The program that changes the legacy filter; empty if there is none. Plain `iptables` may be either variant."""
     if found := shutil.which(f"{name}-legacy"):
         return found
     found = shutil.which(name)
