@@ -10,9 +10,9 @@ pipeline of interceptors, outermost first:
     authentication  the SPIFFE id in the client certificate
     authorization   the method's access rule (`access`)
 
-The handlers are in `services/` and in each kind's `resources.<kind>.api`; they share `backend`, `listing` and
-`watching`. `server` runs the two listeners. `http2/` and `grpcio_server` are the gRPC transports, and `gateway/` serves
-the same calls over HTTP.
+The handlers are in `services/` and in the subsystems' `api` modules; they share `backend`, `listing` and `watching`.
+`server` runs the two listeners. `http2/` and `grpcio_server` are the gRPC transports, and `gateway/` serves the same
+calls over HTTP.
 
-May import: `sessions`, `backup` and the layers below them.
+May import: `sessions`, `backup`, the layers below them, `access.audit` and the subsystems' `core` packages.
 """

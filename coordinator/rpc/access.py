@@ -13,7 +13,7 @@ from cloudless.core.model import Role
 from cloudless.identity.spiffe import COORDINATOR, NODE, USER
 
 DEFAULT_NAMESPACE: Final = "default"
-WORKER: Final = "worker"  # the kind of caller that a replica of the built-in worker is
+WORKER: Final = "worker"  # the caller kind of the built-in worker's replicas
 API: Final = "/cloudless.api.v1."
 
 Namespaces: TypeAlias = Callable[[Any], Iterable[str] | None]

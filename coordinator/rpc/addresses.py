@@ -32,7 +32,7 @@ def in_use(address: str, setting: str) -> FailedPrecondition:
 
 
 def check_free(address: str, setting: str) -> None:
-    """Raises FailedPrecondition (PortInUse) when nobody could listen there now, InvalidArgument (BadSetting)."""
+    """Raises FailedPrecondition (PortInUse) if the address cannot be bound now, or InvalidArgument (BadSetting)."""
     host, port = split(address, setting)
     try:
         found = socket.getaddrinfo(host.strip("[]"), port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
@@ -46,8 +46,8 @@ def check_free(address: str, setting: str) -> None:
 
 
 def advertised(configured: tuple[str, ...], listening: str) -> list[str]:
-    """What others dial: the configured addresses (port 0 or none stands for the listener's), else the listener's own
-    address, where a wildcard becomes the address that this host uses towards others."""
+    """The addresses to advertise: the configured ones, with a missing or zero port replaced by the listener's. Without
+    any, the listener's own address, with a wildcard replaced by this host's outbound address."""
     host, port = split(listening, "listen")
     if configured:
         result = []

@@ -34,9 +34,9 @@ async def _no_peers() -> Sequence[Any]:
 
 @dataclass(frozen=True)
 class Backend:
-    """`directory` knows the addresses that agents, people and tokens are given. `cluster_id`: of the cluster of
-    coordinators; "" where the engine knows no such thing. `backups`: how this one's scheduled backups are.
-    `peer_statuses`: the GetStatusResponse of each other coordinator that answers."""
+    """`directory` has the addresses that are given to agents, users and tokens. `cluster_id`: the coordinator cluster's
+    id, or "" if the engine has none. `backups`: the status of this coordinator's scheduled backups. `peer_statuses`:
+    the GetStatusResponse of each other coordinator that responds."""
 
     config: CoordinatorConfig
     store: Store[State]
@@ -71,8 +71,8 @@ class Backend:
         return self.store.snapshot.state
 
     def write(self, command: Any, *, suffix: str = "") -> Awaitable[Any]:
-        """Proposes for the present caller under the call's request id. Returns once it is durable and applied; a
-        refused command raises its error, and so does a repeat whose first answer may be forgotten."""
+        """Proposes a command for the current caller under the call's request id, and returns once it is durable and
+        applied. Raises the error of a refused command, or of a retry whose first result may have been evicted."""
         call = current()
         actor, request_id = call.caller.actor, write_id(call, suffix)
         return self.store.propose(command, actor=actor, request_id=request_id, sent_s=call.sent_s)
@@ -89,18 +89,18 @@ class Backend:
         return result, applied.state
 
     def remembers(self) -> bool:
-        """Whether the write of the present call was answered before."""
+        """Whether the current call is a retry whose write already has a cached result."""
         return write_id(current()) in self.state.results
 
 
 def write_id(call: Call, suffix: str = "") -> str:
-    """The request id of a write of this call. It is the caller's own: another caller who sends the same one must not
-    get this one's answer."""
+    """The request id for a write of this call. It is scoped to the caller, so that another caller who sends the same id
+    does not get this result."""
     return f"{call.caller.actor}/{call.request_id}{suffix}"
 
 
 def derived_id(prefix: str, *, length: int = 10) -> str:
-    """An id for what the present call creates: the same when the call is repeated under its request id."""
+    """An id for a resource that the current call creates. It is the same for retries with the same request id."""
     call = current()
     digest = hashlib.sha256(f"{prefix}\0{call.caller.actor}\0{call.request_id}".encode()).hexdigest()
     return f"{prefix}-{digest[:length]}"

@@ -17,15 +17,15 @@ from cloudless.observe.log import SERVED
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Principal:
-    """Who calls, according to the certificate or bearer token. `bindings` come from the replicated state at the moment
+    """The caller, according to the certificate or bearer token. `bindings` come from the replicated state at the moment
     of the call. Every caller with bindings is of kind `user`, whatever its credential, so `name` is a key of
-    `state.users` only without `token_id`. `public_key_sha256`, `issued_at_ms`: of the certificate."""
+    `state.users` only without `token_id`. `public_key_sha256` and `issued_at_ms` come from the certificate."""
 
     kind: str  # node, user, coordinator, anonymous, or a verifier's own
     name: str
     spiffe_id: str
     certificate_expires_at_ms: int  # or the expiry of the token
-    certificate_ttl_ms: int = 0  # the life that it was issued for
+    certificate_ttl_ms: int = 0  # the lifetime that it was issued with
     bindings: tuple[RoleBinding, ...] = ()
     public_key_sha256: str = ""
     issued_at_ms: int = 0
@@ -33,7 +33,7 @@ class Principal:
     actor: str = ""  # as log entries and events name it; by default `kind/name`
     root_sha256: str = ""  # the root under which the certificate was issued
     claims: Any = None  # what a verifier passes on to the handlers of its own RPCs
-    groups: tuple[str, ...] = ()  # of a login, at its identity provider
+    groups: tuple[str, ...] = ()  # for a login: the user's groups at the identity provider
 
     def __post_init__(self) -> None:
         if not self.actor:
@@ -41,7 +41,7 @@ class Principal:
 
     @property
     def share(self) -> str:
-        """Whose part of the work pool a request uses before its namespace is known."""
+        """The work pool share that a request uses until its namespace is known."""
         return work_pool.share_of(self.actor, (binding.namespace for binding in self.bindings))
 
     def may(self, role: Role, namespace: str) -> bool:
@@ -67,7 +67,7 @@ class Signature(NamedTuple):
         return self.request_streaming or self.response_streaming
 
 
-class Call(msgspec.Struct, weakref=True):  # made in half of a dataclass's time
+class Call(msgspec.Struct, weakref=True):  # takes half as long to construct as a dataclass
     """What the pipeline knows of a call. `principal` is None until authentication has run, and stays None on
     the enrolment listener."""
 
@@ -77,13 +77,13 @@ class Call(msgspec.Struct, weakref=True):  # made in half of a dataclass's time
     response_streaming: bool
     metadata: Mapping[str, Any]
     request_id: str = ""
-    sent_s: float | None = None  # of a repeat: when it was sent first, by `time.perf_counter`, the store's timer
+    sent_s: float | None = None  # for a retry: when it was first sent, by `time.perf_counter` (the store's timer)
     principal: Principal | None = None
     code: str = "OK"
-    reason: str = ""  # of the refusal, where there was one
-    exemplar: dict[str, str] | None = None  # its trace, where it is in one
+    reason: str = ""  # the error's reason, if the call failed
+    exemplar: dict[str, str] | None = None  # its trace, if it has one
     request: Any = None  # the message, or the first one of a stream, once it was read
-    audit: Any = None  # the audit interceptor's own
+    audit: Any = None  # private to the audit interceptor
     audit_notes: dict[str, str] | None = None  # see `note_for_audit`
 
     @property
@@ -99,20 +99,20 @@ class Call(msgspec.Struct, weakref=True):  # made in half of a dataclass's time
 
 
 class Unread:
-    """A request that is still to be read, which costs something: whoever may not call is refused before."""
+    """A request that has not been read yet. Reading has a cost, so an unauthorized caller is refused first."""
 
     def __init__(self, read: Callable[[], Awaitable[Any]]) -> None:
         self._read = read
         self.message: Any = None  # None until it was read
 
     async def read(self) -> Any:
-        """The message, the same one each time. Raises what is wrong with it."""
+        """Reads the message once and caches it. Raises if it is invalid."""
         if self.message is None:
             self.message = await self._read()
         return self.message
 
 
-# The call that this task serves. A gRPC call runs in a task of its own, so that nothing has to be undone.
+# The call that this task serves. Each gRPC call runs in its own task, so the variable never needs a reset.
 current: Final[Callable[[], Call]] = SERVED.get
 enter: Final[Callable[[Call], object]] = SERVED.set
 

@@ -30,13 +30,13 @@ class Collection(Generic[T]):
     name: str
     table: Callable[[State], Mapping[Any, T]]
     key: Callable[[T], Key]
-    key_parts: int  # 1: a text; 2: a pair of them
+    key_parts: int  # 1: a string; 2: a pair of strings
     namespace: Callable[[T], str]  # empty: cluster-wide
     labels: Callable[[State, T], Mapping[str, str]]
     touched: Callable[[Change], Iterable[Key]]
-    # As `touched`, for what depends on more than the change itself: the state before, after, and all changes between.
+    # Like `touched`, for keys that depend on more than one change. Gets the states before and after, and all changes.
     derived: Derived = _no_keys
-    # The items of a namespace that have a text as their second name, the best first; None: it is no such name.
+    # Resolves an alias in a namespace to its items, best match first; None if the text is not an alias.
     named: Callable[[State, str, str], Sequence[T] | None] = lambda state, namespace, text: None
 
     @staticmethod
@@ -63,7 +63,7 @@ def _own_key(kind: str) -> Callable[[Change], Iterable[Key]]:
 
 
 def _workload_touched(change: Change) -> Iterable[Key]:
-    """A workload shows a count of its replicas' states, so that a replica's change touches it too."""
+    """A workload's status counts its replicas, so a replica's change touches the workload too."""
     if change.kind == "workload":
         return ((change.namespace, change.key),)
     return ((change.namespace, change.workload),) if change.kind == "replica" else ()

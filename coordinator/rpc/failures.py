@@ -18,9 +18,9 @@ from cloudless.identity.channel import ERROR_TRAILER, REASON_TRAILER, REMEDY_TRA
 
 log = structlog.get_logger(__name__)
 
-# gRPC drops a connection whose headers grow past 8 KiB; a status message shares that room, percent-encoded.
+# gRPC drops a connection whose headers grow past 8 KiB; the status message counts towards that, percent-encoded.
 _MESSAGE_LIMIT_BYTES = 4000
-_MESSAGE_LIMIT_BYTES_ENCODED = 2000  # where it is not ASCII: three bytes for one
+_MESSAGE_LIMIT_BYTES_ENCODED = 2000  # for non-ASCII text, where percent-encoding triples the size
 _REMEDY_LIMIT_BYTES = 1000
 
 Trailer = tuple[str, str | bytes]
@@ -34,7 +34,7 @@ def _cut(text: str, limit_bytes: int) -> str:
 def trailers(error: CloudlessError, request_id: str) -> tuple[Trailer, ...]:
     """The trailing metadata that describes `error`. `request_id` is empty before a call reaches the pipeline."""
     rows: list[Trailer] = [(ERROR_TRAILER, error.code)]
-    if error.reason.isascii() and error.reason.isprintable():  # all of ours are; a log written later may differ
+    if error.reason.isascii() and error.reason.isprintable():  # ours always are, but a newer version's log may differ
         rows.append((REASON_TRAILER, error.reason[:128]))
     if error.remedy:
         rows.append((REMEDY_TRAILER, _cut(error.remedy, _REMEDY_LIMIT_BYTES).encode()))
@@ -46,9 +46,9 @@ def trailers(error: CloudlessError, request_id: str) -> tuple[Trailer, ...]:
 def refuse(call: Call, error: CloudlessError) -> None:
     """Gives the call the error's status; its handler then returns.
 
-    Not by `context.abort`: gRPC keeps the exception that it raises inside the call, a cycle that holds the call until
-    the garbage collector runs. The transport counts such calls as open streams, so that a client which is refused
-    often enough would be refused everything.
+    Avoids `context.abort`: gRPC stores that exception in the call, and the reference cycle keeps the call alive until
+    the garbage collector runs. The transport counts such calls as open streams, so a client with enough refused calls
+    would have all further ones refused.
     """
     call.code, call.reason = error.grpc_status, error.reason
     limit_bytes = _MESSAGE_LIMIT_BYTES if error.message.isascii() else _MESSAGE_LIMIT_BYTES_ENCODED
@@ -58,8 +58,8 @@ def refuse(call: Call, error: CloudlessError) -> None:
 
 
 def answered(call: Call, error: Exception) -> bool:
-    """Gives the call the status of what its handler raised; to be called where that is caught. False: it has a status
-    already, and the error is to be raised again."""
+    """Sets the call's status from its handler's exception; call it in the `except` block. Returns False if the call
+    already has a status, and the error must be raised again."""
     if isinstance(error, grpc.aio.AbortError):  # a library's own servicer ended the call (health, reflection)
         code = call.context.code()
         call.code = code.name if isinstance(code, grpc.StatusCode) else _status_name(code)

@@ -24,15 +24,15 @@ T = TypeVar("T")
 
 PAGE_SIZE_DEFAULT: Final = 500
 PAGE_SIZE_MAX: Final = 1000
-# A page also ends here, well below the limit of a message (4 MiB): one object may have a quarter of a megabyte.
+# A page also ends at this size, well below the message limit (4 MiB), because one object can have 256 KiB.
 PAGE_BYTES_MAX: Final = 3 * 2**20
 _NAMED_MAX: Final = 3  # ids in one error
 
 
 @dataclass(frozen=True, slots=True)
 class Query(Generic[T]):
-    """What a list or watch asks for. `visible` says of a namespace whether the caller asked for it and may see it
-    (always, for what is cluster-wide); `where` is the kind's own filter. `digest` ties page tokens to the question."""
+    """The filters of a list or watch. `visible`: whether the caller asked for a namespace and may see it; always true
+    for cluster-wide resources. `where`: the kind's own filter. `digest` binds page tokens to these filters."""
 
     selector: Selector
     visible: Callable[[str], bool]
@@ -62,7 +62,7 @@ def everything(_item: Any) -> bool:
 
 
 def query(call: Call, options: Any, *, where: Callable[[Any], bool] = everything, asked: str = "") -> Query[Any]:
-    """The question that `ListOptions` ask; `asked` spells the kind's own filters, for the page token. Raises
+    """Builds the query for `ListOptions`. `asked` encodes the kind's own filters, for the page token. Raises
     InvalidArgument (BadSelector)."""
     namespace = namespace_or_default(options.namespace)
     every = bool(options.all_namespaces)
@@ -81,7 +81,7 @@ def query(call: Call, options: Any, *, where: Callable[[Any], bool] = everything
 
 
 def unfiltered() -> Query[Any]:
-    """Everything of a cluster-wide kind without labels."""
+    """The query for all items of a cluster-wide kind that has no labels."""
     return Query(selectors.EVERYTHING, lambda namespace: True, everything, "")
 
 
@@ -95,7 +95,7 @@ def page(
     page_token: str,
     render: Callable[[T], Any],
 ) -> Page:
-    """One page, ordered by key, of what `render` makes of each item; fewer than asked for where they are large.
+    """One page of rendered items, ordered by key. It has fewer than requested if the items are large.
 
     A later page is read from the present state, after the last key of the page before: what is created or removed
     meanwhile may or may not appear, everything else appears exactly once.
@@ -131,7 +131,7 @@ def _matching(collection: Collection[T], state: State, query: Query[T], last: Ke
 
 
 def encode_token(collection: Collection[Any], digest: str, revision: int, last: Key) -> str:
-    """An opaque token: where the next page starts, for this kind and question."""
+    """An opaque token: where the next page starts, for this kind and query."""
     fields = [collection.name, digest, revision, list(last) if isinstance(last, tuple) else last]
     return base64.urlsafe_b64encode(json.dumps(fields, separators=(",", ":")).encode()).decode().rstrip("=")
 
@@ -148,7 +148,7 @@ def decode_token(token: str, collection: Collection[Any], digest: str) -> tuple[
         name, asked, revision, last = fields
     except (ValueError, TypeError, binascii.Error, RecursionError):
         raise bad from None
-    # Anybody can write one: what does not fit the kind's keys or a message's numbers must not get further.
+    # Tokens are unsigned, so reject any whose key does not fit the kind, or whose revision overflows an int64.
     if name != collection.name or asked != digest or type(revision) is not int or not 0 <= revision < 2**63:
         raise bad
     parts = [last] if collection.key_parts == 1 else last
@@ -160,8 +160,8 @@ def decode_token(token: str, collection: Collection[Any], digest: str) -> tuple[
 
 
 def exact(collection: Collection[T], state: State, text: str, *, namespace: str = "") -> T:
-    """The item whose id is `text`, for who changes something: the beginning of an id may mean another item once the one
-    that was meant is gone. Raises NotFound, whose remedy names what begins so."""
+    """The item whose id is exactly `text`. Use it for changes: a prefix may match another item once the intended one is
+    deleted. Raises NotFound, whose remedy lists the ids with that prefix."""
     found = collection.table(state).get(text)
     if found is not None and collection.namespace(found) == namespace:
         return found
@@ -173,7 +173,7 @@ def exact(collection: Collection[T], state: State, text: str, *, namespace: str 
 
 
 def by_prefix(collection: Collection[T], state: State, text: str, *, namespace: str = "") -> T:
-    """The item whose id is `text` or the only one whose id starts with it: for who only looks. Raises NotFound, and
+    """The item whose id is `text` or the only one whose id starts with it. Use it only for reads. Raises NotFound, and
     InvalidArgument (AmbiguousPrefix)."""
     whole = collection.table(state).get(text)
     if whole is not None and collection.namespace(whole) == namespace:

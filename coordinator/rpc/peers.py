@@ -25,7 +25,7 @@ from cloudless.identity.credentials import Credentials
 
 log = structlog.get_logger(__name__)
 
-# For whom a coordinator asks: `user/alice`. The caller itself is the coordinator; this is for the record.
+# The actor on whose behalf a coordinator calls, such as `user/alice`. Only for logging: the caller is the coordinator.
 ACTOR_METADATA: Final = "cloudless-actor"
 _STATUS_TIMEOUT_S: Final = 2.0
 
@@ -62,7 +62,7 @@ class _Connection:
 
 
 class GrpcPeers:
-    """See `observing.Peers`. Event loop only; `close` it when done."""
+    """See `sessions.peer_sessions.Peers`. Event loop only; `close` it when done."""
 
     def __init__(self, directory: Directory, certificate: ServerCertificate, clock: Clock) -> None:
         self._directory = directory
@@ -92,7 +92,7 @@ class GrpcPeers:
             await connection.end()
 
     async def statuses(self) -> list[Any]:
-        """The GetStatusResponse of each that answers in time."""
+        """The GetStatusResponse of each peer that responds in time."""
         return [status for status in await asyncio.gather(*map(self._status, self.ids())) if status is not None]
 
     async def _status(self, coordinator_id: str) -> Any:
@@ -119,7 +119,7 @@ class GrpcPeers:
         return _Relay(self, coordinator_id, connection, connection.stub.RelayChannel(metadata=metadata))
 
     async def close(self) -> None:
-        """Ends every stream and closes every connection. May be repeated."""
+        """Ends every stream and closes every connection. Idempotent."""
         connections, self._connections = self._connections, {}
         for connection in connections.values():
             await connection.close()
@@ -151,7 +151,7 @@ class GrpcPeers:
         return explained
 
     async def _raise_failure(self, coordinator_id: str, connection: _Connection, call: Any) -> None:
-        """Raises what a call ended with; nothing where it ended in good order."""
+        """Raises the call's error, unless it ended with OK."""
         code = await call.code()
         if code is grpc.StatusCode.OK:
             return

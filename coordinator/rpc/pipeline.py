@@ -43,11 +43,11 @@ class Interceptor(Protocol):
 
 
 class Pipeline(grpc.GenericRpcHandler):  # type: ignore[misc]
-    """The one handler that gRPC sees; services are added to it as to a server. Methods outside `known` share one name,
-    for a stranger may make up any number of them.
+    """The only handler that gRPC sees; services are added to it as to a server. Methods outside `known` share one name,
+    because an unauthenticated client can invent any number of them.
 
-    gRPC begins a unary call once its request is there. With `early` it begins with its first byte, so that the
-    interceptors' limits hold for callers who never send their request, or never take the answer.
+    gRPC starts a unary call once its request has arrived. With `early`, it starts at its first byte, so that the
+    interceptors' limits also cover callers that never send their request or never read the response.
     """
 
     def __init__(self, interceptors: Sequence[Interceptor], *, known: Collection[str], early: bool = False) -> None:
@@ -55,14 +55,14 @@ class Pipeline(grpc.GenericRpcHandler):  # type: ignore[misc]
         self._known = known
         self._early = early
         self._services: list[grpc.GenericRpcHandler] = []
-        self._wrapped: dict[str, Any] = {}  # by method, of those that are known
+        self._wrapped: dict[str, Any] = {}  # by method name, for known methods only
 
     def add_generic_rpc_handlers(self, generic_rpc_handlers: Iterable[grpc.GenericRpcHandler]) -> None:
-        """As a server's. The one that was added first and knows a method serves it."""
+        """As on a gRPC server. The first added handler that knows a method serves it."""
         self._services.extend(generic_rpc_handlers)
 
     def add_registered_method_handlers(self, service_name: str, method_handlers: Any) -> None:
-        """What generated code calls beside the other one, with the same handlers."""
+        """Does nothing. Generated code calls it with the same handlers as `add_generic_rpc_handlers`."""
 
     def service(self, handler_call_details: Any) -> Any:
         method = handler_call_details.method
@@ -119,7 +119,7 @@ def _innermost(handler: Any) -> Proceed:
 
 
 def _exchange(handler: Any) -> Proceed:
-    """A unary call that receives its request and sends its answer by itself."""
+    """Adapts a unary handler to a stream, from which it reads the request and to which it writes the response."""
 
     async def exchange(call: Call, _requests: Any) -> None:
         received = await call.context.read()

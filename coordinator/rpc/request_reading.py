@@ -19,7 +19,7 @@ from cloudless.transcoding.statuses import TOO_LARGE
 
 T = TypeVar("T")
 
-SMALL_BYTES: Final = 1024  # a part can have two bytes, and take 30 microseconds to convert and validate
+SMALL_BYTES: Final = 1024  # a part can be as small as two bytes, yet take 30 microseconds to convert and validate
 PARTS_MAX: Final = 200_000  # each takes hundreds of bytes once it is converted
 
 

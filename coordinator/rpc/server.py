@@ -53,7 +53,7 @@ ENROLL_CALLS_PER_ADDRESS: Final = 64
 
 _FIRST_MESSAGE_S: Final = 1.0
 
-# A stranger who does not finish the TLS handshake holds a connection for no longer.
+# Bounds how long a client that does not finish the TLS handshake holds a connection.
 _HANDSHAKE: Final[Option] = ("grpc.server_handshake_timeout_ms", 10_000)
 _API_OPTIONS: Final[Sequence[Option]] = (*SERVER_OPTIONS, _HANDSHAKE, ("grpc.max_concurrent_streams", 1024))
 _ENROLL_OPTIONS: Final[Sequence[Option]] = (
@@ -61,7 +61,8 @@ _ENROLL_OPTIONS: Final[Sequence[Option]] = (
     _HANDSHAKE,
     ("grpc.max_receive_message_length", ENROLL_MESSAGE_BYTES),
     ("grpc.max_concurrent_streams", ENROLL_CALLS_PER_ADDRESS),
-    # Strangers get in here. A device makes one call on a connection; the process's files are for others, too.
+    # Unauthenticated clients can connect here. A device needs only one call, and other listeners need file descriptors
+    # too.
     ("grpc.max_allowed_incoming_connections", 4096),
     ("grpc.max_connection_idle_ms", 10_000),
     ("grpc.max_connection_age_ms", 30_000),
@@ -151,7 +152,7 @@ class RpcServer:
         self._watcher = asyncio.create_task(self._authorization.watch_streams(), name="rpc.watch_streams")
 
     async def ready(self, serving: bool) -> None:
-        """What the health service answers."""
+        """Sets the status that the health service reports."""
         status = health_pb2.HealthCheckResponse.SERVING if serving else health_pb2.HealthCheckResponse.NOT_SERVING
         for service in ("", *_HEALTH_CHECKED):
             await self._health.set(service, status)
@@ -162,8 +163,8 @@ class RpcServer:
         self._authorization.check_streams()
 
     async def stop(self, *, grace_s: float) -> None:
-        """Takes no new calls, ends open streams at once (their clients go elsewhere or come back), gives other calls
-        `grace_s` to end, then cancels them. Safe to call twice."""
+        """Stops accepting calls and ends open streams at once, so that their clients reconnect. Gives other calls
+        `grace_s`, then cancels them. Safe to call twice."""
         self._authorization.end_streams(
             Unavailable("the coordinator is stopping", reason="ShuttingDown", remedy="connect again in a moment")
         )

@@ -7,7 +7,7 @@ from typing import Any, Final
 from urllib.parse import quote, unquote
 
 _IPV4_MAPPED: Final = "::ffff:"
-_IPV6_SUBSCRIBER_BITS: Final = 64  # one subscriber has at least all of these
+_IPV6_SUBSCRIBER_BITS: Final = 64  # a subscriber gets at least a whole prefix of this length
 
 
 def peer_name(address: Any) -> str:
@@ -23,7 +23,7 @@ def peer_name(address: Any) -> str:
 
 
 def source_of(peer: str) -> str:
-    """The address in what gRPC calls a peer, without the port; of IPv6 the network of its subscriber."""
+    """The address in a gRPC peer name, without the port. For IPv6, the subscriber's network."""
     host = unquote(peer.partition(":")[2].rpartition(":")[0]).strip("[]").partition("%")[0]
     try:
         address = ipaddress.ip_address(host)

@@ -18,7 +18,7 @@ _RECEIVED = MESSAGES.labels("received")
 _SENT = MESSAGES.labels("sent")
 
 
-# BaseError: what gRPC's core refuses, such as an operation on a call whose connection is gone. No RpcError.
+# BaseError is not an RpcError. gRPC's core raises it, as for an operation on a call whose connection is gone.
 BROKEN: Final = (grpc.RpcError, grpc.aio.BaseError, asyncio.InvalidStateError)
 
 

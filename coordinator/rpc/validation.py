@@ -26,7 +26,7 @@ _PATTERN_CHARACTERS: Final = frozenset("abcdefghijklmnopqrstuvwxyz0123456789-*?"
 
 
 def token_violations(token: JoinToken, *, ttl_ms: int) -> Iterator[Violation]:
-    """Of a join token to be made; a life or a number of uses of 0, and an empty pattern, stand for the default."""
+    """Validates a new join token. A lifetime or use count of 0, or an empty pattern, means the default."""
     pattern = token.node_pattern
     if len(pattern) > PATTERN_LENGTH_MAX or not _PATTERN_CHARACTERS.issuperset(pattern):
         yield Violation(
@@ -44,7 +44,7 @@ def token_violations(token: JoinToken, *, ttl_ms: int) -> Iterator[Violation]:
 
 
 def coordinator_violations(coordinator_id: str, *, ttl_ms: int) -> Iterator[Violation]:
-    """Of a coordinator to be added; `ttl_ms` is of its token, 0 for the default."""
+    """Validates a new coordinator. `ttl_ms` is its token's lifetime, or 0 for the default."""
     if not is_name(COORDINATOR, coordinator_id):
         yield Violation(
             "id",
@@ -55,7 +55,7 @@ def coordinator_violations(coordinator_id: str, *, ttl_ms: int) -> Iterator[Viol
 
 
 def user_violations(user: User, *, ttl_ms: int) -> Iterator[Violation]:
-    """Of a user to be created or changed; `ttl_ms` is of the certificate, 0 for the default."""
+    """Validates a new or changed user. `ttl_ms` is the certificate's lifetime, or 0 for the default."""
     yield from validate_name(user.name, "name")
     if len(user.bindings) > BINDINGS_MAX:
         yield Violation("bindings", f"{len(user.bindings)} bindings are too many", f"use at most {BINDINGS_MAX}")
@@ -72,7 +72,7 @@ def user_violations(user: User, *, ttl_ms: int) -> Iterator[Violation]:
 
 
 def node_violations(update: UpdateNode) -> Iterator[Violation]:
-    """Of an administrator's settings of a node."""
+    """Validates an administrator's changes to a node."""
     yield from validate_labels(update.set_labels, "set_labels")
     for number, taint in enumerate(update.set_taints):
         yield from taint_violations(taint, f"set_taints[{number}]")

@@ -17,7 +17,7 @@ from cloudless.errors import InvalidArgument
 T = TypeVar("T")
 
 
-# In each message `revision` is up to when all was told, so that a watch which breaks goes on from the last one.
+# A message's `revision` is the one up to which all changes have been sent, so a broken watch can resume from it.
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +31,7 @@ class Present(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class Gone:
-    """Deleted, or no longer what was asked for."""
+    """The item was deleted, or no longer matches the query."""
 
     key: Key
     revision: int
@@ -39,7 +39,7 @@ class Gone:
 
 @dataclass(frozen=True, slots=True)
 class Synced:
-    """All that there was at `revision` has been sent."""
+    """All items that existed at `revision` have been sent."""
 
     revision: int
 
@@ -47,15 +47,15 @@ class Synced:
 async def watch(
     store: Store[State], collection: Collection[T], query: Query[T], *, from_revision: int
 ) -> AsyncIterator[Present[T] | Gone | Synced]:
-    """From revision 0: every item that matches, ordered by key, `Synced`, then changes for ever. From a later
-    revision (of a list, or of the last message of an earlier watch): the changes after it. The items before `Synced`
-    have the revision 0, and of one entry's changes only the last has that of the entry: who goes on from a message in
-    between gets some of them twice, and misses none.
+    """Streams a collection. From revision 0: every matching item ordered by key, then `Synced`, then changes. From a
+    later revision (a list's, or that of an earlier watch's last message): the changes after it.
 
-    Each change is reported once per batch, at the batch's state; where that is no longer kept, which happens only to
-    a watch that goes on from an earlier revision, at the newest: its later changes follow, and what is gone may be
-    said of an item that never matched. Raises Compacted where the revision is older than what is kept and WatchLagged
-    where the reader is too slow: then list again and watch from there.
+    Items before `Synced` have revision 0, and only the last change of an entry has that entry's revision. A client that
+    resumes from a message in between gets some duplicates, but misses nothing.
+
+    Each change is reported once per batch, with the batch's state. A resumed watch may find that state released, and
+    uses the newest instead; later changes still follow, and `Gone` may name an item that never matched. Raises
+    Compacted if the revision is too old, and WatchLagged if the reader is too slow. The client must then list again.
     """
     if from_revision < 0:
         raise InvalidArgument("from_revision must not be negative", reason="BadRevision")
@@ -86,7 +86,7 @@ def _changes(
     collection: Collection[T], query: Query[T], batch: Batch[State], before: State | None, state: State
 ) -> Iterable[Present[T] | Gone]:
     revision = batch.index - 1
-    keys: dict[Key, str] = {}  # ordered, each once; its namespace
+    keys: dict[Key, str] = {}  # key -> namespace, in order
     for change in batch.changes:
         keys.update(dict.fromkeys(collection.touched(change), change.namespace))
     if before is not None:

@@ -22,19 +22,21 @@ from cloudless.transcoding.statuses import TOO_LARGE
 
 WITHOUT_BODY: Final = ("GET", "HEAD", "DELETE")
 LARGE_BYTES: Final = 32 * 1024
-_JSON_BYTES_MAX: Final = 2 * MAX_MESSAGE_BYTES  # JSON takes more room than the message
+_JSON_BYTES_MAX: Final = 2 * MAX_MESSAGE_BYTES  # JSON is larger than the protobuf encoding
 _YAML_BYTES_MAX: Final = 2**20  # takes a second to read; hundreds of workloads
 
 
 async def filled(
     empty: Message, parameters: Sequence[tuple[str, str]], request: web.BaseRequest, warnings: list[str]
 ) -> Message:
-    """A message of the type of `empty` with what a request says; `parameters` are those of path and query. Adds the
-    warnings of a manifest to `warnings`.
-    Raises ResourceExhausted (TooLarge, SlowDown), DeadlineExceeded (RequestTimeout), InvalidArgument."""
+    """Builds a message of the type of `empty` from a request. `parameters` come from its path and query. Adds a
+    manifest's warnings to `warnings`.
+
+    Raises ResourceExhausted (TooLarge, SlowDown), DeadlineExceeded (RequestTimeout), InvalidArgument.
+    """
     yaml = request.content_type in YAML
     body = await received(request, _YAML_BYTES_MAX if yaml else _JSON_BYTES_MAX)
-    parse = work_pool.run if yaml else work_pool.compute  # a few aliases of YAML can mean a lot
+    parse = work_pool.run if yaml else work_pool.compute  # YAML aliases can expand a small body greatly
     share = (current().principal or ANONYMOUS).share
     return await parse(share, _filled, type(empty), parameters, body, yaml, warnings, size_bytes=len(body))
 
@@ -67,7 +69,7 @@ def _check_length(length: int, bytes_max: int) -> None:
 
 
 async def _ask_for_it(request: web.BaseRequest) -> None:
-    """Some clients send a body only once they are told to (RFC 9110, 10.1.1): who may not call never sends it."""
+    """Sends 100 Continue to a client that waits for it (RFC 9110, 10.1.1). An unauthorized one never sends its body."""
     if request.version >= HttpVersion11 and request.headers.get("Expect", "").lower() == "100-continue":
         await request.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
         request.writer.output_size = 0  # the answer has not begun

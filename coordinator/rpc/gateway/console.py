@@ -64,7 +64,7 @@ class CoordinatorHost:
 
     def is_named(self, name: str) -> bool:
         try:
-            ipaddress.ip_address(name)  # no site can make an address its own
+            ipaddress.ip_address(name)  # an IP address cannot be used for DNS rebinding
         except ValueError:
             return name in _dns_names(self._certificate.current.chain_pem)
         return True
@@ -74,7 +74,7 @@ class CoordinatorHost:
         return secret
 
     def log_out(self, credential: str) -> None:
-        """It stores no sessions."""
+        """Does nothing: the coordinator stores no console sessions."""
 
     def anonymous(self, request: web.BaseRequest) -> Api:
         return _PipelineApi(self._pipeline, request, None)
@@ -83,7 +83,7 @@ class CoordinatorHost:
         api = _PipelineApi(self._pipeline, request, credential)
         try:
             self._authentication.caller(api.context)  # also ends the connection's probation, before a body is read
-        except CloudlessError:  # only the pipeline refuses: it first catches up with the leader, and it records that
+        except CloudlessError:  # let the pipeline refuse: it first catches up with the leader, and audits the denial
             await api.call("WhoAmI", control_pb2.WhoAmIRequest())
         return api
 

@@ -40,7 +40,7 @@ class HttpContext:
         self._peer = peer
         self._begin = begin
         self.write = write
-        self.requests: AsyncIterator[Any] | None = None  # of a call whose client streams
+        self.requests: AsyncIterator[Any] | None = None  # set if the client streams
         self._code = grpc.StatusCode.OK
         self._details = ""
         self._trailers: dict[str, str | bytes] = {}
@@ -81,13 +81,13 @@ class HttpContext:
 
     @property
     def status(self) -> int:
-        """What HTTP calls how the call ended."""
+        """The HTTP status for the call's result."""
         if self._trailers.get(REASON_TRAILER) == TOO_LARGE:
             return HTTPStatus.REQUEST_ENTITY_TOO_LARGE
         return HTTP_STATUS.get(self._code, 200 if self._code is grpc.StatusCode.OK else 500)
 
     def refusal(self) -> dict[str, str]:
-        """Why there is no answer, in the words of the trailers; empty where there is one."""
+        """The fields of the call's error, from the trailers; empty if it succeeded."""
         if self._code is grpc.StatusCode.OK:
             return {}
         remedy = self._trailers.get(REMEDY_TRAILER, b"")

@@ -60,8 +60,8 @@ class Reply:
 @dataclass(frozen=True, slots=True)
 class ForeignRoute:
     """`path` is below the prefix, with variables in braces. `rpc` is an RPC, `Service/Method`, that streams nothing for
-    an empty request: who may not make it in the namespace gets its refusal before `handle` runs. None is for a login,
-    whose body has the credential. Query parameters outside `query` are refused."""
+    an empty request: a caller who may not make it in the namespace gets its error before `handle` runs. None is for a
+    login, whose body has the credential. Query parameters outside `query` are refused."""
 
     verb: str
     path: str
@@ -182,7 +182,8 @@ class ForeignGateway:
             return _response(api.refusal(Internal("internal error; the coordinator's log has it"), 500, path))
 
     async def _admit(self, route: ForeignRoute, exchange: Exchange, context: HttpContext) -> None:
-        """Only the pipeline refuses, so that it counts and records the refusal. Others pass without a call."""
+        """Checks access. A denial goes through the pipeline, which counts and audits it; an authorized caller passes
+        without a call."""
         if route.rpc is None:
             if "Content-Encoding" in exchange.headers:
                 raise InvalidArgument("a login request must be uncompressed", reason="BadJson")
@@ -196,7 +197,8 @@ class ForeignGateway:
         handler = self._pipeline.service(SimpleNamespace(method=API + route.rpc, invocation_metadata=()))
         try:
             await exchange.call(route.rpc, _in_namespace(handler.request_deserializer(b""), exchange.namespace))
-        except CloudlessError as error:  # any other error: this coordinator had not heard of the caller's role yet
+        # other errors only mean that this coordinator had not applied the caller's role yet
+        except CloudlessError as error:
             if isinstance(error, Unauthenticated) or status_of(error) in _NOT_ADMITTED:
                 raise
             self._authentication.caller(context)

@@ -50,7 +50,7 @@ OPENAPI: Final = "/v1/openapi.json"
 _JSON: Final = "application/json"
 _LINES: Final = "application/x-ndjson"
 _KEEPALIVE_S: Final = 60
-_HANDSHAKE_S: Final = 10  # a stranger holds a connection for no longer
+_HANDSHAKE_S: Final = 10  # bounds how long an unauthenticated client holds a connection
 
 
 class Gateway:
@@ -65,7 +65,7 @@ class Gateway:
         console: Console | None = None,
     ) -> None:
         self._console = console
-        self._on_refusal = on_refusal  # of a request that does not reach the pipeline
+        self._on_refusal = on_refusal  # for requests that are refused before they reach the pipeline
         self._probation = probation or Probation()
         self._pipeline = pipeline
         self._authentication = authentication
@@ -92,7 +92,7 @@ class Gateway:
         self.address = addresses.joined(host, self._server.sockets[0].getsockname()[1])
 
     async def stop(self, *, grace_s: float) -> None:
-        """Takes no new requests and gives those under way `grace_s`."""
+        """Stops accepting requests, and gives those in progress `grace_s`."""
         if self._server is not None:
             self._server.close()
         self._protocol.pre_shutdown()  # closes idle connections, of which browsers keep several
@@ -153,7 +153,7 @@ class Gateway:
 
 
 class _Answer:
-    """What goes back: one object, or a stream whose head is sent with its first message."""
+    """The HTTP response: one object, or a stream whose headers are sent with its first message."""
 
     def __init__(self, request: web.BaseRequest) -> None:
         self.plain = ""
@@ -167,14 +167,14 @@ class _Answer:
         if not self.response.prepared:
             self.response.headers["Content-Type"] = self.plain or _LINES
             await self.response.prepare(self._request)
-        if self.ends_with_head:  # who asked has what they wanted: the stream ends as if they had gone
+        if self.ends_with_head:  # a HEAD request is complete: end the stream as if the client had disconnected
             raise asyncio.CancelledError
 
     async def write(self, message: Any) -> None:
         try:
             await self.begin()
             await self.response.write(message.data if self.plain else to_json(message).encode() + b"\n")
-        except ConnectionError:  # who asked has gone: what gRPC makes of that
+        except ConnectionError:  # the client disconnected; cancel the call, as gRPC does
             raise asyncio.CancelledError from None
 
     async def end(self, result: Message | None, context: HttpContext) -> web.StreamResponse:
@@ -187,13 +187,13 @@ class _Answer:
                 text = await _json(result) + "\n"
                 return web.Response(text=text, status=self.status, content_type=_JSON, headers=headers)
             with suppress(asyncio.CancelledError):
-                await self.begin()  # a stream of nothing
+                await self.begin()  # an empty stream
         if self.ends_with_head:
             refusal = {}
         if refusal and self.plain:
             log.debug("http.cut_off", reason=refusal.get("reason"))
             if self._request.transport is not None:
-                self._request.transport.abort()  # the only way to say that this was not all
+                self._request.transport.abort()  # the only way to signal a truncated response
             return self.response
         if refusal:
             await self.response.write(json.dumps({"error": refusal}).encode() + b"\n")
@@ -202,8 +202,8 @@ class _Answer:
 
 
 class _LibraryLines(logging.Handler):
-    """What the library says, in the form of the log: its own text, with a traceback for each request that is no HTTP,
-    would stand between the log's lines, as often as a caller likes."""
+    """Converts aiohttp's log records to structured ones. Otherwise any client could fill the log with plain-text
+    tracebacks by sending malformed requests."""
 
     def emit(self, record: logging.LogRecord) -> None:
         cause = record.exc_info[1] if record.exc_info else None
@@ -220,7 +220,7 @@ def _library() -> logging.Logger:
 
 
 async def _json(message: Message) -> str:
-    """What is large is written in a thread: everything else goes on meanwhile."""
+    """Serializes a large message in a thread, so that it does not block the event loop."""
     return to_json(message) if message.ByteSize() <= LARGE_BYTES else await asyncio.to_thread(to_json, message)
 
 
@@ -230,7 +230,7 @@ def _refused(status: int, words: Mapping[str, str]) -> web.Response:
 
 
 def _allowed(verb: str, path: str, found: tuple[str, ...]) -> str:
-    """What a path takes, as the header `Allow` has it. Raises NotFound where there is nothing."""
+    """The `Allow` header for a path. Raises NotFound if it has no route."""
     if not found:
         raise NotFound(f"there is no {verb} {path[:200]}", reason="RouteUnknown", remedy=f"see GET {OPENAPI}")
     return ", ".join((*found, *(("HEAD",) if "GET" in found else ()), "OPTIONS"))
@@ -246,8 +246,8 @@ def _wrong_method(verb: str, path: str, allowed: str) -> web.Response:
 
 
 def _refuse_pages(request: web.BaseRequest) -> None:
-    """A browser shows its owner's certificate to whatever page asks. Those of others are recognised by what browsers
-    add to their requests."""
+    """Rejects cross-origin browser requests, recognized by their headers. A browser presents its user's client
+    certificate on behalf of any page."""
     if "Origin" in request.headers or request.headers.get("Sec-Fetch-Site", "none") not in ("none", "same-origin"):
         raise PermissionDenied("requests from web pages are not allowed", reason="WebPage")
 
@@ -264,7 +264,7 @@ def _certificate(request: web.BaseRequest) -> bytes:
 
 
 def _metadata(request: web.BaseRequest) -> dict[str, str]:
-    """Headers that gRPC's metadata would have."""
+    """The request's headers that map to gRPC metadata."""
     metadata = {}
     for name, text in request.headers.items():
         key = name.lower()

@@ -55,9 +55,9 @@ def _parsed(body: bytes, parameters: Sequence[tuple[str, str]]) -> Parsed:
 def fill_workloads(
     message: Message, body: bytes, parameters: Sequence[tuple[str, str]], warnings: list[str] | None = None
 ) -> list[tuple[str, str]]:
-    """Writes the workloads of all documents into a request that takes some. Returns the parameters that are left:
-    `namespace` is that of manifests which say none. Adds to `warnings`. Raises InvalidArgument (`BadManifest`) with
-    every problem and its line."""
+    """Fills a request's `workloads` from all documents. Returns the parameters other than `namespace`, which is the
+    default for manifests without one. Adds to `warnings`. Raises InvalidArgument (`BadManifest`) with every problem and
+    its line."""
     if _FIELD not in message.DESCRIPTOR.fields_by_name:
         raise InvalidArgument(
             f"{message.DESCRIPTOR.name} does not accept manifests",

@@ -9,5 +9,6 @@
     listener       accepts connections and performs the TLS handshake
     server         owns all connections
 
-May import: `rpc.failures`, `rpc.request_timeout` and the shared `cloudless` modules; no service handlers.
+May import: the helper modules of `rpc` (such as `call`, `failures`, `probation` and `request_timeout`) and the shared
+`cloudless` modules; no service handlers.
 """

@@ -22,13 +22,13 @@ log = structlog.get_logger(__name__)
 
 _OK: Final = grpc.StatusCode.OK
 _INTERNAL: Final[int] = grpc.StatusCode.INTERNAL.value[0]
-# Of messages that a handler has not read: behind it, the peer gets no more room.
+# Limit on messages that the handler has not read. Above it, flow control stops the peer.
 _UNREAD_BYTES_MAX: Final = 2**20
-_MESSAGE_BYTES: Final = 64  # that a message takes besides its own
-# Of answers that wait to be sent: behind it, the handler waits.
+_MESSAGE_BYTES: Final = 64  # memory overhead per message
+# Limit on unsent responses. Above it, the handler waits.
 _UNSENT_BYTES_MAX: Final = 2**18
 _WINDOW_BITS: Final = {"gzip": 16 + zlib.MAX_WBITS, "deflate": zlib.MAX_WBITS}
-_NONE: Final[deque[bytes]] = deque()  # of unary calls
+_NONE: Final[deque[bytes]] = deque()  # sentinel for unary calls
 
 
 class Link(Protocol):
@@ -38,7 +38,7 @@ class Link(Protocol):
     peer: str
     anonymous: bool  # it has shown no credential yet
     identity: Mapping[str, list[bytes]]
-    message_bytes_max: int  # received, once it is unpacked
+    message_bytes_max: int  # limit on a received message, after decompression
     answer_bytes_max: int
     calls: dict[int, ServerCall]  # by stream, until their handlers are done
 
@@ -54,7 +54,7 @@ class _Packed(bytes):
 
 
 class Method:
-    """A handler of the pipeline's, which is a coroutine function for all four kinds of call, as calls need it."""
+    """A pipeline handler in the form that calls need. It is a coroutine function for all four kinds of call."""
 
     __slots__ = ("deserialize", "request_streaming", "response_streaming", "serialize", "serve")
 
@@ -68,12 +68,12 @@ class Method:
 
 
 class ServerCall(msgspec.Struct, eq=False):
-    """Has of `grpc.aio.ServicerContext` what this project's handlers, and those of gRPC's own packages, use.
+    """The subset of `grpc.aio.ServicerContext` that our handlers and gRPC's own packages use.
 
-    A struct, for no other object with so many fields is made so quickly.
+    It is a msgspec struct because that is the fastest to construct with this many fields.
     """
 
-    __repr__ = object.__repr__  # shows nobody's metadata
+    __repr__ = object.__repr__  # keeps metadata out of the repr
 
     _link: Link
     _stream: int
@@ -82,7 +82,7 @@ class ServerCall(msgspec.Struct, eq=False):
     _code: grpc.StatusCode = _OK
     _details: str = ""
     _trailers: Iterable[tuple[str, str | bytes]] = ()
-    _messages: deque[bytes] = _NONE  # that wait to be read
+    _messages: deque[bytes] = _NONE  # received, but not read yet
     _unread_bytes: int = 0
     _held: bool = False
     _ended: bool = False
@@ -92,10 +92,10 @@ class ServerCall(msgspec.Struct, eq=False):
     _reader: asyncio.Future[None] | None = None
     _until_s: float | None = None
     _timer: asyncio.TimerHandle | None = None
-    task: asyncio.Task[None] | None = None  # there from the request to the end
+    task: asyncio.Task[None] | None = None  # set from the request until the call ends
 
     def begin(self) -> None:
-        """For calls with a deadline, and those that begin before their request."""
+        """Starts the deadline timer, and the handler of a client stream. Other calls need neither."""
         if self._head.timeout_s is not None:
             loop = self._link.loop
             self._until_s = loop.time() + self._head.timeout_s
@@ -111,7 +111,7 @@ class ServerCall(msgspec.Struct, eq=False):
         request = Unread(lambda: request_timeout.read_request(self))
         self.task = asyncio.Task(self._serve(request), loop=self._link.loop, name=self._head.method)
 
-    # As a context
+    # ServicerContext interface
 
     def peer(self) -> str:
         return self._link.peer
@@ -144,7 +144,7 @@ class ServerCall(msgspec.Struct, eq=False):
         self._trailers = trailing
 
     async def send_initial_metadata(self, _metadata: object = ()) -> None:
-        """Begins the answer. Metadata of one's own are not sent: nobody here has any."""
+        """Sends the response headers. Custom metadata is ignored, because no handler uses any."""
         self._link.answer(self._stream, None)
 
     async def abort(
@@ -187,10 +187,10 @@ class ServerCall(msgspec.Struct, eq=False):
         deserialize = self._method.deserialize
         return deserialize(data) if deserialize else data
 
-    # What the peer does
+    # Events from the peer
 
     def received(self, data: bytes, packed: bool, last: bool) -> None:
-        """A message, and whether the peer says no more."""
+        """Handles a message. `last`: the peer has also closed its side of the stream."""
         if packed and self._link.anonymous and self._messages is not _NONE:
             data = _Packed(data)
         elif packed:
@@ -211,7 +211,7 @@ class ServerCall(msgspec.Struct, eq=False):
         self._wake_reader()
 
     def half_closed(self) -> None:
-        """The peer says no more."""
+        """Called when the peer closes its side of the stream."""
         self._ended = True
         self._wake_reader()
         if self.task is None:
@@ -229,17 +229,17 @@ class ServerCall(msgspec.Struct, eq=False):
         self.cancel()
 
     def cancel(self) -> None:
-        """Nobody waits for the answer. The handler hears of it once: a second time would end what it does about it."""
+        """Cancels the handler, only once: a second cancellation would interrupt its cleanup."""
         if self._over:
             return
         self._over = True
         if self.task is not None:
             self.task.cancel()
         self._wake_reader()
-        if not self._running:  # a task that was yet to begin never does
+        if not self._running:  # a task that is cancelled before it starts never runs
             self._end()
 
-    # Its way
+    # Running the handler
 
     async def _serve(self, request: Any) -> None:
         self._running = True
@@ -261,7 +261,7 @@ class ServerCall(msgspec.Struct, eq=False):
             self._code, self._details = late if self._expired else (grpc.StatusCode.CANCELLED, "the call was cancelled")
             self._finish(None)
         except Exception as error:
-            # The pipeline has said what its handlers raise: this is a request that is none, or an answer.
+            # The pipeline handles its handlers' errors, so this is an invalid request or response message.
             log.info("rpc.unreadable", method=self._head.method, error=type(error).__name__)
             self._code, self._details, self._trailers = grpc.StatusCode.INTERNAL, "the message cannot be parsed", ()
             self._finish(None)
@@ -308,12 +308,12 @@ class ServerCall(msgspec.Struct, eq=False):
         if len(data) > self._link.answer_bytes_max:
             self._code, self._trailers = grpc.StatusCode.RESOURCE_EXHAUSTED, ()
             self._details = f"the response has {len(data)} bytes; at most {self._link.answer_bytes_max} can be sent"
-            self._finish(None)  # now: for the handler this may be just a stream that broke
+            self._finish(None)  # send the status now: the handler may treat the error as a broken stream
             raise grpc.aio.AbortError(self._details)
         return data
 
     def _unpacked(self, data: bytes) -> bytes | None:
-        """None: the call was refused."""
+        """Decompresses a message. Returns None after refusing the call."""
         bits = _WINDOW_BITS.get(self._head.encoding)
         if bits is None:
             self.refuse(grpc.StatusCode.UNIMPLEMENTED, f"compression {self._head.encoding[:50]!r} is not supported")

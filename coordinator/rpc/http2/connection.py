@@ -20,29 +20,29 @@ from cloudless.coordinator.rpc.http2.session import UNARY, Record, Session
 from cloudless.coordinator.rpc.sources import peer_name
 
 CHECK_S: Final = 5.0
-# Checks in a row with nothing heard before them. After ten seconds the peer is asked whether it is there, which also
-# keeps NATs from forgetting it; a minute later it is not. No clock: where this process stood still, the answer waits.
+# Consecutive checks without received data. After ten seconds the peer is pinged, which also keeps NAT mappings alive; a
+# minute later it is dropped. Counting checks instead of time means that a stall of this process drops no peer.
 _QUIET_CHECKS: Final = 2
 _SILENT_CHECKS: Final = 14
 # One TLS record. OpenSSL's output buffer keeps the size of the largest write, for each of thousands of connections.
 _WRITE_BYTES_MAX: Final = 16 * 2**10
 _UNSENT_BYTES_LOW: Final = 2**16
-# Of those that come together: while they are begun, no other connection is heard, nor any other coordinator.
+# Calls started per loop iteration, because starting them blocks all other connections, including other coordinators'.
 _CALLS_PER_TURN: Final = 32
 _BEGINNINGS: Final = (session.REQUEST, UNARY)
-_RECORDS_MAX: Final = 4096  # that wait for their turn; then no more is read
+_RECORDS_MAX: Final = 4096  # reading pauses while more records are queued
 _ANONYMOUS_SLICE_BYTES: Final = 1024
 _ANONYMOUS_HEADER_BYTES_MAX: Final = 2**19
 
 
 class Handlers(Protocol):
-    """Are asked once for calls that follow each other with the same header fields."""
+    """Looks up handlers. Consecutive calls with the same header fields share one lookup."""
 
     def service(self, handler_call_details: Any) -> Any: ...
 
 
 class Limits(NamedTuple):
-    """Bytes of a message."""
+    """Message size limits in bytes."""
 
     received: int
     sent: int
@@ -54,7 +54,7 @@ class _Details(NamedTuple):
 
 
 class Connection(asyncio.Protocol):
-    """`begun` is called once the peer may speak."""
+    """One client connection. `begun` is called once it is ready for requests."""
 
     def __init__(self, handlers: Handlers, limits: Limits, begun: Callable[[Connection], None]) -> None:
         self._handlers = handlers
@@ -64,13 +64,13 @@ class Connection(asyncio.Protocol):
         self._session: Session | None = None
         self._transport: asyncio.Transport
         self.calls: dict[int, ServerCall] = {}
-        self._records: deque[Record] = deque()  # that are yet to be acted on
+        self._records: deque[Record] = deque()  # not processed yet
         self._partial = PartialMessages()
-        self._draining: dict[asyncio.Future[None], int] = {}  # and the stream that each is about
+        self._draining: dict[asyncio.Future[None], int] = {}  # future -> stream
         self._scheduled = self._paused = self._leaving = self._deaf = False
         self._silent_checks = 0
-        self._last: tuple[bytes | None, Head, Any] = (None, Head("", ()), None)  # request, and its method
-        # All was said, by both sides; and then the socket is closed, for which some clients take their time.
+        self._last: tuple[bytes | None, Head, Any] = (None, Head("", ()), None)  # the last headers and their method
+        # `done`: both sides have finished sending. `closed`: the socket is closed, which some clients are slow to do.
         self.done: asyncio.Future[None] = self.loop.create_future()
         self.closed: asyncio.Future[None] = self.loop.create_future()
         self.anonymous = False  # TLS without a client certificate, until a call has had a valid token
@@ -97,7 +97,7 @@ class Connection(asyncio.Protocol):
         self._begun(self)
 
     def data_received(self, data: bytes) -> None:
-        """Without data it sees to what became of calls meanwhile."""
+        """Processes received bytes. With empty `data`, only processes the session's pending records."""
         if self._session is None:
             return
         if data:
@@ -183,7 +183,7 @@ class Connection(asyncio.Protocol):
                 (size,) = struct.unpack("=I", payload)
                 call.refuse(
                     grpc.StatusCode.RESOURCE_EXHAUSTED,
-                    f"Received message larger than max ({size} vs. {self.message_bytes_max})",  # as gRPC says it
+                    f"Received message larger than max ({size} vs. {self.message_bytes_max})",  # gRPC's wording
                 )
             elif kind == session.MALFORMED:
                 call.refuse(grpc.StatusCode.INTERNAL, "the message has invalid gRPC framing")
@@ -193,14 +193,15 @@ class Connection(asyncio.Protocol):
             self._deaf = False
             self._transport.resume_reading()
         if not self._scheduled:
-            self._flush()  # what HTTP/2 itself answers; mostly there is nothing
+            self._flush()  # HTTP/2 control frames; usually there are none
 
     # Calls
 
     def _begin(self, stream: int, said: bytes, message: bytes | None = None) -> None:
-        """`message`: the only one, where it came with the request. A call of no method is answered at once."""
+        """Starts a call. `message`: its only message, if that came with the headers. An unknown method is refused at
+        once."""
         before, head, method = self._last
-        if said is not before:  # mostly it is what the call before had
+        if said is not before:  # the headers usually equal the previous call's
             head = metadata.head(said)
             handler = None if head.refusal else self._handlers.service(_Details(head.method, head.metadata))
             if handler is None:
@@ -224,7 +225,7 @@ class Connection(asyncio.Protocol):
         waiting = self._session.answer(stream, message, trailers)
         if not self._scheduled:
             if trailers is not None and len(self.calls) == 1:
-                self._flush()  # at once: there is no other answer that could leave with it
+                self._flush()  # no other response could be batched with it
             else:
                 self._wake()
         return waiting
@@ -236,7 +237,7 @@ class Connection(asyncio.Protocol):
             self._wake()
 
     async def drained(self, stream: int) -> None:
-        """Returns once little waits to be sent on a stream, or nothing can be."""
+        """Waits until the stream's send buffer is low, or the connection is closed."""
         waiting = self.loop.create_future()
         self._draining[waiting] = stream
         try:
@@ -247,7 +248,7 @@ class Connection(asyncio.Protocol):
     # Sending
 
     def _wake(self) -> None:
-        """Sends what there is, once the loop has gone round: the answers to calls that came together leave together."""
+        """Schedules a flush for the next loop iteration, so that responses to concurrent calls are sent together."""
         if not self._scheduled:
             self._scheduled = True
             self.loop.call_soon(self._flush)
@@ -272,21 +273,21 @@ class Connection(asyncio.Protocol):
             if self._session.waiting(stream) <= _UNSENT_BYTES_LOW and not waiting.done():
                 waiting.set_result(None)
 
-    # Life
+    # Lifecycle
 
     def _hang_up(self) -> None:
         if not self.done.done():
             self.done.set_result(None)
         if self._session is not None and self._transport.can_write_eof():
-            # In the clear. To close while the peer still speaks would take from it what it has not read yet; TLS waits
-            # for the peer's farewell by itself.
+            # Plaintext: only half-close, because closing while the peer is still sending would discard data that it has
+            # not read. TLS already waits for the peer's close_notify.
             self._transport.write_eof()
         elif not self._transport.is_closing():  # in Python 3.11, a second close of TLS breaks a later abort
             self._transport.close()
 
     def check(self) -> None:
-        """To be called every `CHECK_S`: asks a quiet peer whether it is there, gives up one that was silent for too
-        long, times out incomplete requests, and sees to calls that sending has ended."""
+        """Called every `CHECK_S`. Pings an idle peer, drops one that stays silent, times out incomplete requests, and
+        cleans up calls whose streams were closed during sending."""
         if self._session is None:
             return
         self._silent_checks += 1
@@ -327,14 +328,14 @@ class Connection(asyncio.Protocol):
             del partial[stream]
 
     def leave(self) -> None:
-        """Takes no new calls, and closes when the peer has the answers to those under way."""
+        """Stops accepting calls, and closes once the peer has the responses to those in progress."""
         if self._session is not None and not self._leaving:
             self._leaving = True
             self._session.leave()
             self._wake()
 
     def end(self, details: str) -> None:
-        """Ends the calls under way with Unavailable."""
+        """Ends the calls in progress with Unavailable."""
         for call in list(self.calls.values()):
             call.refuse(grpc.StatusCode.UNAVAILABLE, details)
 

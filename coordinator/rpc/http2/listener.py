@@ -20,14 +20,14 @@ from cloudless.identity.tls import failure_reason
 log = structlog.get_logger(__name__)
 
 _ACCEPTED_PER_TURN: Final = 64
-# About two seconds of handshakes. Behind more, a client would give up just when its own was paid for.
+# About two seconds of handshakes. With a longer queue, a client would time out just after its handshake was computed.
 _WAITING_MAX: Final = 512
-_PATIENCE_S: Final = 10.0  # with a stranger's first word, and then with the handshake
-_PAUSE_S: Final = 1.0  # where the system gives no more connections
+_PATIENCE_S: Final = 10.0  # timeout for a client's first byte, and again for its handshake
+_PAUSE_S: Final = 1.0  # pause after accept fails, as when file descriptors run out
 
 
 class Listener:
-    """On one socket that is bound, and becomes its own. `tls`: None for connections in the clear."""
+    """Accepts on a bound socket, which it then owns. `tls`: None for plaintext."""
 
     def __init__(
         self, bound: socket.socket, tls: ssl.SSLContext | None, connect: Callable[[], asyncio.Protocol]
@@ -44,7 +44,7 @@ class Listener:
         self._listen()
 
     def close(self) -> None:
-        """Hangs up on all who were not verified yet. Safe to call twice."""
+        """Closes the socket and all connections that are not verified yet. Safe to call twice."""
         if self._pause is not None:
             self._pause.cancel()
         if self._bound.fileno() >= 0:

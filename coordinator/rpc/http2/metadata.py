@@ -20,7 +20,7 @@ _PLAIN: Final = "".join(chr(code) for code in range(0x20, 0x7F) if chr(code) != 
 
 @dataclass(frozen=True, slots=True)
 class Head:
-    """The beginning of a request. `refusal`: why it is no call of gRPC; empty: it is one."""
+    """A request's parsed headers. `refusal`: why it is not a valid gRPC call, or empty."""
 
     method: str
     metadata: Metadata
@@ -30,7 +30,7 @@ class Head:
 
 
 def head(data: bytes) -> Head:
-    """Of names and values, each with a zero behind it."""
+    """Parses NUL-terminated header names and values."""
     texts = data.decode("latin-1").split("\0")
     method = content_type = verb = encoding = refusal = ""
     timeout_s: float | None = None
@@ -64,7 +64,7 @@ def head(data: bytes) -> Head:
 
 
 def trailers(code: int, details: str, metadata: Iterable[tuple[str, str | bytes]] = ()) -> bytes:
-    """As `Session.answer` takes them. Raises ValueError for metadata that gRPC cannot carry."""
+    """Encodes trailers for `Session.answer`. Raises ValueError for metadata that gRPC cannot carry."""
     fields = [f"grpc-status\0{code}\0".encode()]
     if details:
         fields.append(f"grpc-message\0{quote(details, safe=_PLAIN, errors='replace')}\0".encode())

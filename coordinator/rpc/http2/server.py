@@ -21,7 +21,7 @@ from cloudless.coordinator.rpc.probation import Probation
 from cloudless.identity.channel import MAX_ANSWER_BYTES, MAX_MESSAGE_BYTES
 
 _BACKLOG: Final = 4096
-_GOODBYE_S: Final = 0.5  # for the last answers to leave
+_GOODBYE_S: Final = 0.5  # time to send the last responses
 _LIMITS: Final = Limits(received=MAX_MESSAGE_BYTES, sent=MAX_ANSWER_BYTES)
 _NO_IPV6: Final = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
 
@@ -30,7 +30,7 @@ _EVERYWHERE: Final[list[_Place]] = [(socket.AF_INET6, ("::", 0, 0, 0))]
 
 
 class Http2Server:
-    """`tls`: None for connections in the clear."""
+    """`tls`: None for plaintext."""
 
     def __init__(
         self,
@@ -60,7 +60,7 @@ class Http2Server:
         self._checking = asyncio.create_task(self._check(), name="rpc.check_connections")
 
     async def stop(self, grace_s: float | None) -> None:
-        """Takes no new calls, gives those under way `grace_s`, then ends them. Safe to call twice."""
+        """Stops accepting calls, gives those in progress `grace_s`, then ends them. Safe to call twice."""
         self._sockets.close()
         for listener in self._listeners:
             listener.close()
@@ -101,7 +101,7 @@ class Sockets:
         self._sockets: list[socket.socket] = []
 
     def bind(self, host: str, port: int) -> int:
-        """The port, which is a free one where 0 is given. Clients wait there until `start`. Raises OSError."""
+        """Binds and returns the port; 0 picks a free one. Clients queue there until `start`. Raises OSError."""
         places = _places(host, port)
         try:
             return self._bind(places, port)
@@ -141,8 +141,7 @@ async def _wait(futures: Sequence[asyncio.Future[None]], within_s: float) -> Non
 
 
 def _places(host: str, port: int) -> list[_Place]:
-    """What a host's name means to listen on. All addresses are those of IPv4 and IPv6, as gRPC has it. Raises
-    OSError."""
+    """Resolves a host to listen addresses. As in gRPC, a wildcard covers both IPv4 and IPv6. Raises OSError."""
     bare = host.removeprefix("[").removesuffix("]")
     if bare in ("0.0.0.0", "::") and socket.has_dualstack_ipv6():  # noqa: S104 (whoever set it up said so)
         return _EVERYWHERE

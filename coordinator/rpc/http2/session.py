@@ -23,34 +23,33 @@ KIND: Final = 0xFF
 LAST: Final = 0x100
 COMPRESSED: Final = 0x200
 
-STREAMS_MAX: Final = 1024  # of a connection
-_WINDOW_BYTES: Final = 2 * 2**20  # that a peer may send on a stream before it is read
+STREAMS_MAX: Final = 1024  # per connection
+_WINDOW_BYTES: Final = 2 * 2**20  # the flow control window of a stream
 
-Record = tuple[int, int, Any]  # what (a kind and flags), stream, payload: bytes, of UNARY a pair of them
+Record = tuple[int, int, Any]  # (kind and flags, stream, payload); the payload is bytes, or a pair of them for UNARY
 
 
 class Broken(Exception):
-    """The connection is at its end and is to be closed: the peer does not speak HTTP/2, or one of the two has taken its
-    leave."""
+    """The connection must be closed: the peer violated HTTP/2, or one side has shut down."""
 
 
 class Session(Protocol):
     """One connection, from its first byte on. Made by `begin`."""
 
     def receive(self, data: bytes, /) -> list[Record]:
-        """What these bytes say, and what became of calls since the last time. Requests with the same header fields, one
-        after the other, have the same object as payload. Raises Broken."""
+        """Parses received bytes into records, including stream events since the last call. Consecutive requests with
+        the same header fields share one payload object. Raises Broken."""
         ...
 
     def send(self) -> bytes:
-        """The next bytes for the peer, some hundred KB at most; empty: there are none for now. Raises Broken once all
-        was sent and said."""
+        """The next bytes to send, at most a few hundred KB; empty if there are none now. Raises Broken once the session
+        has finished."""
         ...
 
     def answer(self, stream: int, message: bytes | None, trailers: bytes | None = None, /) -> int:
-        """Sends a message, if there is one, and with `trailers` the end behind it; the first call begins the answer.
-        Trailers are names and values, each with a zero behind it. Returns how many bytes wait to be sent there, less
-        than 0 where the stream has ended."""
+        """Queues a message, if given, and with `trailers` ends the stream after it. The first call also sends the
+        headers. Trailers are NUL-terminated names and values. Returns the stream's unsent bytes, or a negative number
+        if it has ended."""
         ...
 
     def waiting(self, stream: int, /) -> int:
@@ -58,7 +57,7 @@ class Session(Protocol):
         ...
 
     def hold(self, stream: int, held: bool, /) -> None:
-        """Whether the peer of a stream has to stop once its room is full."""
+        """Sets whether the stream's flow control window is withheld, which stops the peer once it is full."""
         ...
 
     def ping(self) -> None: ...
@@ -70,7 +69,7 @@ class Session(Protocol):
 
 @cache
 def _library() -> Any:
-    """The module. Raises OSError, with why there is none."""
+    """Imports the C extension. Raises OSError with the reason if it is unavailable."""
     try:
         library = import_module(MODULE)
     except ImportError:
@@ -80,7 +79,7 @@ def _library() -> Any:
 
 
 def why_not() -> str:
-    """Why there can be no sessions on this machine; empty: there can."""
+    """Why the C extension is unavailable; empty if it is available."""
     try:
         _library()
     except OSError as error:
@@ -89,5 +88,5 @@ def why_not() -> str:
 
 
 def begin(*, message_bytes_max: int) -> Session:
-    """A server's side of a new connection. `message_bytes_max`: of what the peer sends. Raises OSError."""
+    """Creates the server side of a connection. `message_bytes_max` limits received messages. Raises OSError."""
     return _library().Session(STREAMS_MAX, message_bytes_max, _WINDOW_BYTES)  # type: ignore[no-any-return]

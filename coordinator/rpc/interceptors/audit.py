@@ -44,7 +44,7 @@ _UNKNOWN: Final = _Method("Unknown", Audit.DENIALS, None)
 
 
 class Auditing:
-    """Stands outside authentication, to see every denial. `authorized` stands after authorization."""
+    """Runs before authentication, to see every denial. `authorized` runs after authorization."""
 
     def __init__(self, servicers: Iterable[Servicer], recorder: Recorder, store: Store[State]) -> None:
         self._recorder = recorder

@@ -48,7 +48,7 @@ class Subject(NamedTuple):
 
 
 class Subjects:
-    """Of one method."""
+    """Extracts the subject from one method's requests."""
 
     def __init__(self, rpc: MethodDescriptor, rule: Rule) -> None:
         field = rpc.input_type.fields_by_name.get("start")

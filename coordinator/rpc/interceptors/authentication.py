@@ -31,7 +31,7 @@ _ROUNDING_MS = 2000
 
 
 class _Known:
-    """A certificate that was read. `principal`: the person that it stood for while the state had these `users`."""
+    """A parsed certificate. `principal`: the user that it resolved to, valid while the state has these `users`."""
 
     __slots__ = ("certificate", "principal", "root_sha256", "users")
 
@@ -44,15 +44,15 @@ class _Known:
 
 class Authentication:
     """Sets `call.principal`. Raises Unauthenticated with a reason: CertificateMissing, CertificateInvalid,
-    CertificateExpired (TLS checks it at the handshake only), WrongTrustDomain, UserRevoked, UserUnknown,
-    NodeRemoved, CertificateSuperseded, CoordinatorRemoved; or that of a token's verifier. A token takes precedence over
-    a certificate. `admit` is called with the peer of each valid token. The methods in `login` need no credential.
+    CertificateExpired (TLS checks it at the handshake only), WrongTrustDomain, UserRevoked, UserUnknown, NodeRemoved,
+    CertificateSuperseded, CoordinatorRemoved; or that of a token's verifier. A token takes precedence over a
+    certificate. `admit` is called with the peer of each valid token. The methods in `login` need no credential.
 
     After a CA rotation, a certificate of a retired root is refused (CertificateRetired) on open connections too. `saw`
     is called with each accepted certificate and its root.
 
-    Certificates are parsed once: what each said is kept by its bytes, and with it the person that it stood for, who is
-    looked at anew once anything about people has changed.
+    Parsed certificates are cached by their bytes, together with the user that each resolved to. The user is resolved
+    again whenever any user changes.
     """
 
     def __init__(
@@ -77,7 +77,7 @@ class Authentication:
         self._state = state
         self._clock = clock
         self._known: OrderedDict[bytes, _Known] = OrderedDict()
-        self._look_through_at = _LOOKED_THROUGH_MIN  # so many known ones
+        self._look_through_at = _LOOKED_THROUGH_MIN  # the cache size that triggers the next sweep
 
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
         def authenticate(call: Call, request: Any) -> Awaitable[Any]:
@@ -91,7 +91,7 @@ class Authentication:
         return anonymous if method.name in self._login else authenticate
 
     def caller(self, context: Any) -> Principal:
-        """Who makes a call, by its context, as far as is known here at this moment."""
+        """Authenticates a call's context against the current local state."""
         pems = context.auth_context().get("x509_pem_cert")
         try:
             if (token := bearer.presented(context)) is not None:
@@ -141,8 +141,8 @@ class Authentication:
             raise
 
     def current_until_ms(self, principal: Principal) -> int:
-        """Until when a stream that `principal` opened may go on, as things stand now: a node's certificate may
-        have been renewed since. Raises Unauthenticated when it may not go on at all."""
+        """The time until which a stream that `principal` opened may stay open. A node's renewal since then extends it.
+        Raises Unauthenticated if the stream must end now."""
         state = self._state()
         if principal.root_sha256:
             self._check_root(principal.root_sha256)
@@ -171,7 +171,7 @@ class Authentication:
         return known
 
     def _forget_expired(self) -> None:
-        """Nodes have a new certificate each day. Looks at all that are known, once they are twice as many as before."""
+        """Drops expired certificates, which nodes replace daily. Runs whenever the cache has doubled in size."""
         now_ms = self._clock.now_ms()
         for pem, known in list(self._known.items()):
             if known.certificate.expires_at_ms <= now_ms:
@@ -247,9 +247,9 @@ def _removed(name: str) -> Unauthenticated:
 
 
 def is_superseded(principal: Principal, node: Node) -> bool:
-    """Whether a node's certificate is of an earlier device, in whose place another one was enrolled under this name."""
-    # The earlier device's certificate may still be within its life. A key that was rotated by renewal has a later
-    # certificate than the enrolment.
+    """Whether the certificate belongs to an earlier device, after another one was enrolled under the node's name."""
+    # The earlier device's certificate may not have expired yet. A key rotated by renewal differs too, but its
+    # certificate is newer than the enrolment.
     earlier = principal.issued_at_ms + _ROUNDING_MS < node.enrolled_at_ms
     return earlier and principal.public_key_sha256 != node.public_key_sha256
 
@@ -269,8 +269,8 @@ def _node(state: State, principal: Principal) -> Node:
 
 
 def _check_coordinator(state: State, name: str) -> None:
-    """One that the state does not know (yet) may pass: it has a certificate of the fabric, and this coordinator may lag
-    behind the log that admits it."""
+    """Rejects a removed coordinator. An unknown one passes: it has a certificate of the fabric, and this coordinator
+    may not have applied its enrolment yet."""
     record = state.coordinators.get(name)
     if record is not None and record.removed:
         raise Unauthenticated(

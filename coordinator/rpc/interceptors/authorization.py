@@ -29,7 +29,7 @@ DENIED = prometheus_client.Counter(
 log = structlog.get_logger(__name__)
 
 _FIRST_MESSAGE_S = 30.0
-# Open streams of one caller: a node's channels (at most 256) beside its session, or a person's watches.
+# Open streams of one caller: a node's channels (at most 256) beside its session, or a user's watches.
 STREAMS_PER_CALLER_MAX = 512
 _NEVER_MS = 2**63
 _NOBODY = Rule(frozenset())
@@ -40,7 +40,7 @@ _REMEDIES = {
 
 
 class _Stream:
-    """A stream under watch. `refusal` is why it has to end, once it has to."""
+    """An open stream that is rechecked. `refusal` is set to the error that ends it."""
 
     def __init__(self, call: Call, rule: Rule, subject: Any) -> None:
         self.call = call
@@ -53,10 +53,10 @@ class _Stream:
 
 
 class Authorization:
-    """Refuses with PermissionDenied (NotForThisCaller, CertificateRequired, RoleRequired), a stream too many with
-    ResourceExhausted (TooManyStreams), or lets pass.
+    """Raises PermissionDenied (NotForThisCaller, CertificateRequired, RoleRequired), or ResourceExhausted
+    (TooManyStreams) if the caller has too many streams.
 
-    A stream outlives the moment of its authorisation: `watch_streams` ends those whose caller lost the right.
+    A stream outlives its authorization check, so `watch_streams` ends those whose caller lost access.
     """
 
     def __init__(
@@ -74,8 +74,8 @@ class Authorization:
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
         declared, streaming = self._methods.get(method.name), method.streaming
         rule = _NOBODY if declared is None else declared.access
-        # Who was let through last, and where to: mostly the next call is the same one's. Who gains or loses a role is
-        # another principal from then on.
+        # Caches the last allowed caller and namespaces, because the next call usually has the same. A role change
+        # creates a new principal, which invalidates this.
         last: tuple[Principal | None, Iterable[str] | None] = None, None
 
         def authorize(call: Call, request: Any) -> Awaitable[Any]:
@@ -98,7 +98,7 @@ class Authorization:
         return authorize
 
     async def _unhurried(self, call: Call, rule: Rule, request: Any, proceed: Proceed) -> Any:
-        """A stream, or a request that is yet to be read."""
+        """The slow path, for a stream or a request that has not been read yet."""
         caller = call.caller
         if isinstance(request, Unread):
             if rule.role is not None:
@@ -114,10 +114,10 @@ class Authorization:
         return await self._guarded(_Stream(call, rule, subject), request, proceed)
 
     async def watch_streams(self, *, interval_s: float = 1.0) -> None:
-        """Runs for ever. Checks open streams whenever people, nodes or coordinators changed or a certificate ended: a
-        stream ends with Unauthenticated when its caller was revoked or removed or its certificate expired without
-        renewal, and with PermissionDenied when the caller lost the role. Streams with a token are checked in every
-        round."""
+        """Runs until cancelled. Checks open streams whenever users, nodes or coordinators change or a certificate
+        expires: a stream ends with Unauthenticated when its caller was revoked or removed or its certificate expired
+        without renewal, and with PermissionDenied when the caller lost the role. Streams with a token are checked in
+        every round."""
         seen: tuple[Any, ...] = ()
         while True:
             await asyncio.sleep(interval_s)
@@ -144,15 +144,15 @@ class Authorization:
                 self._end(stream, error)
 
     def end_streams(self, error: CloudlessError) -> None:
-        """Ends every open stream with this error, and each that is opened later at once: the server stops."""
+        """On shutdown, ends every open stream, and any that is opened later, with this error."""
         self._ending = error
         for stream in tuple(self._streams):
             self._end(stream, error)
 
     def _end(self, stream: _Stream, error: CloudlessError) -> None:
         self._streams.discard(stream)
-        # As an error of its own, here and where it is raised: the frames that one was raised through have the stream,
-        # and its call would stay until the garbage collector runs.
+        # Copy the error, here and where it is raised. A raised error's traceback references the stream, which would
+        # keep its call alive until the garbage collector runs.
         stream.refusal = error.copy()
         stream.task.cancel()
 
@@ -208,7 +208,7 @@ class Authorization:
                 self._deny_role(call, rule, namespace)
 
     def _check_anywhere(self, call: Call, rule: Rule, caller: Principal) -> None:
-        """Whether some request of this method is the caller's to make."""
+        """Denies the call unless the caller could make some request of this method."""
         assert rule.role is not None
         if rule.scope is Scope.CLUSTER:
             if not caller.may(rule.role, EVERYWHERE):

@@ -25,7 +25,7 @@ from cloudless.identity.spiffe import COORDINATOR, NODE
 from cloudless.observe.counters import LoopCounter
 
 _UNKNOWN: Final = frozenset({"UserUnknown", "TokenUnknown"})
-# What a coordinator that lags behind may say, and a current one may not.
+# Reasons that a lagging coordinator may give wrongly.
 _LACKING: Final = frozenset(
     {
         *_UNKNOWN,
@@ -56,9 +56,9 @@ class Replicated(Protocol):
 
 
 class Consistency:
-    """Stands before authentication: who may is asked of the state that the read will see. Those who stay out whatever
-    that says are refused first, so that they cause the leader no work: `identify` tells by a call's context who makes
-    it, or raises Unauthenticated. Raises Unavailable (NoLeader), InvalidArgument (BadConsistency)."""
+    """Runs before authentication, so that access is checked against the state that the read will see. Callers that no
+    newer state could admit are refused first, so that they cause the leader no work. `identify` returns the caller for
+    a context, or raises Unauthenticated. Raises Unavailable (NoLeader), InvalidArgument (BadConsistency)."""
 
     def __init__(self, methods: Mapping[str, Method], store: Replicated, identify: Callable[[Any], Principal]) -> None:
         self._methods = methods
@@ -90,7 +90,8 @@ class Consistency:
         return await proceed(call, request)
 
     async def _stale(self, call: Call, request: Any, proceed: Proceed) -> Any:
-        """A coordinator that was started anew knows nobody until it has heard of a leader."""
+        """Serves a stale read. Waits for the leader only for an unknown caller: a restarted coordinator knows no users
+        until it has heard from a leader."""
         try:
             return await proceed(call, request)
         except Unauthenticated as error:
@@ -102,7 +103,8 @@ class Consistency:
         return await proceed(call, request)
 
     def _may_be_let_in(self, call: Call) -> bool:
-        """Who was revoked never comes back, and no node becomes a person; but somebody may have been added just now."""
+        """Whether a newer state could admit the caller. A revocation is permanent and a node never becomes a user, but
+        an unknown caller may have just been added."""
         try:
             kind = self._identify(call.context).kind
             return kind not in (NODE, COORDINATOR) or kind in self._methods[call.method].access.kinds
@@ -115,11 +117,11 @@ class Consistency:
         try:
             return await proceed(call, request)
         except (NotFound, Unauthenticated, PermissionDenied) as error:
-            # A stream's messages cannot be had again, once its handler has begun.
+            # A stream cannot be replayed once its handler has started.
             begun = call.principal is not None and call.streaming
             if begun or not (isinstance(error, NotFound) or error.reason in _LACKING):
                 raise
-        # A write is repeated under its request id: it is done once.
+        # A write is retried under its request id, so it is applied only once.
         REPEATED.labels(call.method).inc()
         await self._barrier()
         return await proceed(call, request)

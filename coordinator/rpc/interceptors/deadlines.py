@@ -13,8 +13,8 @@ from cloudless.errors import DeadlineExceeded
 
 
 class Deadlines:
-    """A caller's own shorter deadline is enforced by gRPC, which cancels the handler. Streams have no limit:
-    they end with their peer, with the caller's own deadline, or with its right to call."""
+    """A caller's own shorter deadline is enforced by gRPC, which cancels the handler. Streams have no limit: they end
+    when the peer disconnects, at the caller's own deadline, or when the caller loses access."""
 
     def __init__(self, *, default_ms: int = 30_000, max_ms: int = 120_000) -> None:
         self._default = _Limit(default_ms / 1000)
@@ -33,19 +33,19 @@ class Deadlines:
 
 
 class _Limit:
-    """Calls that may all take the same time, so that they stand in the order of their ends: one timer for all of them,
-    where a timer for each call would cost as much as its authentication."""
+    """Enforces one timeout for many calls. They expire in the order in which they started, so one timer serves all. A
+    timer per call would cost as much as its authentication."""
 
     def __init__(self, seconds: float) -> None:
         self.seconds = seconds
-        self._until: dict[asyncio.Task[Any], float] = {}  # of the calls under way, by the loop's clock
-        self._expired: set[asyncio.Task[Any]] = set()  # cancelled because their time was over
+        self._until: dict[asyncio.Task[Any], float] = {}  # deadlines of the calls in progress, by the loop's clock
+        self._expired: set[asyncio.Task[Any]] = set()  # cancelled because their deadline passed
         self._timer: asyncio.TimerHandle | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
 
     async def keep(self, call: Call, request: Any, proceed: Proceed) -> Any:
-        """Goes on with the call. Raises DeadlineExceeded where it takes too long."""
-        if self._loop is None:  # asked for once: each time costs a call of the system
+        """Runs the call. Raises DeadlineExceeded if it takes too long."""
+        if self._loop is None:  # cached, because each lookup costs a system call
             self._loop = asyncio.get_running_loop()
         loop = self._loop
         task = asyncio.current_task(loop)  # gRPC serves each call in a task of its own
@@ -64,18 +64,18 @@ class _Limit:
             ) from None
         finally:
             if self._until.pop(task, None) is None:
-                self._was_last_reason(task)  # the handler ended all the same
-            del task  # kept, it would be a cycle through this frame
+                self._was_last_reason(task)  # it expired, but the handler finished anyway
+            del task  # avoids a reference cycle through this frame
 
     def _was_last_reason(self, task: asyncio.Task[Any]) -> bool:
-        """Takes the cancellation of an expired call back; whether there is no other one (as `asyncio.timeout` does)."""
+        """Undoes the cancellation of an expired call, like `asyncio.timeout`. Returns whether it was the only one."""
         if task not in self._expired:
             return False
         self._expired.remove(task)
         return task.uncancel() == 0
 
     def _set_timer(self, at: float, loop: asyncio.AbstractEventLoop) -> None:
-        # In a context of its own: that of a call would keep the call.
+        # Use a fresh context, because a call's context would keep the call alive.
         self._timer = loop.call_at(at, self._expire, loop, context=Context())
 
     def _expire(self, loop: asyncio.AbstractEventLoop) -> None:

@@ -19,14 +19,14 @@ log = structlog.get_logger(__name__)
 
 
 class Fairness:
-    """Refuses a call too many with Unavailable (TooManyCalls): devices behind one router, which may all come at once
-    when the power is back, try again by themselves."""
+    """Refuses excess calls with Unavailable (TooManyCalls), which devices retry automatically. Those behind one router
+    may all call at once after a power outage."""
 
     def __init__(self, *, per_address: int, total: int) -> None:
         self._per_address = per_address
         self._total = total
-        self._open: Counter[str] = Counter()  # calls by source; none with 0
-        self._told: set[str] = set()  # of those that have calls open
+        self._open: Counter[str] = Counter()  # open calls by source; no zero counts
+        self._told: set[str] = set()  # sources with open calls whose limiting was already logged
 
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
         async def share(call: Call, request: Any) -> Any:

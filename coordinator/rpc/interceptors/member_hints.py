@@ -18,8 +18,8 @@ from cloudless.identity.channel import (
 
 
 class Learning:
-    """Tells a caller that says which addresses it knows those that are, where they differ. `addresses` gives the same
-    object for as long as they stay the same. `root_of` gives the root of a call's certificate, or "" if it has none."""
+    """Sends the current coordinator addresses to a caller whose digest of them differs. `addresses` returns the same
+    object while they are unchanged. `root_of` returns the root of a call's certificate, or "" if it has none."""
 
     def __init__(
         self,
@@ -44,7 +44,7 @@ class Learning:
                 if self._authority is not None and self._authority.rotation.step:
                     trailers = (*trailers, (TRUST_TRAILER, self._trust(self._authority, call.context)))
                 if trailers:
-                    call.context.set_trailing_metadata(trailers)  # a refusal's own trailers take its place
+                    call.context.set_trailing_metadata(trailers)  # an error's trailers replace these
             return proceed(call, request)
 
         return tell

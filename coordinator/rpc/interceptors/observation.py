@@ -36,14 +36,14 @@ DURATION = LoopHistogram(
 log = structlog.get_logger(__name__)
 tracer = trace.get_tracer("cloudless.rpc")
 
-# What the operator should hear of; the rest is the caller's business and logged at debug.
+# Statuses that matter to the operator. The others concern only the caller, and are logged at debug level.
 _SERVER_FAULTS = frozenset({"INTERNAL", "UNKNOWN", "DATA_LOSS", "UNAVAILABLE"})
 _REFUSALS = frozenset({"UNAUTHENTICATED", "PERMISSION_DENIED", "RESOURCE_EXHAUSTED"})
-_SAID_ONCE = frozenset({"ShuttingDown", "TooManyCalls"})  # by who refuses, and not for each call
+_SAID_ONCE = frozenset({"ShuttingDown", "TooManyCalls"})  # logged once by the refusing component, not per call
 
 
 def _take_id(call: Call, at_s: float) -> None:
-    """The caller's own id, and how long ago it sent the request first. Raises InvalidArgument for what is neither."""
+    """Reads the caller's request id and request age. Raises InvalidArgument if either is malformed."""
     given, age = call.metadata.get(REQUEST_ID_METADATA), call.metadata.get(REQUEST_AGE_METADATA)
     if given is not None:
         if not isinstance(given, str) or not valid_request_id(given):
@@ -65,13 +65,13 @@ def _take_id(call: Call, at_s: float) -> None:
 
 
 class Observation:
-    """Gives the call an id (the caller's where it is well-formed, so that even a refusal of a bad one can be
-    found in the log), and says how it ended."""
+    """Gives the call a request id and reports its outcome. The id is the caller's if that is well-formed, and otherwise
+    random, so that even the refusal of a bad id can be found in the log."""
 
     def __init__(self) -> None:
-        # Ids have to differ, not to be secret: asking the operating system for each would cost ten times as much.
+        # Ids must be unique, not secret. Asking the operating system for each would cost ten times as much.
         self._random = random.Random(secrets.randbits(256))  # noqa: S311
-        self._log = log.bind()  # once: calls that are not logged then cost nothing
+        self._log = log.bind()  # bound once, so that unlogged calls cost nothing
         self._logs_all = self._log.is_enabled_for(logging.DEBUG)
 
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
@@ -85,7 +85,7 @@ class Observation:
                     _take_id(call, started)
                 if tracing.on():
                     return await self._traced(call, request, proceed)
-                return await proceed(call, request)  # an empty span would still cost its share
+                return await proceed(call, request)  # even a no-op span has a cost
             except asyncio.CancelledError:
                 call.code = "CANCELLED"
                 raise
@@ -106,8 +106,8 @@ class Observation:
         return observe
 
     async def _traced(self, call: Call, request: Any, proceed: Proceed) -> Any:
-        """One span for the call, below the caller's where it names one. No trace begins with a stream: that of an agent
-        lasts for weeks, and what comes over it are many things."""
+        """Runs the call in a span, under the caller's span if it names one. A stream never starts a trace: an agent's
+        lasts for weeks and carries many unrelated operations."""
         parent = call.metadata.get(tracing.TRACEPARENT)
         if parent is None and call.streaming:
             return await proceed(call, request)

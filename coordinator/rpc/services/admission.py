@@ -39,13 +39,13 @@ EVALUATIONS = LoopCounter(
 log = structlog.get_logger(__name__)
 
 _ATTEMPTS: Final = 5
-_TELL_S: Final = 1.0  # that a refusal waits for its event at most
-_QUIET_MS: Final = 60_000  # between two events about the same refusal
+_TELL_S: Final = 1.0  # the longest that a denial waits for its event to be recorded
+_QUIET_MS: Final = 60_000  # minimum time between events for the same denial
 _TOLD_MAX: Final = 1024
 
 
 class Admissions:
-    """Of one coordinator. `told` bounds how often the same refusal becomes an event."""
+    """One per coordinator. `_told` rate-limits the events for repeated denials."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
@@ -75,7 +75,7 @@ class Admissions:
         raise AssertionError("unreachable")
 
     async def decided(self, state: State, command: Any, namespace: str) -> Any:
-        """The command with what it was let through on by the state's policies, for the present caller. Raises
+        """Evaluates the state's policies for the current caller, and returns the command with its admission. Raises
         Denied."""
         caller = current().caller
         try:
@@ -90,7 +90,7 @@ class Admissions:
         return done
 
     async def tell(self, denial: Denied, namespace: str) -> None:
-        """Best effort: the refusal itself must not wait for a leader."""
+        """Logs a denial and records its event. Best effort, because the denial must not wait for a leader."""
         caller, first = current().caller, denial.findings[0]
         log.warning("policy.denied", caller=caller.actor, workload=denial.what, policy=first.policy, rule=first.rule)
         now_ms = self._backend.clock.monotonic_ms()

@@ -37,7 +37,7 @@ from cloudless.identity.spiffe import COORDINATOR, NODE, USER
 from cloudless.machine import is_own_address, machine_id
 from cloudless.problems.rules.backups import DOWNLOAD
 
-# Of a coordinator that is no member: it was never taken in, or the engine has no members of its own.
+# Reasons that mean the coordinator is not a member: it never joined, or the engine does not manage members.
 _NO_MEMBER: Final = frozenset({"UnknownMember", "NotReplicated"})
 
 log = structlog.get_logger(__name__)
@@ -45,7 +45,7 @@ log = structlog.get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class _Counts:
-    """What takes a walk through the whole state as of `index`."""
+    """The status values that need a full scan of the state, as of `index`."""
 
     index: int = -1
     digest: str = ""
@@ -56,7 +56,7 @@ class _Counts:
 
 
 def _count(state: State, index: int, hashed: bool) -> _Counts:
-    """In a thread: the state is immutable."""
+    """Runs in a thread, which is safe because the state is immutable."""
     statuses = [workload_status(state, record) for record in state.workloads.values()]
     ready, desired = sum(status.ready for status in statuses), sum(status.desired for status in statuses)
     changed_at_ms, download = coverage.fabric_changed_at_ms(state), coverage.last_download(state, DOWNLOAD)
@@ -64,7 +64,7 @@ def _count(state: State, index: int, hashed: bool) -> _Counts:
 
 
 def _disk(directory: Path) -> tuple[int, int]:
-    """Free and all bytes of its disk; (0, 0) where it cannot be asked. In a thread: a sick disk answers late."""
+    """The disk's free and total bytes; (0, 0) on error. Runs in a thread, because a failing disk responds slowly."""
     try:
         usage = shutil.disk_usage(directory)
     except OSError:
@@ -86,7 +86,7 @@ class Cluster:
 
     async def GetStatus(self, request: Any, context: Any) -> Any:
         backend, hashed = self._backend, not request.omit_state_hash
-        # One at a time, and once for each state: everybody may ask, and it walks all that there is.
+        # One scan at a time, cached per state: any user may call this, and it scans the whole state.
         async with self._counting[hashed]:
             snapshot = backend.store.snapshot
             engine = backend.store.status()
@@ -143,7 +143,7 @@ class Cluster:
         )
 
     async def ListCoordinators(self, request: Any, context: Any) -> Any:
-        """From what this coordinator has applied: whoever looks for a leader must get an answer without one."""
+        """Reads the local state, because a client that is looking for a leader needs a response without one."""
         known = self._backend.state.coordinators
         return control_pb2.ListCoordinatorsResponse(
             coordinators=[
@@ -153,7 +153,7 @@ class Cluster:
         )
 
     async def AddCoordinator(self, request: Any, context: Any) -> Any:
-        """A token with which one coordinator of this id joins, once."""
+        """Creates a single-use join token for the coordinator with this id."""
         backend = self._backend
         refuse_violations(coordinator_violations(request.id, ttl_ms=request.ttl_ms))
         if backend.store.status().engine == "single":
@@ -172,7 +172,7 @@ class Cluster:
             created_by=current().caller.actor,
         )
         await backend.write(CreateToken(token=token))
-        # A repeat under the same request id finds the token of the first time, and signs the same claims.
+        # A retry with the same request id finds the first token, and signs the same claims.
         stored = backend.state.tokens.get(token.id, token)
         jwt = backend.signer.sign(
             stored,
@@ -183,7 +183,8 @@ class Cluster:
         return control_pb2.AddCoordinatorResponse(token=to_proto(stored, types_pb2.JoinToken), jwt=jwt)
 
     async def RemoveCoordinator(self, request: Any, context: Any) -> Any:
-        """Takes it out of the members, then marks it as removed. May be repeated from wherever it was cut off."""
+        """Removes it from the engine's members, then marks it as removed. Safe to retry after an interruption at any
+        step."""
         backend, name = self._backend, required(request.id, "id")
         await backend.store.read_barrier()  # another coordinator may have admitted it just now
         record = backend.state.coordinators.get(name)
@@ -196,7 +197,7 @@ class Cluster:
             )
         await self._hand_over(name)
         if name == backend.config.id:
-            # In the other order: one that is no member any more writes nothing. Hence the engine's refusal comes first.
+            # Reverse the order, because a removed member cannot write. The engine's checks therefore run first.
             _check_not_last(backend.state, backend.store.status(), name)
             await self._of_members(backend.store.membership.check_removal(name))
             if record is not None:
@@ -228,9 +229,9 @@ class Cluster:
         return control_pb2.TransferLeadershipResponse(leader_id=leader)
 
     async def Backup(self, request: Any, context: Any) -> AsyncIterator[Any]:
-        """Recorded before it is given out; that entry is also what makes sure that everything which was acknowledged
-        before the call is in it. Asked for a stale answer, it is what this coordinator has, also without a leader, and
-        only its own log tells of it."""
+        """Records an event before it sends the backup. That write also ensures that the backup contains everything
+        acknowledged before the call. A stale request gets the local state, even without a leader, and appears only in
+        this process's log output."""
         call = current()
         log.warning("security.backup_taken", by=call.caller.actor, peer=context.peer())
         if call.metadata.get(CONSISTENCY_METADATA) != STALE:
@@ -269,7 +270,8 @@ class Cluster:
             log.warning("backup.download_not_recorded", cause=error.message)
 
     async def _hand_over(self, name: str) -> None:
-        """So that writes need not wait for an election where the leader is to go. What fails here fails no removal."""
+        """Transfers leadership away from a leader that is being removed, so that writes do not wait for an election. A
+        failure does not stop the removal."""
         store = self._backend.store
         status = store.status()
         if status.leader != name or not any(member.voter and member.id != name for member in status.members):
@@ -283,7 +285,7 @@ class Cluster:
 
     @staticmethod
     async def _of_members(change: Awaitable[None]) -> None:
-        """Makes a change of the engine's members; that it has no such member, or none at all, is fine."""
+        """Awaits a membership change. An unknown member, or an engine without members, is not an error."""
         try:
             await change
         except FailedPrecondition as refusal:
@@ -300,7 +302,7 @@ def _is_elsewhere(client_machine_id: str, peer: str) -> bool:
 
 def _check_not_last(state: State, status: EngineStatus, name: str) -> None:
     voters = [member.id for member in status.members if member.voter]
-    if status.engine == "etcd":  # it has no members, and says nothing of the others
+    if status.engine == "etcd":  # this engine reports no members
         voters = [record.id for record in state.coordinators.values() if not record.removed]
     if voters == [name]:
         raise FailedPrecondition(

@@ -42,12 +42,13 @@ tracer = trace.get_tracer("cloudless.enrollment")
 
 class Enrollment:
     """Refuses with TokenRefused (its reason says why), InvalidArgument (BadSpiffeId, CsrInvalid, CsrIdMismatch) or
-    FailedPrecondition; a return also with Unauthenticated (NodeUnknown) and PermissionDenied (ApprovalNeeded). A repeat
-    of an enrolment, by token, name and key, counts no second use."""
+    FailedPrecondition; a readmission also with Unauthenticated (NodeUnknown) and PermissionDenied (ApprovalNeeded). A
+    retry with the same token, name and key does not use the token again."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
-        self._told: set[tuple[str, int]] = set()  # nodes that asked to return, and when their certificates had ended
+        # (node, certificate expiry) of the readmission requests already reported
+        self._told: set[tuple[str, int]] = set()
 
     async def Enroll(self, request: Any, context: Any) -> Any:
         with tracing.span(tracer, "enroll"):
@@ -91,12 +92,13 @@ class Enrollment:
         spiffe_id = SpiffeId(backend.trust_domain, NODE, request.node_name)
         key = read_csr(request.csr_der).public_key_sha256
         request_id = _request_id(claims.id, request.node_name, key)
-        # Another coordinator may have made the token just now: then the log decides.
+        # Another coordinator may have just created the token; apply decides in that case.
         if claims.id in backend.state.tokens and not self._is_repeat(request_id, request.node_name, key):
-            # Here too, so that who holds a spent token cannot make this coordinator sign, or fill its log.
+            # Check here too, so that a spent token cannot make this coordinator sign a certificate or fill its log.
             command = EnrollNode(claims.id, request.node_name, public_key_sha256=key)
             admitting_token(backend.state, command, now_ms=backend.clock.now_ms())
-        # Signed first, because the log keeps the serial; it leaves this process only once the use was counted.
+        # Sign first, because the log stores the serial. The certificate is returned only after the token's use is
+        # counted.
         issued = backend.authority.sign_csr(request.csr_der, spiffe_id, backend.config.identity.node_certificate_ttl_ms)
         await self._admit(claims.id, request.node_name, issued, request_id=request_id)
         log.info(
@@ -112,7 +114,7 @@ class Enrollment:
         )
 
     async def _readmit(self, request: Any) -> Any:
-        """For who holds the key of a node: a stranger learns nothing, not even which nodes there are."""
+        """Requires the node's key, so that other clients learn nothing, not even which nodes exist."""
         backend, name = self._backend, request.node_name
         key = read_csr(request.csr_der).public_key_sha256
         node = backend.state.nodes.get(name)
@@ -143,8 +145,9 @@ class Enrollment:
         )
 
     def _approval(self, node: Node) -> JoinToken | None:
-        """The one by which the device came back, where it has not been heard of since and could still be with what it
-        got: that answer was lost. Else one that was not used yet."""
+        """The token that approves the node's readmission. If the last response was probably lost (the node is not
+        ready, and the certificate issued then is still valid), that is the token it already used; otherwise an unused
+        one."""
         state, now_ms = self._backend.state, self._backend.clock.now_ms()
         last = state.tokens.get(node.token_id)
         if last is not None and last.node_pattern == node.id and not last.revoked:
@@ -154,7 +157,7 @@ class Enrollment:
         return approving_token(state, node.id, now_ms=now_ms)
 
     async def _tell_of(self, node: Node) -> None:
-        """Once for each certificate that expired, however often the device asks, and whomever."""
+        """Records the event once per expired certificate, however often and whichever coordinator the device asks."""
         asked = (node.id, node.certificate_expires_at_ms)
         if asked in self._told:
             return
@@ -168,7 +171,7 @@ class Enrollment:
         self._told.add(asked)
 
     async def _join(self, request: Any) -> Any:
-        """For the same token, id and key the answer is the same, at no further use of the token."""
+        """Idempotent for the same token, id and key: a retry does not use the token again."""
         backend = self._backend
         name = request.coordinator_id
         claims = self._claims(request.token)
@@ -201,11 +204,11 @@ class Enrollment:
         )
 
     def _check_joining(self, command: EnrollCoordinator) -> None:
-        """Here too, so that a token that admits nobody makes this coordinator sign nothing."""
+        """Checks the token before proposing, so that an invalid one cannot make this coordinator sign a certificate."""
         state = self._backend.state
         token = state.tokens.get(command.token_id)
         if token is None or enrolled(state, command) is not None:
-            return  # made by another coordinator just now: then the log decides; or a repeat
+            return  # a token that another coordinator just created, on which apply decides, or a retry
         known = state.coordinators.get(command.coordinator_id)
         if command.coordinator_id in token.used_by and known is not None and not known.removed:
             raise FailedPrecondition(
@@ -250,12 +253,13 @@ class Enrollment:
         command = EnrollNode(token_id=token_id, **certificate)
         actor = f"node/{name}"
         if before is not None and before.public_key_sha256 != issued.public_key_sha256:
-            # Refused until the old node is removed; under an id of its own, so that this answer does not stick.
+            # This is refused until the old node is removed. Use a fresh request id, so that a retry does not get the
+            # cached refusal.
             request_id = _once()
         await backend.store.propose(command, actor=actor, request_id=request_id)
         after = backend.state.nodes.get(name)
         if after is None:
-            # The answer of an earlier enrolment came back, and the node has been removed since: a new admission.
+            # That was the cached result of an earlier enrolment, and the node has been removed since. Enrol it again.
             await backend.store.propose(command, actor=actor, request_id=_once())
         elif after.certificate_serial != issued.serial:
             await backend.store.propose(RenewCertificate(**certificate), actor=actor, request_id=_once())

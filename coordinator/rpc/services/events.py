@@ -49,9 +49,8 @@ class Events:
         return control_pb2.ListEventsResponse(events=reversed(newest), revision=snapshot.index)
 
     async def WatchEvents(self, request: Any, context: Any) -> AsyncIterator[Any]:
-        """From index 0: from now on. Else everything after that index, which is the revision of a list; or, with its
-        sequence, after the last event seen. Any coordinator goes on where another one ended. Raises Compacted where
-        events after it may have been dropped."""
+        """Streams events from now on (index 0), after a list's revision, or after the last event seen (index and
+        sequence). A watch can resume on any coordinator. Raises Compacted if later events may have been dropped."""
         if request.from_index < 0:
             raise InvalidArgument("from_index must not be negative", reason="BadRevision")
         matches = _filter(current(), request)
@@ -61,7 +60,7 @@ class Events:
             sequence = request.from_sequence if request.HasField("from_sequence") else _ALL_OF_ENTRY
             past = _after(snapshot.state, (request.from_index, sequence))
         with closing(self._backend.store.watch(max(snapshot.index, request.from_index))) as batches:
-            # Tells a client that waits for it that nothing from this moment on will be missed.
+            # Signals to a waiting client that it will miss no event from now on.
             await context.send_initial_metadata(())
             for event in past:
                 if matches(event):
@@ -73,8 +72,7 @@ class Events:
 
 
 def _after(state: State, seen: tuple[int, int]) -> list[Event]:
-    """The kept events behind the one of index and sequence `seen`, oldest first. Raises Compacted where some may have
-    been dropped."""
+    """The kept events after `seen` (index, sequence), oldest first. Raises Compacted if some may have been dropped."""
     found: list[Event] = []
     for event in state.events.newest_first():
         if (event.index, event.sequence) <= seen:
@@ -94,7 +92,7 @@ def _message(event: Event) -> Any:
 
 
 def _filter(call: Call, request: Any) -> Matches:
-    """Namespace, type prefix and resource. What is cluster-wide is for those who may see everything."""
+    """Filters by namespace, type prefix and resource. Cluster-wide events need the viewer role in every namespace."""
     namespace = None if request.all_namespaces else namespace_or_default(request.namespace)
     prefix, resource = request.type_prefix, request.resource
 

@@ -22,7 +22,7 @@ from cloudless.coordinator.sessions.channels import Channel
 from cloudless.errors import CloudlessError, InvalidArgument, ResourceExhausted
 
 PROGRESS_BYTES: Final = 4 * 2**20
-IMAGES_MAX: Final = 5000  # that one node may name in one answer
+IMAGES_MAX: Final = 5000  # limit on one node's response
 
 ImportStream = GrpcMessageStream[control_pb2.ImportImageResponse, control_pb2.ImportImageRequest]
 
@@ -96,7 +96,7 @@ class Images:
 
 
 class _Upload:
-    """The client's archive on its way to the node, with a progress message for each few megabytes."""
+    """Forwards the client's archive to the node, with a progress message every few megabytes."""
 
     def __init__(self, stream: ImportStream) -> None:
         self._stream = stream
@@ -127,7 +127,7 @@ class _Upload:
 
 
 async def _images(channel: Channel) -> list[session_pb2.ImageInfo]:
-    """The images that the node names until it ends the channel. Raises what it ended with."""
+    """Collects the images that the node reports until it ends the channel. Raises the node's error, if any."""
     images: list[session_pb2.ImageInfo] = []
     while True:
         frame = await received(channel)

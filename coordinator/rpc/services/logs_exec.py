@@ -109,8 +109,8 @@ class Interactive(Replicas):
             await _to_client(channel, stream)
 
     def _logged(self, namespace: str, text: str) -> tuple[str, str]:
-        """Ids of the replica and of the node that has its log. Of a replica that is gone, whose whole id is needed,
-        that is where the events say that it was last. Raises as `_replica` and `_placed`."""
+        """The ids of the replica and of the node that has its log. A deleted replica needs its full id, and its last
+        node is found in the events. Raises the errors of `_replica` and `_placed`."""
         try:
             replica = self._placed(self._replica(namespace, text))
         except NotFound:
@@ -123,7 +123,7 @@ class Interactive(Replicas):
 
     @staticmethod
     def _placed(replica: Replica) -> Replica:
-        """The same. Raises FailedPrecondition (ReplicaNotPlaced) while it is on no node."""
+        """Returns `replica`. Raises FailedPrecondition (ReplicaNotPlaced) if it has no node."""
         if not replica.node_id:
             raise FailedPrecondition(
                 f"replica {replica.id} is not placed on a node: {replica.placement.summary or 'not yet'}",
@@ -136,7 +136,7 @@ class Interactive(Replicas):
 @contextlib.asynccontextmanager
 async def beside(upward: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
     """Runs the client's side of a channel while the block runs the node's, and ends it with the block. Where the
-    channel broke because the client's side failed, that failure is raised: it is the better reason."""
+    channel broke because the client's side failed, that failure is raised as the root cause."""
     task = asyncio.create_task(upward)
     try:
         yield
@@ -148,7 +148,7 @@ async def beside(upward: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
         task.cancel()
         await first_done(task)
         if not task.cancelled():
-            task.exception()  # seen
+            task.exception()  # mark it as retrieved
 
 
 async def received(channel: Channel) -> session_pb2.ChannelRequest:
@@ -183,8 +183,8 @@ async def _to_client(channel: Channel, stream: ExecStream) -> None:
 
 
 async def _to_node(stream: ExecStream, channel: Channel) -> None:
-    """Forwards input until the client ends its side, which closes standard input. Closes the channel on a message
-    that has no place here."""
+    """Forwards input until the client ends its side, which closes standard input. Closes the channel on an unexpected
+    message."""
     closed = False
     async for message in stream:
         kind = message.WhichOneof("message")

@@ -25,13 +25,14 @@ log = structlog.get_logger(__name__)
 
 
 class Members(PeerCalls):
-    """Refuses with PermissionDenied who is no coordinator of this fabric: CoordinatorUnknown, CoordinatorRemoved."""
+    """Refuses callers that are not coordinators of this fabric: PermissionDenied (CoordinatorUnknown,
+    CoordinatorRemoved)."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
 
     async def FetchIdentity(self, request: Any, context: Any) -> Any:
-        """Recorded before it is given out, so that the log knows of every copy of the authority."""
+        """Records an event before it returns the files, so that the log has a record of every copy of the CA."""
         backend = self._backend
         name = await self._admitted()
         await backend.write(
@@ -52,7 +53,7 @@ class Members(PeerCalls):
     async def AddLearner(self, request: Any, context: Any) -> Any:
         name = await self._admitted()
         address = required(request.member_address, "member_address")
-        split(address, "member_address")  # what is in the log has to be one
+        split(address, "member_address")  # only a valid address may enter the log
         await self._backend.store.membership.add_learner(name, address)
         log.info("member.added", coordinator=name, member_address=address)
         return member_pb2.AddLearnerResponse(cluster_id=self._backend.cluster_id())

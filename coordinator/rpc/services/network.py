@@ -35,7 +35,7 @@ def find_node(state: State, text: str) -> Node:
 
 
 class BetweenNodes:
-    """Handlers of NodeService that ask one node for its way to others."""
+    """Handlers of NodeService that query a node about its paths to other nodes."""
 
     _backend: Backend
 
@@ -101,7 +101,7 @@ class BetweenNodes:
         return answer
 
     async def _asked(self, node_id: str, opening: session_pb2.OpenChannel) -> AsyncIterator[session_pb2.ChannelRequest]:
-        """The frames that a node answers with. Raises what it fails with."""
+        """Yields a node's response frames. Raises the node's error, if any."""
         async with await self._backend.hub.open_channel(node_id, opening) as channel:
             while (frame := await received(channel)).WhichOneof("frame") != "end":
                 yield frame
@@ -114,7 +114,7 @@ class BetweenNodes:
         return source, target
 
     def _destination(self, request: Any) -> Destination:
-        """Of a service or a replica. Raises NotFound, InvalidArgument, FailedPrecondition."""
+        """Resolves a service or replica target. Raises NotFound, InvalidArgument, FailedPrecondition."""
         state, namespace = self._backend.state, namespace_or_default(request.namespace)
         kind = request.WhichOneof("target")
         name = required(getattr(request, kind), kind)

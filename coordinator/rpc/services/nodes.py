@@ -81,7 +81,7 @@ class Nodes(BetweenNodes):
             await refuse_erasure(self._backend, update)
         await self._backend.write(update)
         state = self._backend.state
-        # It was changed, also where somebody removed it since.
+        # The update succeeded, even if the node has been removed since.
         return control_pb2.UpdateNodeResponse(node=self._view(state, state.nodes.get(request.id) or Node(request.id)))
 
     async def RemoveNode(self, request: Any, context: Any) -> Any:
@@ -96,7 +96,7 @@ class Nodes(BetweenNodes):
         return control_pb2.RemoveNodeResponse()
 
     def _check_known(self, node_id: str) -> None:
-        """Raises NotFound, with what may have been meant; not for a repeat, whose first answer counts."""
+        """Raises NotFound with suggestions. Skipped for a retry, which gets its first result."""
         if not self._backend.remembers():
             listing.exact(NODES, self._backend.state, required(node_id, "id"))
 

@@ -27,8 +27,8 @@ RelayCall = GrpcMessageStream[member_pb2.RelayChannelResponse, member_pb2.RelayC
 
 
 class PeerCalls:
-    """Handlers of MemberService. Who calls is a coordinator: the access table and authentication see to it. What a
-    person may was checked by the coordinator that the person called."""
+    """Handlers of MemberService. Authentication and the access rule ensure that the caller is a coordinator. The
+    coordinator that the user called has already checked the user's permissions."""
 
     _backend: Backend
 

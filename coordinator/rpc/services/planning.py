@@ -44,7 +44,7 @@ from cloudless.core.spec import Metadata
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.resources.volume.model import VolumeSpec, validate_volume
 
-AWAY_BELOW: Final = 0.5  # a device that is online less often than this at that hour is taken to be away
+AWAY_BELOW: Final = 0.5  # a device that is online less often than this at the given hour counts as offline
 _HOUR_MS: Final = 3_600_000
 # A kind's package is a layer above this one, so its command is found in the registry.
 _PUT_VOLUME: Final[Any] = next(command for command in COMMANDS if command.__name__ == "PutVolume")
@@ -52,7 +52,7 @@ _PUT_VOLUME: Final[Any] = next(command for command in COMMANDS if command.__name
 
 @dataclass(frozen=True, slots=True)
 class _Ground:
-    """What a question is answered on: nothing of it changes meanwhile."""
+    """The immutable inputs from which a request is answered."""
 
     state: State
     index: int
@@ -65,7 +65,7 @@ class _Ground:
 
 
 class Planning:
-    """Answers are computed in the work pool: a large fabric must not stop its coordinator for a question."""
+    """Computes responses in the work pool, so that a query on a large fabric does not block the coordinator."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
@@ -174,7 +174,7 @@ def _without(ground: _Ground, away: set[str], at_ms: int) -> Forecast:
 
 
 def _away(ground: _Ground, nodes: Any, zones: Any, at_ms: int) -> set[str]:
-    """Ids of the nodes that would not be there. Raises NotFound for a node or zone that there is not."""
+    """The ids of the nodes to simulate as offline. Raises NotFound for an unknown node or zone."""
     known = ground.state.nodes
     for name in nodes:
         if name not in known:

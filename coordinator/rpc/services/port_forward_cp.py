@@ -40,7 +40,7 @@ log = structlog.get_logger(__name__)
 
 
 class Inside(Interactive):
-    """Handlers of WorkloadService that reach into replicas, beside logs and exec."""
+    """Handlers of WorkloadService for access to replicas, other than logs and exec."""
 
     async def PortForward(self, stream: PortStream, context: Any) -> None:
         start = await started(stream, "PortForward")
@@ -173,8 +173,8 @@ async def started(stream: Any, method: str) -> Any:
 
 
 async def _to_node(stream: Any, channel: Channel, method: str, *, whole: bool = False) -> None:
-    """Forwards bytes until the client ends its side. Closes the channel on a message that has no place here, and,
-    where the bytes count only as a `whole`, on an end that was not said."""
+    """Forwards bytes until the client ends its side. Closes the channel on an unexpected message or, if the data is
+    only valid as a `whole`, when the stream ends without `data_end`."""
     ended = False
     async for message in stream:
         kind = message.WhichOneof("message")

@@ -69,7 +69,7 @@ class Replicas:
         )
 
     def _exact_replica(self, namespace: str, text: str) -> Replica:
-        """By its whole id, for who does something in it. Raises as `_replica`."""
+        """Finds a replica by its full id, for calls that act on it. Raises the errors of `_replica`."""
         return listing.exact(
             REPLICAS, self._backend.state, required(text, "replica id"), namespace=namespace_or_default(namespace)
         )

@@ -28,7 +28,7 @@ class _Asked:
 
 
 class Rollouts:
-    """Handlers of WorkloadService that concern what becomes of a workload over time."""
+    """Handlers of WorkloadService for rollouts, revisions and runs."""
 
     _backend: Backend
     _admissions: Admissions
@@ -56,13 +56,13 @@ class Rollouts:
     async def StartRun(self, request: Any, context: Any) -> Any:
         namespace, name = self._named(request)
         result = await self._backend.write(StartRun(namespace, name))
-        # Of a workload that was deleted since, nothing but the run's number is known.
+        # If the workload has been deleted since, only the run's number is known.
         record = self._backend.state.workloads.get((namespace, name)) or WorkloadRecord(Metadata(name, namespace))
         run = run_started(record, result.message)
         return control_pb2.StartRunResponse(run=to_proto(run, types_pb2.JobRun))
 
     def _named(self, request: Any) -> tuple[str, str]:
-        """Namespace and name of a workload that is there; a repeat gets the first answer, whatever became of it."""
+        """The namespace and name of an existing workload. A retry skips the check, and gets its first result."""
         if not self._backend.remembers():
             self._known(request)
         return namespace_or_default(request.namespace), request.name
@@ -81,7 +81,7 @@ class Rollouts:
 
 
 def run_started(record: WorkloadRecord, number: str) -> JobRun:
-    """The run of the number that the log's answer says; what is known of it where it has left the history already."""
+    """The run whose number the apply result gives, or a reconstruction if it has already left the history."""
     wanted = int(number) if number.isascii() and number.isdigit() else record.last_run
     known = next((run for run in record.runs if run.number == wanted), None)
     return known or JobRun(number=wanted, generation=record.generation, phase=RunPhase.RUNNING, manual=True)

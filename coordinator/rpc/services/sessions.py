@@ -40,7 +40,7 @@ log = structlog.get_logger(__name__)
 T = TypeVar("T")
 ReachStream = GrpcMessageStream[session_pb2.ReachReplicaResponse, session_pb2.ReachReplicaRequest]
 BlobStream = GrpcMessageStream[session_pb2.FetchBlobResponse, session_pb2.FetchBlobRequest]
-# A transfer in which nothing moves for so long holds a place that others wait for.
+# A transfer that stalls this long is aborted, because it holds a slot that others wait for.
 _STILL_S: Final = 60.0
 _TELL_TIMEOUT_S: Final = 2.0
 REACHED_MAX: Final = 64  # connections of one node to replicas on others
@@ -67,7 +67,7 @@ class Sessions:
         await self._backend.hub.accept_channel(current().caller.name, stream)
 
     async def FetchBlob(self, stream: BlobStream, context: Any) -> None:
-        """Hands on what another node has. What one sends waits for the other, so that little is held here."""
+        """Relays a blob from another node. Backpressure works from end to end, so little is buffered here."""
         first = await stream.receive()
         if first is None or first.WhichOneof("message") != "start":
             raise InvalidArgument("the first message of FetchBlob must be `start`", reason="FirstMessageMissing")
@@ -84,13 +84,14 @@ class Sessions:
                     raise_failure(frame.end)
                     raise Unavailable(f"node {source.node_id} ended the blob early", reason="ChannelBroken")
                 await stream.send(session_pb2.FetchBlobResponse(data_end=True))
-                # Both nodes end their calls themselves: to end one here first is a failure for who still writes to it.
+                # Let both nodes end their calls. Ending one here would cause an error on a node that is still writing.
                 with contextlib.suppress(CloudlessError):
                     await _moving(received(source.channel))
                     await _moving(ended.wait())
 
     async def ReachReplica(self, stream: ReachStream, context: Any) -> None:
-        """Connects what runs on a node that has no way to others: where its namespace may connect, and nowhere else."""
+        """Tunnels a connection from a node that has no path to other nodes, only to replicas that the source namespace
+        may connect to."""
         node_id, wanted = current().caller.name, await started(stream, "ReachReplica")
         replica = tunnel_access.admit(
             self._backend.state, node_id, namespace=wanted.namespace, replica_id=wanted.replica_id, port=wanted.port
@@ -117,7 +118,7 @@ class Sessions:
             return
         log.warning("image.altered", node=node_id, from_node=wanted.altered_by, blob=wanted.digest)
         once = f"image-altered/{wanted.altered_by}/{wanted.digest}"
-        with contextlib.suppress(CloudlessError, TimeoutError):  # without a leader the log line has to do
+        with contextlib.suppress(CloudlessError, TimeoutError):  # without a leader, only the log line remains
             async with asyncio.timeout(_TELL_TIMEOUT_S):
                 await self._backend.store.propose(event, actor=f"node/{node_id}", request_id=once)
 
@@ -156,11 +157,11 @@ async def _moving(work: Awaitable[T]) -> T:
 
 
 async def _acknowledge(stream: BlobStream, channel: Channel, ended: asyncio.Event) -> None:
-    """Until the receiver ends its side: then it wants no more."""
+    """Forwards the receiver's acknowledgements. When it ends its side, closes the channel."""
     try:
         async for message in stream:
             if message.WhichOneof("message") == "received_bytes":
-                with contextlib.suppress(CloudlessError):  # that the channel ended is said by what comes from it
+                with contextlib.suppress(CloudlessError):  # the receiving side reports that the channel ended
                     await channel.send(session_pb2.ChannelResponse(received_bytes=message.received_bytes))
     finally:
         ended.set()

@@ -20,7 +20,7 @@ from cloudless.coordinator.workloads.core.scheduler.weights import weights_of
 from cloudless.core.model import Replica, RolloutAction
 from cloudless.errors import CloudlessError
 
-_REPORTING_SCHEMA: Final = 14  # of agents that report image volumes
+_REPORTING_SCHEMA: Final = 14  # from this schema on, agents report image volumes
 _IMAGE_VOLUMES_MAX: Final = 64  # of one container, as on the agent
 _PATH_MAX: Final = 1024
 # The object store's package is a layer above this one, so its table is found in the registry.

@@ -45,7 +45,7 @@ class Tokens:
             created_by=current().caller.actor,
         )
         await backend.write(CreateToken(token=token))
-        # A repeat under the same request id finds the token of the first time, and signs the same claims.
+        # A retry with the same request id finds the first token, and signs the same claims.
         stored = backend.state.tokens.get(token.id, token)
         jwt = backend.signer.sign(
             stored,

@@ -23,9 +23,9 @@ CONTAINERS_MAX: Final = 20_000
 @dataclass(frozen=True, slots=True)
 class NodeAnswer:
     node_id: str
-    replica_ids: frozenset[str]  # that it was asked about
+    replica_ids: frozenset[str]  # the replicas that it was asked about
     containers: Sequence[session_pb2.ContainerUsage] = ()
-    failure: str = ""  # why it said nothing; empty: it answered
+    failure: str = ""  # why it did not respond; empty on success
 
 
 async def usage_by_node(

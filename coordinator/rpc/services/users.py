@@ -78,11 +78,11 @@ class Users:
         )
 
     async def RenewUserCertificate(self, request: Any, context: Any) -> Any:
-        """For the life that the present certificate was given: who was let in for an hour is not let in for a month."""
+        """Keeps the current certificate's lifetime, so that a user with an hour's access cannot renew for a month."""
         name = current().caller.name
         issued = self._sign(request.csr_der, name, current().caller.certificate_ttl_ms)
         _log_issued(issued, name)
-        # Under the caller's present root, because this answer may be lost.
+        # Record it under the caller's current root, because this response may be lost.
         await record_issued(self._backend.store, read_certificate(issued.chain_pem), current().caller.root_sha256)
         return control_pb2.RenewUserCertificateResponse(
             certificate_chain_pem=issued.chain_pem.decode(), expires_at_ms=issued.expires_at_ms

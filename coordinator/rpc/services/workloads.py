@@ -43,14 +43,14 @@ from cloudless.request_size import WORKLOAD_BYTES_MAX
 
 BATCH_MAX: Final = 500
 _STARTS_PER_TURN: Final = 32
-_CHANGED_SINCE: Final = "RevisionMismatch"  # as the log says it
+_CHANGED_SINCE: Final = "RevisionMismatch"  # the reason that apply gives
 _KEPT_SPECS: Final = 512
 _KEPT_BYTES_MAX: Final = 4096
 
 
 @quick_frozen
 class Manifest:
-    """What is asked for, in each message that has such fields."""
+    """The requested metadata and spec, from any message that has those fields."""
 
     metadata: Metadata = Metadata()
     spec: WorkloadSpec = WorkloadSpec()
@@ -116,9 +116,9 @@ class Workloads:
         return answer if asked is request else to_proto(answer, control_pb2.UpdateWorkloadResponse)
 
     def _existing(self, state: State, key: tuple[str, str]) -> int | None:
-        """What an update expects that names no revision: that the workload is there, for the log to say, since it may
-        be deleted at the same moment, or made by an earlier attempt of this call. While a coordinator is of an older
-        version, which cannot be told so, it is as this one knows."""
+        """The expected revision for an update that names none: EXISTS, which apply checks, because the workload may be
+        deleted concurrently or created by an earlier attempt of this call. While an older coordinator lacks support for
+        that, checks the local state instead."""
         if versions.schema_of_all(state) >= schemas.EXISTS_SCHEMA:
             return EXISTS
         if key not in state.workloads and not self._backend.remembers():
@@ -205,8 +205,8 @@ class Workloads:
             yield answer
 
     async def _apply(self, put: PutWorkload, *, suffix: str, erase_data: bool) -> Any:
-        """The outcome. Raises Unavailable: then the whole call is repeated, and gets the answers of those that are
-        done."""
+        """Returns the outcome of one put. Raises Unavailable, after which the client retries the whole call and gets
+        the cached results of the completed puts."""
         try:
             result = await self._admissions.write(put, put.metadata.namespace, suffix=suffix, erase_data=erase_data)
         except Unavailable:
@@ -218,8 +218,8 @@ class Workloads:
 
 
 def changed(state: State, key: tuple[str, str], result: Any) -> Changed:
-    """The answer to a change that was done, with the workload as it is now. One that somebody deleted since is only
-    named: that it is not there would say that nothing was done."""
+    """The response to a successful change, with the current workload. If it has been deleted since, returns a stub:
+    NotFound would imply that the change failed."""
     record = state.workloads.get(key)
     if record is not None:
         return Changed(workload_view(state, record))
@@ -243,8 +243,8 @@ def _to_proto(state: State, record: WorkloadRecord) -> Any:
 
 
 def _named(request: Any) -> tuple[str, str]:
-    """Namespace and name. Raises NotFound for what no workload can be called, however long: such a text must not get
-    into the log, nor into the answers that it keeps."""
+    """The request's namespace and name. Raises NotFound if either is invalid, so that arbitrarily long text reaches
+    neither the log nor the deduplication cache."""
     namespace, name = namespace_or_default(request.namespace), required(request.name, "name")
     if not is_dns_label(namespace) or not is_dns_label(name):
         raise _not_found(namespace[:NAME_LENGTH_MAX], name[:NAME_LENGTH_MAX])
@@ -252,7 +252,7 @@ def _named(request: Any) -> tuple[str, str]:
 
 
 async def _started(calls: Iterable[Coroutine[Any, Any, Any]]) -> list[asyncio.Task[Any]]:
-    """A few in each turn of the event loop, because each works for a while before it first waits."""
+    """Starts a few tasks per loop iteration, because each one runs for a while before its first await."""
     tasks = []
     for call in calls:
         tasks.append(asyncio.create_task(call))
@@ -278,8 +278,8 @@ def _updated(request: Any, state: State) -> tuple[Update, Metadata, WorkloadSpec
 def _filled(
     asked: Manifest | Update, state: State, *, updating: bool = False
 ) -> tuple[Metadata, WorkloadSpec, tuple[Violation, ...]]:
-    """What is asked for, its defaults filled in, and all that is wrong with it. When `updating`, names that a workload
-    has already are not looked at again."""
+    """The requested workload with its defaults, and all its violations. When `updating`, an existing workload's names
+    are not validated again."""
     metadata = defaults.metadata_of(asked.metadata)
     data = encode(asked.spec, spec_pb2.WorkloadSpec)
     small = len(data) <= _KEPT_BYTES_MAX
@@ -324,17 +324,17 @@ def _of_a_run(run_id: int) -> Violation:
 
 
 def _spec(data: bytes) -> tuple[WorkloadSpec, tuple[Violation, ...]]:
-    """The spec of these bytes with its defaults, and what is wrong with it."""
+    """Decodes a spec and fills in its defaults. Returns it with its violations."""
     spec = defaults.spec_of(decode(data, WorkloadSpec, spec_pb2.WorkloadSpec))
     return spec, validation.validate_spec(spec)
 
 
-# Workloads are often written with a spec that another one has, or that they have already.
+# Cached, because writes often repeat the workload's own spec or another workload's.
 _spec_kept = lru_cache(_KEPT_SPECS)(_spec)
 
 
 def puts_of(request: Any, state: State) -> list[PutWorkload]:
-    """Every workload of a batch; one that is not well formed refuses them all, before anything is proposed."""
+    """The commands for a batch. One invalid workload rejects the whole batch before anything is proposed."""
     if len(request.workloads) > BATCH_MAX:
         raise InvalidArgument(
             f"{len(request.workloads)} workloads in one call; at most {BATCH_MAX}",
@@ -358,7 +358,7 @@ def puts_of(request: Any, state: State) -> list[PutWorkload]:
 
 
 async def _dry_run(backend: Backend, admissions: Admissions, puts: list[PutWorkload], *, erase_data: bool) -> list[Any]:
-    """What the log would answer: the same apply, on the present state, kept by nobody."""
+    """Applies each put to the current state without storing it, and returns the outcomes."""
     snapshot = backend.store.snapshot
     now_ms, actor = backend.clock.now_ms(), current().caller.actor
 
