@@ -25,7 +25,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def stale(message: str, *, namespace: str, container_id: str) -> Path | None:
-    """The container's own bundle, if containerd's error says that it is in the way."""
+    """The container's bundle, if containerd's error says that it already exists."""
     found = _EXISTS.fullmatch(message)
     if found is None or Path(found[1]).parts[-3:] != (_TASKS, namespace, container_id):
         return None

@@ -47,12 +47,12 @@ from cloudless.errors import (
 )
 
 CALL_TIMEOUT_S = 10.0
-# making a task forks, mounts and sets up cgroups; a stalled SD card must not fail it
+# Creating a task forks, mounts and sets up cgroups; a stalled SD card must not make it time out.
 TASK_TIMEOUT_S = 120.0
 _DEADLINE_SLACK_S = 0.05  # both sides round a deadline, and gRPC caches its clock
 _MESSAGE_BYTES_MAX = 64 * 2**20
-_LEASE_HOURS = 24  # a lease of a killed agent ends by itself
-_KEPT_HOURS = 7 * 24  # with all attempts: what comes while a lease ends is lost
+_LEASE_HOURS = 24  # so that a killed agent's lease expires
+_KEPT_HOURS = 7 * 24  # across all attempts: data written while a lease expires is lost
 
 _ERRORS: dict[grpc.StatusCode, type[CloudlessError]] = {
     grpc.StatusCode.NOT_FOUND: NotFound,
@@ -73,7 +73,8 @@ def _deadline_s(timeout: float | None) -> float:
 
 
 def translate(error: grpc.aio.AioRpcError, *, deadline_s: float = math.inf) -> CloudlessError:
-    """containerd's status as ours; an unknown one is Internal with containerd's words. `deadline_s` is monotonic."""
+    """Maps containerd's status to a CloudlessError; an unknown one becomes Internal with containerd's message.
+    `deadline_s` is monotonic."""
     details = error.details() or error.code().name
     # The daemon resets a stream at its deadline. If that arrives before gRPC's own timer fires, the call is CANCELLED.
     if error.code() is grpc.StatusCode.CANCELLED and time.monotonic() >= deadline_s - _DEADLINE_SLACK_S:
@@ -82,7 +83,7 @@ def translate(error: grpc.aio.AioRpcError, *, deadline_s: float = math.inf) -> C
         return Unavailable(
             f"containerd does not respond: {details}", reason="RuntimeUnavailable", remedy="is containerd running?"
         )
-    # the daemon's own clock may be the first to notice that the time is over
+    # The daemon may detect the deadline first.
     if error.code() is grpc.StatusCode.UNKNOWN and details.startswith("context deadline exceeded"):
         return DeadlineExceeded(f"containerd: {details}")
     # 1.6 has no status of its own for "the daemon is shutting down" and for a shim that went away
@@ -109,7 +110,7 @@ class Client:
                 ("grpc.min_reconnect_backoff_ms", 5000),
                 ("grpc.max_reconnect_backoff_ms", 1000),
                 ("grpc.default_authority", "localhost"),
-                # no other channel of this process may share the connection's fate
+                # Do not share the connection with other channels of this process.
                 ("grpc.use_local_subchannel_pool", 1),
             ),
         )
@@ -137,8 +138,8 @@ class Client:
         return (*named, ("containerd-lease", lease)) if lease else named
 
     async def call(self, method: Any, request: Any, *, timeout: float | None = CALL_TIMEOUT_S) -> Any:
-        """One unary call. `timeout` in seconds; None: as long as it takes. Raises CloudlessError."""
-        if self.is_closed:  # of which gRPC makes an error of its own kind
+        """One unary call. `timeout` in seconds; None: no limit. Raises CloudlessError."""
+        if self.is_closed:  # gRPC would raise its own error type
             raise Unavailable("the connection to containerd was closed", reason="RuntimeUnavailable")
         deadline_s = _deadline_s(timeout)
         try:
@@ -167,8 +168,8 @@ class Client:
 
     @contextlib.asynccontextmanager
     async def lease(self) -> AsyncIterator[None]:
-        """What is made inside is safe from the garbage collector until the end. Whatever nothing refers to by
-        then is collected before this returns."""
+        """Protects everything created in the block from garbage collection. On exit, whatever is still unreferenced is
+        collected before this returns."""
         request = leases_pb2.CreateRequest(
             id=f"cloudless-{uuid.uuid4()}", labels={"containerd.io/gc.expire": _expiry(_LEASE_HOURS)}
         )
@@ -185,8 +186,8 @@ class Client:
 
     @contextlib.asynccontextmanager
     async def kept_lease(self, name: str) -> AsyncIterator[None]:
-        """As `lease`, but what a failure (or the end of the agent) leaves half done is kept for a week, for the next
-        one of this name to go on with."""
+        """Like `lease`, but after a failure or an agent exit, partial results are kept for a week, so that the next
+        lease with this name can resume."""
         request = leases_pb2.CreateRequest(id=name, labels={"containerd.io/gc.expire": _expiry(_KEPT_HOURS)})
         with contextlib.suppress(AlreadyExists):
             await self.call(self.leases.Create, request)
@@ -198,7 +199,7 @@ class Client:
         await self.drop_lease(name)
 
     async def drop_lease(self, name: str) -> None:
-        """Lets go of what a `kept_lease` keeps; what nothing refers to is collected before this returns."""
+        """Deletes a `kept_lease`. Unreferenced content is collected before this returns."""
         with contextlib.suppress(NotFound):
             await self.call(self.leases.Delete, leases_pb2.DeleteRequest(id=name, sync=True), timeout=TASK_TIMEOUT_S)
 

@@ -22,14 +22,14 @@ from cloudless.errors import FailedPrecondition, NotFound
 
 log = structlog.get_logger(__name__)
 
-_LOCK_PATIENCE_S: Final = 2.0  # of a look at everything, for an operation on one replica
+_LOCK_PATIENCE_S: Final = 2.0  # how long a listing waits for an operation on one replica
 # The directories of `Storage.image_volume` and `Storage.volume`, after the replica's.
 _VOLUME: Final = r"/(?:layers/([^/]+)/)?volumes/([a-z0-9-]+)"
 _ANY_VOLUME: Final = re.compile(_VOLUME.encode() + b'"')
 
 
 def _volumes(record: containers_pb2.Container, replica_id: str) -> tuple[ReplicaVolume, ...]:
-    if not _ANY_VOLUME.search(record.spec.value):  # most have none, and every look at the node comes here
+    if not _ANY_VOLUME.search(record.spec.value):  # fast path: most have none, and this runs for every listing
         return ()
     found = []
     for mount in json.loads(record.spec.value).get("mounts", ()):
@@ -41,7 +41,7 @@ def _volumes(record: containers_pb2.Container, replica_id: str) -> tuple[Replica
 
 
 class Containers:
-    """Those of one connection to containerd, by id. `lock` gives a replica's lock. Event loop only."""
+    """The containers of one containerd connection, by id. `lock` returns a replica's lock. Event loop only."""
 
     def __init__(
         self,
@@ -59,15 +59,15 @@ class Containers:
             for record in records
             if labels.CONTAINER in record.labels
         }
-        self._oom: set[str] = set()  # an event told that they ran out of memory
+        self._oom: set[str] = set()  # containers with an OOM event
         self._starting: set[str] = set()
 
     def names(self, container_id: str) -> tuple[str, str] | None:
-        """Its replica and its name there."""
+        """The container's replica id and name."""
         return self._names.get(container_id)
 
     def add(self, container_id: str, replica_id: str, name: str) -> None:
-        """An attempt begins."""
+        """Registers a new attempt."""
         self._names[container_id] = (replica_id, name)
         self._oom.discard(container_id)
 
@@ -80,7 +80,7 @@ class Containers:
 
     @contextlib.contextmanager
     def starting(self, container_id: str) -> Iterator[None]:
-        """While it has no task yet, it is not lost."""
+        """Marks the container as starting, so that it does not count as lost while it has no task."""
         self._starting.add(container_id)
         try:
             yield
@@ -116,8 +116,8 @@ class Containers:
         return views
 
     async def present(self, container_id: str, *, settle: bool = True) -> ContainerView | None:
-        """The container as it is now. The caller holds the replica's lock, or can live with a moment's change; who must
-        not wait for it leaves an end unsettled."""
+        """The container's current state. The caller holds the replica's lock, or tolerates a concurrent change. A
+        caller that must not wait passes `settle=False`, which leaves an exit unrecorded."""
         if container_id not in self._names:
             return None
         record = await self._tasks.find(container_id)
@@ -126,9 +126,9 @@ class Containers:
         return await self._view(record, await self._tasks.process(container_id), settle=settle)
 
     async def look(self, record: containers_pb2.Container, task: process_pb2.Process | None) -> ContainerView | None:
-        """As `present`, for something that was listed. What has just ended is settled under the lock; what has no task
-        and did not end is looked at again, because containerd leaves slow shims out of its list. An operation on the
-        replica that hangs does not keep the others from being seen."""
+        """Like `present`, for a listed container. A new exit is recorded under the lock. A container with neither task
+        nor exit is queried again, because containerd omits slow shims from its list. A hanging operation on the replica
+        does not block the listing of others."""
         view = await self._look(record, task)
         volumes = _volumes(record, view.replica_id) if view is not None else ()
         return replace(view, volumes=volumes) if view is not None and volumes else view
@@ -172,13 +172,13 @@ class Containers:
         return labels.Exit(
             code=task.exit_status,
             finished_at_ms=task.exited_at.ToMilliseconds(),
-            # a child that was killed for memory does not matter to a program that ends well
+            # The OOM kill of a child does not count if the program exits with 0.
             oom_killed=task.exit_status != 0 and (kills > 0 or container_id in self._oom),
         )
 
     async def _settle(self, container_id: str, ended: labels.Exit) -> None:
-        """Writes down how a task ended, then deletes it: its shim goes, its output is complete, and the record
-        outlives a reboot. Cut short, it is repeated when the container is next looked at."""
+        """Records a task's exit, then deletes the task. Its shim then exits, its output is complete, and the record
+        survives a reboot. If interrupted, this is repeated at the next observation."""
         await self._tasks.add_labels(container_id, labels.exit_labels(ended))
         await self._tasks.delete_task(container_id)
         replica, name = self._names.get(container_id, ("", ""))

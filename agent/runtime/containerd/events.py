@@ -19,8 +19,9 @@ _TOPICS: dict[str, tuple[str, Any]] = {
 
 
 async def subscribe(client: Client, readers: set[asyncio.Task[Any]]) -> AsyncIterator[tuple[str, str]]:
-    """(container id, start | exit | oom) of this namespace's containers, not of execs. `readers` holds what waits for
-    the daemon: cancelling it ends the iteration. Raises Unavailable when the connection is lost."""
+    """Yields (container id, start | exit | oom) for this namespace's containers, but not for execs. `readers` receives
+    the task that waits for the daemon; cancelling it ends the iteration. Raises Unavailable when the connection is
+    lost."""
     # the topics need quotes; within one filter all conditions must hold
     filters = [f'topic=="{topic}",namespace=="{client.namespace}"' for topic in _TOPICS]
     call = client.events.Subscribe(events_pb2.SubscribeRequest(filters=filters), metadata=client.metadata)
@@ -42,7 +43,7 @@ async def subscribe(client: Client, readers: set[asyncio.Task[Any]]) -> AsyncIte
             kind, message_type = _TOPICS[envelope.topic]
             message = message_type.FromString(envelope.event.value)
             if kind == "exit" and message.id != message.container_id:
-                continue  # an exec's
+                continue  # the exit of an exec
             yield message.container_id, kind
     except grpc.aio.AioRpcError as error:
         raise translate(error) from None

@@ -25,8 +25,8 @@ _OF_THE_SANDBOX: Final = tuple(map(path_parts, MOUNTED_FILES))
 
 
 class FileMounts:
-    """Of one container. `owner`: its root as the host numbers it. Blocks: call it in a thread, with the replica's lock.
-    Raises FailedPrecondition."""
+    """The file mounts of one container. `owner`: the host uid of its root. Blocks: call it in a thread, with the
+    replica's lock. Raises FailedPrecondition."""
 
     def __init__(
         self, storage: Storage, sandbox: Sandbox, container: Container, facts: ReplicaFacts, *, owner: int

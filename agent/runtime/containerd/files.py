@@ -10,7 +10,7 @@ from cloudless.agent.runtime.containerd.api import containers_pb2
 from cloudless.agent.runtime_api import FileAccess
 from cloudless.errors import FailedPrecondition
 
-# Runtimes whose containers are processes of this kernel: only there the root of a process is the container's.
+# Runtimes whose containers are processes of the host kernel. Only for these is a process's root the container's.
 _HERE: Final = ("io.containerd.runc.", "io.containerd.crun.")
 _CAPABILITIES: Final = {
     "CAP_CHOWN": 0,

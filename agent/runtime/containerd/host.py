@@ -23,7 +23,7 @@ from cloudless.core.storage import volume_tasks
 from cloudless.errors import FailedPrecondition
 from cloudless.workflow.engine import builtin
 
-# what our policy module makes of a container's process; MCS categories are added for each replica
+# The container process label of our policy module. MCS categories are added for each replica.
 SELINUX_LABEL = "system_u:system_r:cloudless_container_t:s0"
 
 _NO_INIT = "no static init is installed: install the package tini or catatonit"
@@ -31,7 +31,7 @@ _NET_ADMIN, _SYS_ADMIN = "CAP_NET_ADMIN", "CAP_SYS_ADMIN"
 
 
 def detect(*, architecture: str, cgroup_prefix: str) -> Host:
-    """What specs are built on. Reads a few files."""
+    """The host properties that OCI specs depend on. Reads a few files."""
     return Host(
         architecture=architecture,
         capabilities=own_capabilities(),
@@ -58,7 +58,7 @@ def kernel_version(release: str) -> tuple[int, int]:
 
 
 def own_capabilities() -> tuple[str, ...]:
-    """Those of this process, which containers cannot exceed."""
+    """This process's capabilities, which containers cannot exceed."""
     for line in Path("/proc/self/status").read_text().splitlines():
         if line.startswith("CapBnd:"):
             return security.host_capabilities(int(line.split()[1], 16))
@@ -70,7 +70,7 @@ def seccomp_available() -> bool:
 
 
 def selinux_accepts(label: str) -> bool:
-    """Whether the loaded policy knows a label: writing one there is how the kernel is asked."""
+    """Whether the loaded SELinux policy accepts a label. The kernel is queried by writing the label."""
     with contextlib.suppress(OSError):
         with open("/sys/fs/selinux/context", "r+b", buffering=0) as file:
             file.write(label.encode() + b"\0")
@@ -79,8 +79,8 @@ def selinux_accepts(label: str) -> bool:
 
 
 def set_selinux_label(paths: Iterable[Path], label: str) -> None:
-    """Labels what a container is shown of this device. Raises FailedPrecondition(reason="FeatureMissing") where the
-    file system keeps no labels."""
+    """Labels the host paths that a container mounts. Raises FailedPrecondition(reason="FeatureMissing") if the file
+    system does not support labels."""
     try:
         for path in paths:
             os.setxattr(path, "security.selinux", label.encode() + b"\0", follow_symlinks=False)
@@ -101,10 +101,13 @@ def features(
     ipv6: bool,
     app_armor_failure: str = "",
 ) -> tuple[Feature, ...]:
-    """What can be enforced here, and why not more: `seccomp` and `apparmor` are what schedulers know of every
-    device, the rest is this runtime's own. `folder`: of the agent, to try things in; `state`: of containerd.
-    `resolves`: whether the agent answers its replicas' questions for names; `ipv6`: whether it gives them addresses of
-    it. `app_armor_failure`: why the agent could not load its AppArmor profile."""
+    """The features of this runtime, with a reason for each unavailable one. `seccomp` and `apparmor` are common to all
+    devices; the rest are specific to containerd.
+
+    `folder`: an agent directory for probes. `state`: containerd's state directory. `resolves`: whether the agent serves
+    DNS to its replicas. `ipv6`: whether it gives them IPv6 addresses. `app_armor_failure`: why the agent could not load
+    its AppArmor profile.
+    """
     version = "2" if cgroups.unified() else "1"
     without_services = _why_no_services()
     found = [
@@ -174,7 +177,7 @@ def _app_armor(host: Host, failure: str) -> list[Feature]:
 
 
 def _privileged(host: Host) -> Feature:
-    """A privileged container has the agent's own rights, whatever those are; without SYS_ADMIN they are none."""
+    """A privileged container gets the agent's own capabilities. Without SYS_ADMIN the feature is unavailable."""
     lacking = ", ".join(name for name in security.ALL_CAPABILITIES if name not in host.capabilities)
     detail = f"all of the agent's capabilities, which exclude {lacking}" if lacking else "every capability"
     return _feature("containerd.privileged", _SYS_ADMIN in host.capabilities, detail, "the agent has no CAP_SYS_ADMIN")
@@ -182,7 +185,7 @@ def _privileged(host: Host) -> Feature:
 
 @functools.cache
 def _why_no_shaping() -> str:
-    """Asked once: the kernel does not change, and asking makes a link for a moment."""
+    """Cached, because the kernel does not change and the probe creates a temporary link."""
     return shaping.why_not()
 
 

@@ -40,7 +40,7 @@ _EXIT_CODE = _PREFIX + "exit-code"
 _OOM_KILLED = _PREFIX + "oom-killed"
 
 FILTER = f'labels."{REPLICA}"'  # containerd's filter syntax: everything that has the label
-# the exit code of what was lost with its task, as by a power cut: nobody saw it end
+# The exit code of a container whose exit was never observed, as after a power cut.
 LOST_EXIT_CODE = 255
 
 # identifiers.Validate of containerd: at most 76 characters, separators single and inside
@@ -51,7 +51,7 @@ _REPLICA_ID = re.compile(r"[A-Za-z0-9]([A-Za-z0-9_.-]{0,126}[A-Za-z0-9])?")
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class SandboxRecord:
-    """A sandbox as its record tells."""
+    """A sandbox, as described by its containerd record."""
 
     replica_id: str
     namespace: str
@@ -62,7 +62,7 @@ class SandboxRecord:
     host_network: bool
     egress_bps: int = 0  # 0: no limit
     egress: Egress | None = None  # None: anywhere
-    first_user: int = 0  # its user 0 as the host has it; 0: the replica has the host's users
+    first_user: int = 0  # the host uid of its user 0; 0: no user namespace
 
     def view(self, containers: Sequence[ContainerView] = ()) -> SandboxView:
         return SandboxView(
@@ -113,7 +113,7 @@ def sandbox_labels(
         _PORTS: _write_ports(ports),
         _HOST_NETWORK: str(host_network).lower(),
         _FIRST_USER: str(first_user),
-        # containers share the replica's network, hence the sum of what they may send
+        # The containers share the replica's network, so their egress limits are summed.
         _EGRESS_BPS: str(_egress_bps(sandbox.spec)),
         **({} if sandbox.spec.egress is None else {_EGRESS: _write_egress(sandbox.spec.egress)}),
     }
@@ -139,7 +139,7 @@ def container_labels(
 
 
 def health_check_labels(check: HealthCheck | None) -> dict[str, str]:
-    """The image's health check, which must be known while the container runs, whatever becomes of its image."""
+    """Labels with the image's health check, which is needed while the container runs even if the image is removed."""
     text = "" if check is None else json.dumps(dataclasses.asdict(check))
     starts = range(0, len(text), _HEALTH_CHECK_PART)
     return {f"{_HEALTH_CHECK}{n}": text[start : start + _HEALTH_CHECK_PART] for n, start in enumerate(starts)}
@@ -211,8 +211,8 @@ def stop_signal_of(labels: Mapping[str, str]) -> str:
 
 
 def container_view(labels: Mapping[str, str], *, pid: int | None = None, starting: bool = False) -> ContainerView:
-    """A container as its record tells; `pid` is that of its running task (0: not known just now), None without one.
-    Neither running nor starting nor ended by record: its task was lost."""
+    """A container's view from its record. `pid` is that of its running task (0: currently unknown), or None without a
+    task. One that is not running, starting or recorded as exited has lost its task."""
     started = _integer(labels, _STARTED_AT_MS)
     view = ContainerView(
         replica_id=labels[REPLICA],

@@ -30,7 +30,7 @@ log = structlog.get_logger(__name__)
 
 
 class Rooms:
-    """The caller holds the replica's lock. `owner`, throughout: the container's root as the host numbers it."""
+    """The caller holds the replica's lock. In all methods, `owner` is the host uid of the container's root."""
 
     def __init__(self, storage: Storage, sub_paths: SubPaths) -> None:
         self._storage = storage
@@ -77,8 +77,8 @@ class Rooms:
     async def with_mounts(
         self, room: Room, sandbox: Sandbox, container: Container, facts: ReplicaFacts, *, owner: int
     ) -> Room:
-        """`room`, which has the root of every volume but the file volumes, with the source of each mount. `container`
-        is resolved. Call `started` after the start, whatever its result. Raises FailedPrecondition."""
+        """Adds the source of each mount to `room`, which has the roots of all volumes other than file volumes.
+        `container` is resolved. Call `started` after the start, whatever its result. Raises FailedPrecondition."""
         if not container.volume_mounts:
             return room
         volumes = {volume.name: volume for volume in sandbox.spec.volumes}
@@ -149,7 +149,8 @@ def _file_sources(sandbox: Sandbox) -> object:
 
 
 def _memory_size(volume: EphemeralVolume, facts: ReplicaFacts) -> int:
-    """As in Kubernetes, never more than the replica may use: its files outlive the container whose memory they were."""
+    """As in Kubernetes, at most the replica's memory limit, because its files outlive the container that was charged
+    for them."""
     limits = [each.resources.limits.memory_bytes for each in all_containers(facts.spec)]
     sizes = (volume.size_limit_bytes, sum(limits) if all(limits) else 0, facts.node.lent.memory_bytes)
     return min((size for size in sizes if size), default=0)

@@ -33,7 +33,7 @@ from cloudless.host import linux
 
 log = structlog.get_logger(__name__)
 
-# Beside the directory that containers see: a copy in progress, a complete copy, and the mark that none is needed.
+# Siblings of the directory that containers see: a partial copy, a complete copy, and the marker that seeding is done.
 _COPYING, _COPIED, _SEEDED = "seed.partial", "seed", "seeded"
 _FILES: Final = "..data"  # of a file volume: the directory with its real files
 
@@ -148,15 +148,15 @@ async def image_files(client: Client, *, snapshotter: str, chain_id: str) -> Asy
         try:
             yield RootFilesystem(mounts)
         finally:
-            with contextlib.suppress(CloudlessError):  # it goes with the lease
+            with contextlib.suppress(CloudlessError):  # the end of the lease removes it anyway
                 await client.call(
                     client.snapshots.Remove, snapshots_pb2.RemoveSnapshotRequest(snapshotter=snapshotter, key=key)
                 )
 
 
 def seed(data: Path, image: RootFilesystem, path: str) -> bool:
-    """Fills a volume that has never had files with the image's directory at `path`; whether that changed anything. As
-    in Docker, an image that has no files there leaves the volume to the next one. Blocks. Raises OSError,
+    """Fills a volume that has never had files with the image's directory at `path`, and returns whether anything
+    changed. As in Docker, if the image has no files there, a later image may seed the volume. Blocks. Raises OSError,
     InvalidArgument."""
     source = image.resolve(path)
     if source is None:
@@ -192,15 +192,15 @@ def _stage(top: Path, image: RootFilesystem, source: Entry) -> None:
         storage.empty(partial)
         image_volumes.copy_tree(image, source, partial, 0)
     except OSError:
-        storage.empty(partial)  # gives the space back
+        storage.empty(partial)  # frees the space
         raise
     linux.sync_filesystem(str(top))
     partial.rename(top / _COPIED)
 
 
 def _finish_seed(data: Path) -> bool:
-    """Moves a complete copy into the volume, also one that a crash left; whether there was one. `data` itself stays,
-    because another container may have it mounted."""
+    """Moves a complete copy, possibly left by a crash, into the volume, and returns whether there was one. `data`
+    itself is kept, because another container may have it mounted."""
     copied = data.parent / _COPIED
     if not copied.exists():
         return False

@@ -27,7 +27,8 @@ class FifoReader:
         self._dummy = os.open(path, os.O_WRONLY | os.O_NONBLOCK | os.O_CLOEXEC)
 
     def release(self) -> None:
-        """Both ends are in use, or never will be: from now on the end of the writer is the end of the stream."""
+        """Closes the dummy writer, so that the real writer's close means EOF. Call once both ends are in use, or never
+        will be."""
         if self._dummy >= 0:
             os.close(self._dummy)
             self._dummy = -1
@@ -71,7 +72,7 @@ class FifoWriter:
             self._dummy = -1
 
     async def write(self, data: bytes) -> None:
-        """Returns once the pipe has taken everything. Raises BrokenPipeError if nobody reads any more."""
+        """Returns once the pipe has taken everything. Raises BrokenPipeError if the reader has closed its end."""
         await self._first_reader()
         view = memoryview(data)
         while view and self._writer >= 0:
@@ -81,7 +82,7 @@ class FifoWriter:
                 await _ready(self._writer, writing=True)
 
     async def finish(self) -> None:
-        """No more will be written. Repeatable."""
+        """Closes the stream for writing. Idempotent."""
         await self._first_reader()
         self._close_writer()
 
@@ -113,11 +114,11 @@ class FifoWriter:
 
 
 class AbandonedFifos:
-    """The FIFOs of an agent that was killed. A shim that is about to start an exec waits for their other end, for half
-    a minute, and answers nothing else meanwhile: it is given one, and an end of the stream when that is let go."""
+    """Unblocks shims that wait on the FIFOs of a killed agent. A shim that is starting an exec waits half a minute for
+    their other end, and answers no other call meanwhile. This opens that end; `let_go` closes it, which gives EOF."""
 
     def __init__(self, folder: Path) -> None:
-        """Removes them; what is below `folder` belongs to nobody else."""
+        """Opens and removes the FIFOs. Everything under `folder` must belong to the agent."""
         self._descriptors: list[int] = []
         for path in folder.glob("*/*"):
             with contextlib.suppress(OSError):  # both ends at once: never blocks
@@ -126,7 +127,7 @@ class AbandonedFifos:
             shutil.rmtree(directory, ignore_errors=True)
 
     def let_go(self) -> None:
-        """Repeatable. Not before whoever has found a file has opened it."""
+        """Closes the FIFOs. Idempotent. Call only after any shim that found one has had time to open it."""
         while self._descriptors:
             os.close(self._descriptors.pop())
 

@@ -169,7 +169,7 @@ class Planner:
         return replace(plan, spec=edited)
 
     def _with_secrets(self, plan: Plan, replica_id: str, resolved: environment.Resolved) -> tuple[Plan, Process]:
-        """The plan with a program that adds the secrets to the environment, and the process that comes of it."""
+        """The plan with a wrapper that adds the secrets to the environment, and the resulting process."""
         memory = self.storage.secret(replica_id, resolved.container.name, kind=VARIABLES)
         assert memory is not None
         whole = with_secrets(plan.spec, plan.secrets, resolved.secret_arguments)

@@ -40,7 +40,7 @@ _SIGTERM = 15
 
 @dataclass(frozen=True, slots=True)
 class Room:
-    """Where a container may write. `layer` None: its writable layer is without a limit. `secrets`: those in its
+    """A container's writable storage. `layer` None: its writable layer has no limit. `secrets`: those in its
     environment, by variable."""
 
     volumes: Mapping[str, Path] = field(default_factory=dict)
@@ -71,9 +71,9 @@ def make_plan(
     attempt: int,
     now_ms: int,
 ) -> Plan:
-    """`container` is resolved (`environment.resolve`). `accounts`: the image's passwd and group. `host_address`:
-    told to programs on the host's network. Raises InvalidArgument where the container can never start,
-    FailedPrecondition where another node could start it."""
+    """`container` is resolved (`environment.resolve`). `accounts`: the image's passwd and group. `host_address`: passed
+    to programs on the host's network. Raises InvalidArgument where the container can never start, FailedPrecondition
+    where another node could start it."""
     context = security_rules.merged(sandbox.spec.security_context, container.security_context)
     chosen = classes.choose(context.runtime_class_name)
     user = user_of(sandbox, container, image, accounts)
@@ -83,7 +83,7 @@ def make_plan(
     if secrets and chosen.shim != classes.RUNC_SHIM:
         what = f"the runtime class {context.runtime_class_name} does not support secrets in environment variables"
         raise FailedPrecondition(what, reason="FeatureMissing", remedy="mount them as a volume")
-    document = spec.build(  # the profile of Localhost is read at each start: its owner may have changed it
+    document = spec.build(  # a Localhost profile is read at each start, as its owner may have changed it
         sandbox,
         container,
         image_config=image.config,
@@ -133,7 +133,8 @@ def make_plan(
 
 
 def fabric_variables(sandbox: Sandbox, *, node_name: str, address: str) -> dict[str, str]:
-    """Those that every container gets. `address`: where a program on the host's network listens; empty for others."""
+    """The variables that every container gets. `address`: where a program on the host's network listens; empty for
+    others."""
     optional = {"CLOUDLESS_NODE": node_name, "CLOUDLESS_ADDRESS": address}
     return {
         "CLOUDLESS_REPLICA": sandbox.replica_id,
@@ -166,7 +167,7 @@ def fs_group_of(workload: WorkloadSpec) -> int | None:
 
 
 def signal_number(name: str) -> int:
-    """Of an image's STOPSIGNAL: a name with or without SIG, or a number. Unknown ones are SIGTERM."""
+    """The number of an image's STOPSIGNAL: a name with or without SIG, or a number. Unknown ones give SIGTERM."""
     if name.isdecimal():
         number = int(name[:4])
         return number if 0 < number <= _RTMAX else _SIGTERM

@@ -21,9 +21,9 @@ from cloudless.agent.runtime.containerd.client import TASK_TIMEOUT_S, Client
 from cloudless.agent.runtime.containerd.tasks import Tasks
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
 
-# where the shim lets runc and crun keep their containers' states, whatever the daemon's configuration says
+# Where the shim makes runc and crun keep container state, regardless of the daemon's configuration.
 _RUNTIME_STATE = Path("/run/containerd/runc")
-# a layer of an image per round, at least
+# Each round removes at least one layer of an image.
 _ROUNDS_MAX = 600
 
 
@@ -59,8 +59,8 @@ async def purge_namespace(client: Client) -> bool:
 
 
 def remove_runtime_state(namespace: str) -> None:
-    """Removes the folder that the OCI runtime keeps for a namespace, which nobody else does. Repeatable; one in use
-    stays."""
+    """Removes the OCI runtime's state directory for a namespace, which nothing else cleans up. Idempotent; a directory
+    in use is kept."""
     for directory in (_RUNTIME_STATE / namespace, _RUNTIME_STATE, _RUNTIME_STATE.parent):
         with contextlib.suppress(OSError):
             directory.rmdir()
@@ -75,7 +75,7 @@ async def _snapshotters(client: Client) -> list[str]:
 async def _remove_snapshots(client: Client, tasks: Tasks, snapshotter: str) -> None:
     """The leaves first: a snapshot with children cannot be removed. Raises FailedPrecondition if one stays."""
     for attempt in range(_ROUNDS_MAX):
-        async with client.lease():  # its end collects the garbage, which otherwise holds on to parents for a while
+        async with client.lease():  # ending a lease triggers garbage collection, which releases the parents
             pass
         request = snapshots_pb2.ListSnapshotsRequest(snapshotter=snapshotter)
         found = [info async for answer in client.stream(client.snapshots.List, request) for info in answer.info]

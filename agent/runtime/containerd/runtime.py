@@ -88,14 +88,14 @@ from cloudless.workflow.engine import builtin
 log = structlog.get_logger(__name__)
 tracer = trace.get_tracer("cloudless.agent.runtime")
 
-_CREATES_MAX = 8  # at a time; more only wait for the disk and the kernel
-_SHIM_PATIENCE_S = 30.0  # how long one tries to open the output of an exec
-_PULL_WORDS_S = 0.5  # between two words to the person who asked for a pull
+_CREATES_MAX = 8  # concurrent creates; more would only wait for the disk and the kernel
+_SHIM_PATIENCE_S = 30.0  # how long a shim tries to open the output of an exec
+_PULL_WORDS_S = 0.5  # the interval of a pull's progress messages
 
 
 @dataclass(frozen=True, slots=True)
 class _Connection:
-    """What stands on one client of containerd."""
+    """The objects that depend on one containerd client."""
 
     client: Client
     tasks: Tasks
@@ -127,11 +127,14 @@ class ContainerdRuntime:
         node: Callable[[], NodeFacts] = NodeFacts,
         accounts: ServiceAccounts | None = None,
     ) -> None:
-        """Connects to nothing yet. `data_dir` is the agent's; `node_name` is told to the replicas; `ask_secrets` gives
-        what workloads' `imagePullSecrets` hold, `read_secret` what their volumes do, `neighbours` what registries do
-        not, `resolver` the DNS server that a replica with an address of its own asks (None or empty: the host's);
-        `subnets` says where replicas get their addresses (None: what is configured), and `isolation` is told of them.
-        Raises InvalidArgument(reason="BadSetting")."""
+        """Does not connect yet. Raises InvalidArgument(reason="BadSetting").
+
+        `data_dir` is the agent's, and `node_name` is passed to the replicas. `ask_secrets` fetches workloads'
+        `imagePullSecrets`, and `read_secret` the secrets of their volumes. `neighbours` supplies the blobs that
+        registries do not. `resolver` returns the DNS server for a replica with its own address (None or empty: the
+        host's). `subnets` provides replica addresses (None: the configured subnet), and `isolation` is kept informed of
+        them.
+        """
         self._config = config
         self._registries = registries or RegistriesConfig()
         self._ask_secrets = ask_secrets
@@ -192,7 +195,7 @@ class ContainerdRuntime:
     # connection
 
     async def start(self) -> None:
-        """Also raises FailedPrecondition(reason="NetworkUnavailable") where there can be no bridge."""
+        """Also raises FailedPrecondition(reason="NetworkUnavailable") if the bridge cannot be created."""
         if self._connection is not None:
             return
         client = Client(self._config.containerd_address, self._config.containerd_namespace)
@@ -364,7 +367,7 @@ class ContainerdRuntime:
     async def exec(self, request: ExecRequest) -> ExecSession:
         client = self._client
         container_id = labels.container_id(request.replica_id, request.container)
-        # read once for each run: health checks ask for it every few seconds
+        # Cached for each run, because health checks exec every few seconds.
         if (own := self._processes.get(container_id)) is None:
             record = await self._containers.record(request.replica_id, request.container)
             own = await asyncio.to_thread(self._starter.process, container_id)
@@ -426,7 +429,7 @@ class ContainerdRuntime:
         )
 
     async def _bring_secrets(self, sandbox: Sandbox, container: Container) -> None:
-        """Who has the lock may be waited for, and the coordinator too: so one after the other."""
+        """Fetches before taking the replica's lock, so that the lock is not held while waiting for the coordinator."""
         if fetched := await self._secrets.fetch(sandbox, container):
             async with self._lock(sandbox.replica_id):
                 if sandbox.replica_id in self._sandboxes:
@@ -457,7 +460,7 @@ class ContainerdRuntime:
     async def image_blob(self, repository: str, digest: str) -> ImageBlob:
         return await self._images.shelf.blob(repository, digest)
 
-    # making and finding things
+    # helpers
 
     def _connected(self) -> _Connection:
         if self._connection is None:
@@ -481,7 +484,7 @@ class ContainerdRuntime:
         return self._connected().images
 
     async def _snapshotter(self, client: Client) -> str:
-        """The one that is configured, if containerd has it; native works everywhere."""
+        """The configured snapshotter if containerd has it, else `native`, which works everywhere."""
         wanted = self._config.containerd_snapshotter
         request = introspection_pb2.PluginsRequest(filters=["type==io.containerd.snapshotter.v1"])
         answer = await client.call(client.introspection.Plugins, request)
@@ -499,8 +502,8 @@ class ContainerdRuntime:
         return [message.container async for message in client.stream(client.containers.ListStream, request)]
 
     async def _remove_strays(self, records: Sequence[containers_pb2.Container]) -> None:
-        """What a killed agent left half made or half removed. What cannot be removed now waits for the next start: the
-        node's work does not."""
+        """Removes what a killed agent left partly created or removed. A failure does not block the node; it is retried
+        at the next start."""
         for record in records:
             if record.labels[labels.REPLICA] not in self._sandboxes:
                 try:
@@ -516,7 +519,7 @@ class ContainerdRuntime:
     async def _start(self, sandbox: Sandbox, container: Container, container_id: str, attempt: int) -> ContainerView:
         present = await self._containers.present(container_id)
         if present is not None and present.state is ContainerState.CREATED:
-            await self._tasks.remove(container_id)  # a start that was cut short
+            await self._tasks.remove(container_id)  # an interrupted start
         elif present is not None and (present.state is ContainerState.RUNNING or present.attempt >= attempt):
             return present
         self._containers.add(container_id, sandbox.replica_id, container.name)
@@ -527,7 +530,8 @@ class ContainerdRuntime:
         container = draft.resolved.container
         async with self._creating:
             image = await images.resolve(container.image)
-            # What ran here before policies changed goes on. What came after `prepare_image` looked is looked at here.
+            # An image that already ran here is exempt from later policy changes. Any other is verified again, as it may
+            # have changed since `prepare_image`.
             if present is None or present.image_digest != image.digest:
                 await self._images.keeper.verify(container.image, image.target, sandbox.signatures)
             await images.touch(image.name, now_ms=self._clock.now_ms())

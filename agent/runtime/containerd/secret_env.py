@@ -47,22 +47,22 @@ exec {runtime} "$@"
 
 @dataclass(frozen=True, slots=True)
 class Process:
-    """A container's own, as it was started. `memory`: where the runtime finds what runs beside it, each by its id, for
-    containerd gets that without its environment; None: the container has no secrets."""
+    """A container's process spec, as it was started. `memory`: the in-memory directory with the full spec of each exec,
+    by id, as containerd gets it without the environment; None if the container has no secrets."""
 
     spec: Mapping[str, Any]
     memory: Path | None = None
 
 
 class Starter:
-    """`folder` is on a disk and holds links alone; what they lead to is in memory. Blocks: call it in a thread."""
+    """`folder` is on disk and holds only links, whose targets are in memory. Blocks: call it in a thread."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
 
     def program(self, runtime: str) -> str:
-        """Where containerd finds the program in front of an OCI runtime. It stays: containerd also ends containers with
-        it, whenever that is. Raises FailedPrecondition (StorageUnavailable)."""
+        """The path of the wrapper for an OCI runtime. It is never removed, because containerd also uses it to stop
+        containers later. Raises FailedPrecondition (StorageUnavailable)."""
         path = self._folder / f"{os.path.basename(runtime)}-with-secrets"
         text = _PROGRAM.format(runtime=shlex.quote(runtime), folder=shlex.quote(str(self._folder)), beside=_BESIDE)
         try:
@@ -77,8 +77,8 @@ class Starter:
         return str(path)
 
     def tell(self, container_id: str, spec: Mapping[str, Any], *, memory: Path) -> Process:
-        """The configuration that the next start of a container gets. `memory`: a folder of a file system in memory."""
-        shutil.rmtree(memory / _BESIDE, ignore_errors=True)  # an agent that was killed has left some
+        """Stores the full configuration for a container's next start. `memory`: a directory on a tmpfs."""
+        shutil.rmtree(memory / _BESIDE, ignore_errors=True)  # a killed agent may have left some
         (memory / _BESIDE).mkdir(mode=0o700)
         file, link = memory / _CONFIGURATION, self._folder / container_id
         keep_in_memory(file, spec)
@@ -95,7 +95,7 @@ class Starter:
         except FileNotFoundError:
             return None
         memory = link.readlink().with_name(_BESIDE)
-        return Process(spec, memory if memory.is_dir() else None)  # older versions made none
+        return Process(spec, memory if memory.is_dir() else None)  # older versions did not create it
 
     def forget(self, container_id: str) -> None:
         (self._folder / container_id).unlink(missing_ok=True)
@@ -116,7 +116,8 @@ def with_secrets(spec: Mapping[str, Any], secrets: Mapping[str, str], arguments:
     process = spec["process"]
     if arguments:
         process = {**process, "args": [*process["args"][: -len(arguments)], *arguments]}
-    # Of two entries with one name, such as an image's default, the OCI specification does not say which counts.
+    # The OCI specification does not define which of two entries with one name wins, so remove the other, such as an
+    # image's default.
     others = (entry for entry in process["env"] if entry.partition("=")[0] not in secrets)
     environment = [*others, *(f"{name}={value}" for name, value in secrets.items())]
     return {**spec, "process": {**process, "env": environment}}

@@ -36,8 +36,8 @@ def resident_bytes(cgroup: str) -> int:
 
 
 def decode(type_url: str, value: bytes) -> ContainerStats:
-    """Memory is what cannot be given back at once: without the inactive part of the file cache. Raises Internal for
-    a kind of metrics that is not known."""
+    """Memory usage excludes the inactive file cache, which can be reclaimed immediately. Raises Internal for an unknown
+    metrics type."""
     name = type_url.rpartition("/")[2]
     if name == _VERSION_1:
         first = cgroup1_metrics_pb2.Metrics.FromString(value)

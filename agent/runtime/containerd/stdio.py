@@ -27,9 +27,9 @@ def prepare(log: Path, *, stdin: bool, terminal: bool) -> dict[str, Any]:
 
 
 def _another_spelling(path: Path) -> str:
-    """The same file under another name. The shim (1.6 to 2.x) opens one name only once and closes it when stdout
-    ends, which loses what is left of stderr: the last words of one crash in ten. Under two names it opens the file
-    twice, each time to append. The scheme `file://` would use stdout's name for both."""
+    """Another path to the same file. The shim (1.6 to 2.x) opens each name once and closes it when stdout ends, which
+    loses the end of stderr in about one crash in ten. With two names it opens the file twice, in append mode. The
+    `file://` scheme would use stdout's name for both."""
     return f"{path.parent}/./{path.name}"
 
 

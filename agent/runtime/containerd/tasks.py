@@ -61,7 +61,7 @@ _CLEANUP_ROUNDS, _CLEANUP_ROUND_S = 50, 0.1
 _WORKLOAD_AT_FAULT = re.compile(
     r'exec: ".*|executable file not found|exec format error|chdir to cwd|mkdir .*: (not a dir|read-only)'
 )
-# of those, what is said of the program itself
+# The subset of those that concern the program itself.
 _PROGRAM = re.compile(r'exec: "|executable file not found')
 _NOT_FOUND = re.compile(r"executable file not found|no such file or directory|not a directory")
 _NOT_EXECUTABLE = re.compile(r"permission denied|is a directory")
@@ -71,7 +71,7 @@ _FAILURE_PREFIX = re.compile(r"^.*(OCI runtime \w+ failed: )(runc create failed:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """All that one start needs."""
+    """Everything that one start needs."""
 
     container_id: str
     labels: Mapping[str, str]
@@ -82,11 +82,11 @@ class Plan:
     runtime: str  # the shim, as containerd names it
     binary: str  # of the OCI runtime; empty: the shim's default
     attempt: int
-    upper: Path | None = None  # all the room that the writable layer has; None: no limit
+    upper: Path | None = None  # the size-limited directory of the writable layer; None: no limit
     seeds: tuple[Seed, ...] = ()  # volumes to fill from the image before the container starts
     users: Users | None = None  # None: the host's
     secrets: Mapping[str, str] = field(default_factory=dict, repr=False)  # in its environment, and in no spec
-    stdin: bool = False  # it stays open
+    stdin: bool = False  # keep stdin open
 
     @property
     def snapshot_key(self) -> str:
@@ -162,7 +162,8 @@ class Tasks:
         await self._client.call(self._client.containers.Update, request)
 
     async def stop(self, container_id: str, *, number: int, grace_ms: int) -> None:
-        """Asks the task to end, then kills it; returns once it has exited. One that is gone has exited."""
+        """Signals the task, kills it after the grace period, and returns once it has exited. A missing task counts as
+        exited."""
         if grace_ms > 0:
             await self._signal(container_id, number, everyone=False)
             if await self._exited(container_id, timeout_s=grace_ms / 1000):
@@ -178,7 +179,7 @@ class Tasks:
             await self._client.call(self._client.tasks.Delete, request, timeout=TASK_TIMEOUT_S)
 
     async def remove(self, container_id: str) -> None:
-        """Kills and deletes task, record and snapshot. Repeatable; what is gone is no error."""
+        """Kills and deletes task, record and snapshot. Idempotent."""
         task = await self.process(container_id)
         if task is not None:
             if task.status != process_pb2.STOPPED:
@@ -193,7 +194,7 @@ class Tasks:
             await self._client.call(self._client.containers.Delete, request)
         if record.snapshot_key:
             await self.remove_snapshot(record.snapshotter, record.snapshot_key)
-        # a shim that was killed leaves it behind, and containerd does not look
+        # A killed shim leaves its socket behind, and containerd does not remove it.
         await asyncio.to_thread(self._shim_socket(container_id).unlink, missing_ok=True)
 
     def _shim_socket(self, container_id: str) -> Path:
@@ -234,7 +235,7 @@ class Tasks:
         )
         try:
             answer: Any = await self._client.call(self._client.snapshots.Prepare, request)
-        except AlreadyExists:  # of a start that was cut short: nothing ran on it
+        except AlreadyExists:  # left by an interrupted start, so nothing ran on it
             await self.remove_snapshot(self._snapshotter, plan.snapshot_key)
             answer = await self._client.call(self._client.snapshots.Prepare, request)
         mounts: Sequence[Any] = answer.mounts
@@ -252,7 +253,7 @@ class Tasks:
         for rounds_left in reversed(range(_CLEANUP_ROUNDS + 1)):
             try:
                 await self._client.call(self._client.tasks.Create, request, timeout=TASK_TIMEOUT_S)
-            except AlreadyExists:  # containerd is not done yet with what a killed shim left
+            except AlreadyExists:  # containerd is still cleaning up after a killed shim
                 with contextlib.suppress(CloudlessError):
                     await self.delete_task(request.container_id)
                 await asyncio.sleep(_CLEANUP_ROUND_S)
@@ -270,7 +271,7 @@ class Tasks:
         raise Unavailable(f"containerd is still cleaning up {request.container_id}", reason="TaskEnding")
 
     async def _give_up(self, container_id: str) -> None:
-        # containerd may be away just now; the next start or removal of this replica finds what is left
+        # containerd may be unreachable; the replica's next start or removal cleans up.
         with contextlib.suppress(CloudlessError):
             await self.remove(container_id)
 
@@ -294,19 +295,19 @@ class Tasks:
         except DeadlineExceeded:
             return False
         except CloudlessError:
-            # somebody else deleted the task meanwhile, and its shim closed the line
+            # The task may have been deleted meanwhile, and its shim closed the connection.
             if not await self._ended(container_id):
                 raise
         return True
 
     async def _ended(self, container_id: str) -> bool:
-        """What decides when a call about a task fails: a shim that goes away has many words for it."""
+        """Whether the task has exited. Checked after a failed call, as an exiting shim causes many different errors."""
         task = await self.process(container_id)
         return task is None or task.status == process_pb2.STOPPED
 
 
 def _limited(mounts: Sequence[Any], room: Path) -> Sequence[Any]:
-    """The mounts with what is written going into `room`. Raises FailedPrecondition where they are no overlay."""
+    """The mounts with their upper directory in `room`. Raises FailedPrecondition if they are not an overlay."""
     if len(mounts) != 1 or mounts[0].type != "overlay":
         raise FailedPrecondition("limits.storage requires the overlayfs snapshotter", reason="FeatureMissing")
     try:
@@ -327,8 +328,8 @@ def _limited(mounts: Sequence[Any], room: Path) -> Sequence[Any]:
 
 
 def _labelled(mounts: Sequence[Any], label: str) -> Sequence[Any]:
-    """The mounts with this SELinux label on all files (mount(8), `context`). In quotes, because a label has commas of
-    its own. A bind mount has the labels of what it shows."""
+    """The mounts with this SELinux label on all files (mount(8), `context`). It is quoted, because a label contains
+    commas. A bind mount keeps the labels of its source."""
     if not label or len(mounts) != 1 or mounts[0].type != "overlay":
         return mounts
     labelled = types_pb2.Mount()
@@ -338,7 +339,7 @@ def _labelled(mounts: Sequence[Any], label: str) -> Sequence[Any]:
 
 
 def start_failure(message: str) -> CloudlessError:
-    """Why a process could not be started, and whose fault it is."""
+    """The error for a failed process start. Its class says whether the workload or the node is at fault."""
     text = _FAILURE_PREFIX.sub("", message).removesuffix(": unknown")
     if _WORKLOAD_AT_FAULT.search(text):
         return InvalidArgument(f"cannot start: {text}", reason=_fault(text))

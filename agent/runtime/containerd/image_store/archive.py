@@ -69,7 +69,7 @@ from cloudless.agent.runtime.containerd.image_store.tarindex import BadArchive, 
 from cloudless.errors import InvalidArgument
 
 _CHUNK = 2**20
-# What `cosign save` notes of what else than images it writes.
+# The annotations with which `cosign save` marks entries that are not images.
 _SIGNATURES = "dev.cosignproject.cosign/sigs"
 _ATTESTATIONS = "dev.cosignproject.cosign/atts"
 # a name with an optional tag and digest, as in the distribution specification, host and port included
@@ -97,12 +97,12 @@ class ArchivedImage:
     config: Blob
     layers: tuple[Blob, ...]  # the lowest first
     diff_ids: tuple[str, ...]
-    indexes: tuple[Blob, ...] = ()  # that the manifest was chosen from, the outermost first
+    indexes: tuple[Blob, ...] = ()  # the indexes that led to the manifest, outermost first
     signatures: tuple[Signed, ...] = ()  # of the whole archive, unverified
 
     @property
     def target(self) -> Blob:
-        """What the image's name stands for."""
+        """The manifest or index that the image's name points to."""
         return (*self.indexes, self.manifest)[0]
 
     @property
@@ -111,7 +111,7 @@ class ArchivedImage:
 
 
 def read_archive(path: Path, *, platform: Platform, reference: str = "") -> tuple[ArchivedImage, ...]:
-    """The images of an archive. `reference` names the only image of an archive, whatever it calls it itself."""
+    """The images of an archive. `reference` overrides the name of an archive's only image."""
     if reference and not valid_reference(reference):
         raise InvalidArgument(f"{reference!r} is not an image reference", reason="BadReference")
     try:
@@ -180,14 +180,14 @@ def _annotation(descriptor: Mapping[str, Any], key: str) -> str:
 def _annotated_names(descriptor: Mapping[str, Any]) -> tuple[str, ...]:
     for key in ("io.containerd.image.name", "org.opencontainers.image.ref.name"):
         name = _annotation(descriptor, key)
-        # a bare tag, as some tools write, names nothing
+        # A bare tag, as some tools write, is not an image name.
         if valid_reference(name) and re.search("[:/]", name):
             return (name,)
     return ()
 
 
 def _signatures(file: BinaryIO, index: TarIndex, descriptor: Mapping[str, Any]) -> Iterator[Signed]:
-    """Those of the image beside it, as `cosign save` writes them."""
+    """The image signatures that `cosign save` stores in the archive."""
     manifest = _document(file, index, descriptor).data
     assert manifest is not None
     for digest, size, signature in parse_layers(parse_document(manifest)):
@@ -212,7 +212,7 @@ def _oci_image(
     for number, candidate in enumerate(candidates):
         try:
             return _image_of(file, index, names, candidate, platform, indexes=indexes)
-        except BadArchive as error:  # what does not state its platform may be for another one
+        except BadArchive as error:  # a manifest without a platform may be for another one
             refused = refused if number else error
     raise refused
 

@@ -23,11 +23,11 @@ _KNOWN_MAX: Final = 256
 
 
 class Shelf:
-    """Event loop only. Keeps of each image which digests are its parts: a digest never means something else."""
+    """Serves image blobs. Event loop only. Caches the digests of each image's parts, which are immutable."""
 
     def __init__(self, client: Client) -> None:
         self._client = client
-        self._parts: OrderedDict[str, frozenset[str]] = OrderedDict()  # by the digest that an image's name stands for
+        self._parts: OrderedDict[str, frozenset[str]] = OrderedDict()  # by the image's target digest
 
     async def blob(self, repository: str, digest: str) -> ImageBlob:
         """Raises NotFound(BlobNotFound), InvalidArgument(BadReference)."""
@@ -40,12 +40,12 @@ class Shelf:
             raise NotFound(f"no image of {repository} on this node has {digest}", reason=BLOB_NOT_FOUND)
         try:
             found = await self._client.call(self._client.content.Info, content_pb2.InfoRequest(digest=digest))
-        except NotFound:  # of another platform
+        except NotFound:  # it belongs to another platform
             raise NotFound(f"{digest} of {repository} is not on this node", reason=BLOB_NOT_FOUND) from None
 
         async def read(offset: int) -> AsyncGenerator[bytes, None]:
             request = content_pb2.ReadContentRequest(digest=digest, offset=offset)
-            # As long as it takes: who receives it sets the pace.
+            # No timeout: the receiver sets the pace.
             call = self._client.stream(self._client.content.Read, request, timeout=None)
             async with contextlib.aclosing(call) as messages:
                 async for message in messages:
@@ -63,7 +63,7 @@ class Shelf:
         return known
 
     async def _walk(self, digest: str, *, depth: int) -> set[str]:
-        """The document itself and what it refers to, as far as that is here."""
+        """The digests of the document and of everything that it references, as far as that is stored locally."""
         parts = {digest}
         try:
             document = await content.read_document(self._client, digest)
@@ -73,7 +73,7 @@ class Shelf:
             entries = document["manifests"]
             for entry in entries if isinstance(entries, list) and depth < INDEX_DEPTH_MAX else ():
                 parts |= await self._walk(str(check_descriptor(entry)["digest"]), depth=depth + 1)
-        except (NotFound, Corrupt, BadDocument):  # not here, or damaged: then it has no parts to give
+        except (NotFound, Corrupt, BadDocument):  # missing or corrupt: it has no parts to serve
             pass
         return parts
 

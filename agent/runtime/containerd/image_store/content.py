@@ -35,7 +35,7 @@ Pieces: TypeAlias = Callable[[int], AsyncGenerator[bytes, None]]
 
 
 async def read_blob(client: Client, digest: str, *, limit: int = DOCUMENT_BYTES_MAX) -> bytes:
-    """A small blob, checked against its digest. Raises NotFound, or Corrupt if it is not what it should be."""
+    """A small blob, checked against its digest. Raises NotFound, or Corrupt if it does not match."""
     data = bytearray()
     request = content_pb2.ReadContentRequest(digest=digest)
     async for message in client.stream(client.content.Read, request):
@@ -64,8 +64,8 @@ async def read_document(client: Client, digest: str) -> Mapping[str, Any]:
 
 
 async def write_blob(client: Client, blob: Blob, file: BinaryIO, *, labels: Mapping[str, str]) -> None:
-    """Brings a blob into the store and labels it; one that is there is only labelled. What an earlier attempt
-    wrote is continued. Raises InvalidArgument if the bytes do not match the digest; nothing of them stays."""
+    """Writes a blob to the store and labels it; an existing one is only labelled. Resumes an earlier partial write.
+    Raises InvalidArgument, and discards the data, if it does not match the digest."""
 
     async def pieces(offset: int) -> AsyncGenerator[bytes, None]:
         chunks = blob_chunks(file, blob, start=offset)
@@ -85,9 +85,12 @@ async def write_blob(client: Client, blob: Blob, file: BinaryIO, *, labels: Mapp
 
 
 async def write_stream(client: Client, digest: str, size: int, pieces: Pieces, *, labels: Mapping[str, str]) -> None:
-    """As `write_blob`, from wherever the bytes come: `pieces(offset)` gives them from there on, 1 MiB at most each, and
-    is not asked where the blob is there already. Raises FailedPrecondition(DigestMismatch) if they do not match, after
-    which nothing of them stays, and what `pieces` raises, after which the next attempt goes on from there."""
+    """Like `write_blob`, from any source. `pieces(offset)` yields the bytes from that offset, in chunks of at most 1
+    MiB; it is not called if the blob exists.
+
+    Raises FailedPrecondition(DigestMismatch), and discards the data, if it does not match. Errors of `pieces`
+    propagate, and the next attempt resumes at that point.
+    """
     reference = f"cloudless-{digest}"
     try:
         await _write(client, digest, size, pieces, reference, labels)
@@ -102,7 +105,7 @@ async def write_stream(client: Client, digest: str, size: int, pieces: Pieces, *
 
 
 class _Refused(Exception):
-    """containerd took the bytes and would not have them."""
+    """containerd received the bytes and rejected them."""
 
     def __init__(self, error: CloudlessError) -> None:
         super().__init__(str(error))
@@ -124,7 +127,7 @@ async def _write(
             raise DeadlineExceeded("containerd did not accept the content", reason="RuntimeTimeout") from None
         except grpc.aio.AioRpcError as error:
             raise translate(error) from None
-        except asyncio.InvalidStateError:  # the call ended before: its status says why
+        except asyncio.InvalidStateError:  # the call has already ended; its status says why
             answer = grpc.aio.EOF
         if answer is grpc.aio.EOF:
             raise translate(grpc.aio.AioRpcError(await call.code(), (), (), await call.details()))
@@ -178,7 +181,7 @@ async def _settled(exchange: Awaitable[Any]) -> None:
 
 @contextlib.contextmanager
 def naming_full_disks() -> Iterator[None]:
-    """What containerd says of a full disk, at whichever step, is ResourceExhausted(DiskFull) outside."""
+    """Converts containerd's full-disk errors, from any step, to ResourceExhausted(DiskFull)."""
     try:
         yield
     except CloudlessError as error:

@@ -32,7 +32,8 @@ _NO_ROOM: Final = ResourceExhausted(
 
 
 class ImageService:
-    """Of one connection to containerd. `store` has what is here, `keeper` gets what is not, `shelf` lends to others."""
+    """The images of one containerd connection. `store` holds local images, `keeper` pulls missing ones, and `shelf`
+    serves them to other nodes."""
 
     def __init__(
         self,
@@ -59,8 +60,9 @@ class ImageService:
     async def prune(
         self, keep: frozenset[str], *, used_before_ms: int, enough: Callable[[], bool] | None
     ) -> Sequence[Image]:
-        """Removes what is not in `keep`, is not being pulled and was last used before; returns it. Where there is
-        nothing of it and not `enough` room, pulls end: who runs does not have to go for an image that does not fit."""
+        """Removes and returns the images that are not in `keep`, not being pulled, and last used before
+        `used_before_ms`. If there are none and `enough` is False, pulls are aborted, so that no running replica is
+        evicted for an image that does not fit."""
         pruner = Pruner(self._client, self.store)
         removed = await pruner.prune(keep, self._under_way, used_before_ms=used_before_ms, enough=enough)
         if enough is not None and not removed and not enough() and await self._pulls.refuse(_NO_ROOM):

@@ -66,10 +66,10 @@ _TOUCH_INTERVAL_MS = 5 * 60_000
 
 @dataclass(frozen=True, slots=True)
 class ResolvedImage:
-    """An image that is ready to start: all that a container needs to know of it."""
+    """An unpacked image, with everything needed to start a container from it."""
 
-    name: str  # as containerd has it
-    target: str  # the digest that the name stands for: an index's where it has one
+    name: str  # its name in containerd
+    target: str  # the digest that the name points to: the index's, if there is one
     digest: str  # of the manifest for this platform
     chain_id: str  # the unpacked snapshot; empty: the image has no layers
     config: Mapping[str, Any]  # the `config` object of the image's config document
@@ -82,8 +82,8 @@ def this_platform() -> archive.Platform:
 
 
 def reference_candidates(reference: str) -> tuple[str, ...]:
-    """The names under which an image may be stored: as written, in full (`docker.io/library/x:latest`), and short; of
-    the latest also without its tag, as archives are imported."""
+    """The names under which an image may be stored: as written, in full (`docker.io/library/x:latest`), and short. For
+    `latest` also without the tag, as imported archives may be named."""
     name, at, digest = reference.partition("@")
     head, slash, rest = name.partition("/")
     registry = head if slash and ("." in head or ":" in head or head == "localhost") else ""
@@ -100,13 +100,13 @@ def reference_candidates(reference: str) -> tuple[str, ...]:
 
 
 class ImageStore:
-    """Event loop only. `snapshotter` is settled at start."""
+    """Event loop only. `snapshotter` is chosen at start."""
 
     def __init__(self, client: Client, *, now_ms: Callable[[], int] | None = None) -> None:
         """`now_ms` is the wall clock."""
         self._client = client
         self.now_ms = now_ms or SystemClock().now_ms
-        self._touched: dict[str, int] = {}  # names: when their use was last written down; bounded
+        self._touched: dict[str, int] = {}  # by name: when its use was last recorded; bounded
         self._noting: list[set[str]] = []  # see `noting_wanted`
         self._platform = this_platform()
         self._resolved: dict[str, ResolvedImage] = {}  # by target digest; bounded
@@ -117,8 +117,8 @@ class ImageStore:
         self.snapshotter = "overlayfs"
 
     async def import_archive(self, path: Path, *, reference: str = "") -> list[Image]:
-        """Imports and unpacks every image of an archive, with its signatures. Repeatable. Raises InvalidArgument
-        for a broken archive; nothing of it is left then."""
+        """Imports and unpacks every image of an archive, with its signatures. Idempotent. Raises InvalidArgument for a
+        corrupt archive, of which nothing is kept."""
         try:
             found = await asyncio.to_thread(archive.read_archive, path, platform=self._platform, reference=reference)
             with content.naming_full_disks():
@@ -140,7 +140,7 @@ class ImageStore:
             with path.open("rb") as file:
                 for image in images:
                     await self._store(image, file)
-            # only now may names be seen: an archive is imported whole or not at all
+            # Create the names last, so that the import is atomic.
             for image in images:
                 for name in image.names:
                     await self.put_name(name, image.target)
@@ -180,7 +180,7 @@ class ImageStore:
 
     @contextlib.contextmanager
     def noting_wanted(self) -> Iterator[set[str]]:
-        """The names that are resolved, because something starts from them, while the block lasts."""
+        """Collects the names that are resolved for a start while the block runs."""
         names: set[str] = set()
         self._noting.append(names)
         try:
@@ -189,7 +189,7 @@ class ImageStore:
             self._noting = [each for each in self._noting if each is not names]
 
     async def present(self, reference: str) -> bool:
-        """Whether the image is here, unpacked. Raises what `resolve` does for one that is damaged."""
+        """Whether the image is stored and unpacked. Raises the errors of `resolve` for a corrupt one."""
         try:
             await self.resolve(reference)
         except FailedPrecondition as error:
@@ -199,7 +199,7 @@ class ImageStore:
         return True
 
     async def target(self, reference: str) -> str:
-        """The digest of what the name stands for here, an index's where it has one; empty: it is not here."""
+        """The digest that the name points to locally (the index's, if there is one); empty if it is not stored."""
         stored = await self._find(reference)
         return "" if stored is None else str(stored.target.digest)
 
@@ -220,18 +220,18 @@ class ImageStore:
         return None
 
     async def made_of(self, reference: str) -> str:
-        """Of the manifest that this device runs. Raises as `resolve`."""
+        """The digest of the manifest that this device runs. Raises the errors of `resolve`."""
         return (await self.resolve(reference)).digest
 
     async def let_go(self, names: Iterable[str]) -> None:
-        """Writes down that containers of these images were there until now. Never raises CloudlessError: a full disk is
-        no reason to keep the containers."""
+        """Records that these images were in use until now. Never raises CloudlessError, as a full disk must not prevent
+        the removal of containers."""
         for name in set(names) - {""}:
             with contextlib.suppress(CloudlessError):
                 await self.touch(name, now_ms=self.now_ms())
 
     async def touch(self, name: str, *, now_ms: int) -> None:
-        """Writes down that the image is used now; not more often than every few minutes."""
+        """Records that the image is in use, at most once every few minutes."""
         if abs(now_ms - self._touched.get(name, 0)) < _TOUCH_INTERVAL_MS:
             return
         # containerd 1.7 and 2.x crash on a request without a target, even though the mask leaves the stored one alone.
@@ -245,14 +245,14 @@ class ImageStore:
         self._touched[name] = now_ms
 
     def blob_lock(self, digest: str) -> asyncio.Lock:
-        """Held while a blob is written: containerd admits one writer."""
+        """Held while a blob is written: containerd allows only one writer."""
         lock = self._blobs.get(digest)
         if lock is None:
             lock = self._blobs[digest] = asyncio.Lock()
         return lock
 
     def forget(self, digest: str) -> None:
-        """Looks at the image anew next time: its snapshot turned out to be gone."""
+        """Drops the cached image, because its snapshot turned out to be gone."""
         self._resolved = {key: image for key, image in self._resolved.items() if image.digest != digest}
 
     async def account_files(self, image: ResolvedImage) -> tuple[str, str]:
@@ -301,7 +301,7 @@ class ImageStore:
         return ResolvedImage(name, target.digest, manifest_digest, chain_id, settings)
 
     async def _manifest(self, digest: str, *, depth: int = 0) -> tuple[str, Mapping[str, Any]]:
-        """Digest and document of the manifest for this platform: the best that is here."""
+        """The digest and document of the best local manifest for this platform."""
         document = await content.read_document(self._client, digest)
         if "manifests" not in document:
             return digest, document
@@ -327,7 +327,7 @@ class ImageStore:
             digest, document = await self._manifest(image.target.digest)
             config, layers = archive.parse_manifest(document)
             size = sum(int(descriptor["size"]) for descriptor in (config, *layers))
-        except (CloudlessError, BadArchive) as error:  # an incomplete image is still an image that is there
+        except (CloudlessError, BadArchive) as error:  # an incomplete image is still listed
             log.debug("image.incomplete", image=image.name, cause=str(error))
         return Image(image.name, digest, size, used_at_ms=used_at_ms(image.labels), pinned=PINNED in image.labels)
 
@@ -341,7 +341,7 @@ class ImageStore:
         references |= {f"containerd.io/gc.ref.content.l.{n}": layer.digest for n, layer in enumerate(image.layers)}
         await self._write(image.manifest, file, labels=references)
         below = image.manifest
-        for index in reversed(image.indexes):  # who refers is written after what it refers to
+        for index in reversed(image.indexes):  # write each referrer after its target
             await self._write(index, file, labels={"containerd.io/gc.ref.content.m.0": below.digest})
             below = index
         if image.signatures:
@@ -354,7 +354,7 @@ class ImageStore:
             await content.write_blob(self._client, blob, file, labels=labels)
 
     async def put_name(self, name: str, manifest: archive.Blob) -> None:
-        """From now on `name`, however it is spelled, is this manifest or index, whose content is in the store."""
+        """Points `name`, in all its spellings, to this manifest or index, whose content is in the store."""
         target = types_pb2.Descriptor(media_type=manifest.media_type, digest=manifest.digest, size=manifest.size)
         used = str(self.now_ms())
         image = images_pb2.Image(name=name, target=target, labels={USED_AT: used})
@@ -382,8 +382,8 @@ class ImageStore:
             parent = chain
 
     async def unpack_layer(self, layer: archive.Blob, *, diff_id: str, chain: str, parent: str) -> None:
-        """Unpacks one layer on those below it, unless that was done before. Inside a lease. Raises NotFound where one
-        of those is gone: `unpack` brings it back."""
+        """Unpacks one layer onto its parent, unless it is already unpacked. Call inside a lease. Raises NotFound if a
+        lower layer is gone; `unpack` restores it."""
         if not await self.unpacked(chain):
             await self._apply(layer, diff_id, chain, parent)
 
@@ -425,7 +425,7 @@ class ImageStore:
             log.debug("snapshot.kept", key=key, cause=str(error))
 
     async def unpacked(self, chain: str) -> bool:
-        """Whether a layer is here, on those below it."""
+        """Whether the snapshot with this chain id exists."""
         request = snapshots_pb2.StatSnapshotRequest(snapshotter=self.snapshotter, key=chain)
         try:
             await self._client.call(self._client.snapshots.Stat, request)
@@ -434,20 +434,20 @@ class ImageStore:
         return True
 
     async def folder(self) -> Path | None:
-        """One on the disk that images are unpacked to; None: that is no folder of this machine."""
+        """A directory on the file system that images are unpacked to; None if snapshots are not local directories."""
         folder = await self._pass_by()
         return nearest_existing(Path(folder)) if folder else None
 
     async def sweep(self) -> None:
-        """Frees what containerd has forgotten and not removed, as where the disk was full: it looks for that whenever a
-        snapshot goes."""
+        """Makes containerd delete orphaned snapshot data, as left by a full disk. It looks for that whenever a snapshot
+        is removed."""
         try:
             await self._pass_by()
         except CloudlessError as error:
             log.warning("image.not_swept", cause=str(error))
 
     async def _pass_by(self) -> str:
-        """Makes a snapshot and removes it. Returns the folder that it had, which is gone; empty: it had none."""
+        """Creates a snapshot and removes it. Returns its former directory; empty if it had none."""
         key = f"passing-{uuid.uuid4()}"
         async with self._client.lease():
             request = snapshots_pb2.PrepareSnapshotRequest(snapshotter=self.snapshotter, key=key)
@@ -461,7 +461,7 @@ class ImageStore:
 
 
 def _full(name: str) -> str:
-    """One spelling for all of a name. What is none, as other programs may have them, has only its own."""
+    """The canonical form of a name. An invalid name, which another program may have stored, is unchanged."""
     try:
         return str(references.parse(name))
     except InvalidArgument:
@@ -469,8 +469,8 @@ def _full(name: str) -> str:
 
 
 def _make_durable(mounts: Sequence[types_pb2.Mount]) -> None:
-    """containerd's word that a layer is unpacked survives a power cut, its files do not: they would be empty for good.
-    What is a block device was written when containerd unmounted it. Raises Unavailable."""
+    """Syncs an unpacked layer's files. containerd's record of the layer survives a power cut, but unsynced files would
+    stay empty permanently. A block device was synced when containerd unmounted it. Raises Unavailable."""
     for folder in _folders(mounts):
         try:
             linux.sync_filesystem(folder)
@@ -482,14 +482,14 @@ def _make_durable(mounts: Sequence[types_pb2.Mount]) -> None:
 
 
 def _folders(mounts: Iterable[types_pb2.Mount]) -> Iterator[str]:
-    """Where the files are that a snapshot adds; none, where it is a block device."""
+    """The directories that hold a snapshot's own files; none for a block device."""
     for mount in mounts:
         upper = [option.removeprefix("upperdir=") for option in mount.options if option.startswith("upperdir=")]
         yield from filter(os.path.isdir, upper or [mount.source])
 
 
 def used_at_ms(labels: Mapping[str, str]) -> int:
-    """When an image was last used, as its labels tell; 0: they do not."""
+    """When an image was last used, from its labels; 0 if unknown."""
     text = labels.get(USED_AT, "")
     return int(text) if text.isascii() and text.isdigit() and len(text) < 16 else 0
 

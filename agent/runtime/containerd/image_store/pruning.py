@@ -34,9 +34,12 @@ class Pruner:
         used_before_ms: int,
         enough: Callable[[], bool] | None = None,
     ) -> Sequence[Image]:
-        """What was removed, and with it all that only it referred to, before this returns. First goes what pulls that
-        were given up left behind. `keep` are names as specs write them; `used_before_ms` is wall clock; `pulling` says
-        what is being pulled now. It takes minutes where the disk is slow: what is wanted meanwhile stays."""
+        """Removes unused images and returns them. Content that only they referenced is deleted before this returns.
+        Leftovers of abandoned pulls are removed first.
+
+        `keep` has names as written in specs, `used_before_ms` is wall clock, and `pulling` returns the current pulls.
+        This can take minutes on a slow disk; an image that is needed meanwhile is kept.
+        """
         await self.drop_leftovers(pulling)
         with self._store.noting_wanted() as wanted:
             return await self._remove(keep, pulling, wanted, used_before_ms, enough)
@@ -58,7 +61,7 @@ class Pruner:
         removed: list[Image] = []
         now_ms = self._store.now_ms()
         for name in sorted(ages, key=lambda name: (ages[name], name)):
-            if name in kept or used_before_ms < ages[name] <= now_ms:  # a later time is of a clock that was wrong
+            if name in kept or used_before_ms < ages[name] <= now_ms:  # a future time comes from a wrong clock
                 continue
             if enough is not None and enough():
                 break
@@ -83,7 +86,7 @@ class Pruner:
         return PINNED in answer.image.labels or used_at_ms(answer.image.labels) != used_at
 
     async def drop_leftovers(self, pulling: Callable[[], frozenset[Reference]]) -> None:
-        """Removes what pulls that were given up left behind."""
+        """Removes the leftovers of abandoned pulls."""
         answer = await self._client.call(self._client.leases.List, leases_pb2.ListRequest())
         for lease in answer.leases:
             if lease.id.startswith(PULL_LEASES) and lease.id not in map(lease_name, pulling()):

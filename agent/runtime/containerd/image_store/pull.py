@@ -39,7 +39,7 @@ _REF = "containerd.io/gc.ref.content"
 
 @dataclass(frozen=True, slots=True)
 class _Found:
-    """An image as its documents tell: `chain` are the documents from the index (if there is one) to the manifest."""
+    """An image as its documents describe it. `chain` runs from the index, if there is one, to the manifest."""
 
     chain: tuple[Document, ...]
     config: Blob
@@ -58,9 +58,9 @@ class Puller:
         self._layers = asyncio.Semaphore(layers_at_once)
 
     async def pull(self, reference: Reference, progress: Progress) -> Image:
-        """Fetches and unpacks the image, and names it only when all of it is there. What is there already is not
-        fetched. Raises FailedPrecondition (ImageNotFound, RegistryUnauthorized, DigestMismatch, PlatformMissing,
-        BadManifest), Unavailable(RegistryUnavailable), ResourceExhausted(DiskFull), and what containerd refuses."""
+        """Fetches and unpacks the image, and names it only when it is complete. Existing content is not fetched again.
+        Raises FailedPrecondition (ImageNotFound, RegistryUnauthorized, DigestMismatch, PlatformMissing, BadManifest),
+        Unavailable(RegistryUnavailable), ResourceExhausted(DiskFull), and containerd's errors."""
         with content.naming_full_disks():
             return await self._pull(reference, progress)
 
@@ -85,7 +85,7 @@ class Puller:
         return await self._below((top,), reference, progress)
 
     async def _below(self, chain: tuple[Document, ...], reference: Reference, progress: Progress) -> _Found:
-        """The image that the last document is, or that this device runs of it."""
+        """Resolves the last document to an image: itself, or an index's entry for this device."""
         document = archive.parse_document(chain[-1].data)
         if "manifests" not in document:
             return await self._image(chain, document, reference, progress)
@@ -151,14 +151,14 @@ class Puller:
             f"{_REF}.config": found.config.digest,
             **{f"{_REF}.l.{at}": layer.digest for at, layer in enumerate(found.layers)},
         }
-        for document in reversed(found.chain):  # who refers is written after what it refers to
+        for document in reversed(found.chain):  # write each referrer after its target
             blob = Blob(document.media_type, document.digest, len(document.data), document.data)
             await self._put_document(blob, below)
             below = {f"{_REF}.m.0": document.digest}
 
     async def _check_room(self, found: _Found) -> None:
-        """Raises ResourceExhausted(DiskFull) where there is less than what is missing takes at least: a layer is kept
-        as it comes, and no smaller when it is unpacked."""
+        """Raises ResourceExhausted(DiskFull) if the missing layers cannot fit. Each is stored as downloaded, and takes
+        at least as much again when unpacked."""
         needed = 0
         for layer, chain in zip(found.layers, chain_ids(found.diff_ids), strict=True):
             if not await self._store.unpacked(chain):
@@ -178,14 +178,14 @@ class Puller:
             await arrived[at].wait()
             try:
                 await self._store.unpack_layer(layer, diff_id=diff_id, chain=chain, parent=parent)
-            except NotFound:  # those below were another image's, which was removed meanwhile
+            except NotFound:  # the lower layers belonged to another image, which was removed meanwhile
                 await self._store.unpack(found.layers[: at + 1], found.diff_ids[: at + 1])
             progress.layers_unpacked += 1
             parent = chain
 
     async def _layer(self, reference: Reference, layer: Blob, progress: Progress, done: asyncio.Event) -> None:
-        """One layer, from the first one that has the right bytes."""
-        # the lock first: who waits for another pull's layer takes no slot
+        """Fetches one layer from the first source that serves the right bytes."""
+        # Take the lock first, so that waiting for another pull's layer occupies no slot.
         async with self._store.blob_lock(layer.digest), self._layers:
             route = self._sources.route(reference, layer.digest, size=layer.size, progress=progress)
             while True:
@@ -230,7 +230,7 @@ class _Counted:
         self._progress = progress
         self._source = source
         self._bytes = 0
-        self.continued = False  # it began where another attempt ended
+        self.continued = False  # it resumed an earlier attempt
 
     def before(self, offset: int) -> None:
         self.continued = offset > 0
@@ -251,7 +251,7 @@ class _Counted:
 
 
 def lease_name(reference: Reference) -> str:
-    """Of the lease that holds what is being pulled under a name, by who has these secrets."""
+    """The name of a pull's lease, derived from the reference and its pull secrets."""
     secrets = reference.secrets
     who = "\n".join(("", secrets.namespace, *secrets.names)) if secrets is not None else ""
     return PULL_LEASES + hashlib.sha256(f"{reference}{who}".encode()).hexdigest()[:32]
@@ -261,7 +261,8 @@ PULL_LEASES: Final = "cloudless-pull-"
 
 
 def _typed(document: Document) -> Document:
-    """With its media type: its own word, else what fits its content (some tools send text/plain)."""
+    """The document with its media type: the one that it declares, else one inferred from its content (some tools send
+    text/plain)."""
     content_of = json.loads(document.data)
     said = content_of.get("mediaType") or document.media_type
     index = "manifests" in content_of
@@ -277,7 +278,7 @@ def _of_layer(error: CloudlessError, reference: Reference, layer: Blob) -> Cloud
 
 
 async def _together(work: Sequence[Coroutine[Any, Any, None]]) -> None:
-    """All of it; the first failure ends the rest."""
+    """Runs all concurrently; the first failure cancels the rest."""
     tasks = [asyncio.ensure_future(each) for each in work]
     try:
         await asyncio.gather(*tasks)

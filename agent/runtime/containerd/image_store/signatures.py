@@ -24,12 +24,12 @@ class KeptSignatures:
     """Implements `images.trust.Kept`. Event loop only."""
 
     def __init__(self, client: Client, blob_lock: Callable[[str], asyncio.Lock]) -> None:
-        """`blob_lock` gives what is held while a blob is written."""
+        """`blob_lock` returns the lock to hold while a blob is written."""
         self._client = client
         self._blob_lock = blob_lock
 
     async def signatures(self, digest: str) -> Sequence[Signed]:
-        """What is damaged or gone is as if it had never been kept."""
+        """The stored signatures. Corrupt or missing data counts as no signatures."""
         with contextlib.suppress(NotFound, Corrupt, BadDocument):
             answer = await self._client.call(self._client.content.Info, content_pb2.InfoRequest(digest=digest))
             if kept := answer.info.labels.get(LABEL, ""):

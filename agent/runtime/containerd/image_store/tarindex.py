@@ -23,7 +23,7 @@ _SYMLINK, _HARDLINK = b"2", b"1"
 _LONG_NAME, _LONG_LINK, _PAX, _PAX_GLOBAL = b"L", b"K", b"x", b"g"
 
 
-# What an archive holds cannot be told from the archive: one kind of failure for both.
+# One exception type covers both a bad archive and a bad document in it.
 BadArchive = BadDocument
 
 
@@ -51,7 +51,7 @@ class TarIndex:
         return self._members[target]
 
     def ending(self, suffix: str) -> list[str]:
-        """The names of the files that end so; links are not among them."""
+        """The names of the regular files with this suffix, without links."""
         return [name for name in self._members if name.endswith(suffix)]
 
     def _resolve(self, name: str) -> str:

@@ -19,7 +19,7 @@ log = structlog.get_logger(__name__)
 
 ENABLED = Path("/sys/module/apparmor/parameters/enabled")
 PROFILES = Path("/sys/kernel/security/apparmor/profiles")
-OVERRIDE = Path("/etc/apparmor.d") / APP_ARMOR_PROFILE  # an operator's own version; loaded in place of the shipped one
+OVERRIDE = Path("/etc/apparmor.d") / APP_ARMOR_PROFILE  # an operator's version, which replaces the shipped one
 
 _PARSER: Final = "apparmor_parser"
 _NO_PARSER: Final = f"{_PARSER} is not installed"

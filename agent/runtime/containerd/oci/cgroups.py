@@ -29,14 +29,14 @@ def controllers(root: Path = ROOT) -> frozenset[str]:
 
 
 def swap_accounting(root: Path = ROOT) -> bool:
-    """True: swap can be limited; setting the limit fails otherwise."""
+    """Whether swap can be limited. If not, setting a swap limit fails."""
     if unified(root):
         return any(root.glob("*/memory.swap.max"))
     return (root / "memory" / "memory.memsw.limit_in_bytes").exists()
 
 
 def oom_kills(path: str, root: Path = ROOT) -> int:
-    """How many processes the kernel killed in this cgroup for want of memory; 0 when it is gone."""
+    """The number of OOM kills in this cgroup; 0 if it is gone."""
     relative = path.lstrip("/")
     file = root / relative / "memory.events" if unified(root) else root / "memory" / relative / "memory.oom_control"
     try:

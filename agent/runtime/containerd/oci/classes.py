@@ -31,8 +31,8 @@ class RuntimeClass:
 @dataclass(frozen=True, slots=True)
 class _Kind:
     shim: str
-    program: str  # without which there is no such class
-    binary: str = ""  # which the shim is told to use; empty: its own
+    program: str  # the class is available only if this is installed
+    binary: str = ""  # the OCI runtime that the shim must use; empty: its default
     needs_kvm: bool = False
     needs_one_cgroup_version: bool = False
 
@@ -56,7 +56,7 @@ def choose(name: str) -> RuntimeClass:
 
 
 def features() -> list[Feature]:
-    """Each class: what it is here, or why it is not."""
+    """A feature for each class, with the reason if it is unavailable."""
     found = []
     for name, kind in _KINDS.items():
         missing = _missing(kind)

@@ -52,7 +52,7 @@ def _below(directory: str, target: str) -> Iterator[dict[str, Any]]:
 
 
 def _node(path: str, target: str) -> dict[str, Any]:
-    """Empty for a file that is no device, a symbolic link included."""
+    """Empty for a file that is not a device, including a symbolic link."""
     status = os.lstat(path)
     if (kind := _KINDS.get(stat.S_IFMT(status.st_mode))) is None:
         return {}
@@ -95,7 +95,7 @@ def _apply(spec: dict[str, Any], edits: cdi.Edits) -> None:
 
 
 def _cdi_node(stated: Mapping[str, Any], user: Mapping[str, Any]) -> dict[str, Any]:
-    """What the file leaves out comes from the host's device. The container's user owns it."""
+    """Fields that the CDI file omits come from the host's device. The container's user owns the node."""
     path = stated.get("hostPath") or stated["path"]
     try:
         on_host = _node(os.path.realpath(path), stated["path"])

@@ -35,8 +35,8 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 @dataclass(frozen=True, slots=True)
 class Users:
-    """`namespace`: the file that the replica's user namespace is bound to; `first_id`: its user 0 as the host has it;
-    `layers`: a folder for the clones, used during a start."""
+    """`namespace`: the file that the replica's user namespace is bound to. `first_id`: the host uid of its user 0.
+    `layers`: a directory for the clones, used during a start."""
 
     namespace: Path
     first_id: int
@@ -44,7 +44,7 @@ class Users:
 
 
 def ensure(users: Users) -> None:
-    """The user namespace. Repeatable; made again after a reboot. Raises FailedPrecondition."""
+    """Creates the user namespace if it is missing, as after a reboot. Raises FailedPrecondition."""
     if namespaces.exists(users.namespace):
         return
     try:
@@ -54,7 +54,7 @@ def ensure(users: Users) -> None:
 
 
 def shifted(mounts: Sequence[Any], users: Users) -> Sequence[Any]:
-    """A snapshot's mounts as the replica's users see them. `release` the folder once they are mounted. Raises
+    """A snapshot's mounts, id-mapped for the replica. Call `release` once they are mounted. Raises
     FailedPrecondition(reason="FeatureMissing")."""
     if len(mounts) != 1 or mounts[0].type != "overlay":
         raise FailedPrecondition("hostUsers: false requires the overlayfs snapshotter", reason="FeatureMissing")
@@ -89,7 +89,7 @@ def mount_mapped(source: Path, target: Path, users: Users) -> None:
 
 
 def release(layers: Path) -> None:
-    """Takes the clones away; what is mounted of them keeps what it needs. Repeatable."""
+    """Unmounts the clones. Mounts built from them keep working. Idempotent."""
     with contextlib.suppress(FileNotFoundError):
         for name in os.listdir(layers):
             while _libc.umount2(os.fsencode(layers / name), _MNT_DETACH) == 0:
@@ -100,9 +100,9 @@ def release(layers: Path) -> None:
 
 @functools.cache
 def why_not(directory: Path, *, state: Path) -> str:
-    """Why replicas cannot have users of their own on this device; empty: they can. Found by trying all that it takes,
-    below `directory`; asked once, because the kernel does not change. `state`: containerd's folder, where the root of
-    such a container finds its file system."""
+    """Why this device cannot give replicas user namespaces; empty if it can. Tries every step under `directory`, once,
+    as the kernel does not change. `state`: containerd's state directory, which such a container's root must traverse to
+    reach its file system."""
     for folder in (state, *state.parents):
         with contextlib.suppress(OSError):
             if not folder.stat().st_mode & 0o001:
@@ -118,7 +118,7 @@ def why_not(directory: Path, *, state: Path) -> str:
                 ensure(users)
                 (mount,) = shifted([types_pb2.Mount(type="overlay", source="overlay", options=options)], users)
                 _run("mount", "-t", "overlay", "-o", ",".join(mount.options), "overlay", str(place / "merged"))
-                # a container needs a /proc of its own, which the kernel refuses where parts of the host's are hidden
+                # A container needs its own /proc, which the kernel refuses to mount if parts of the host's are hidden.
                 inside = ("unshare", "--mount", "--pid", "--fork", "--", "mount", "-t", "proc", "proc", "/proc")
                 _run("nsenter", f"--user={users.namespace}", "--", *inside)
             finally:
@@ -133,7 +133,7 @@ def why_not(directory: Path, *, state: Path) -> str:
 
 
 def _clone(layer: str, target: Path, namespace: int) -> None:
-    """Shows a folder at `target` with its owners as the user namespace maps them."""
+    """Mounts a directory at `target`, id-mapped by the user namespace."""
     flags = _OPEN_TREE_CLONE | os.O_CLOEXEC
     tree = _checked(_libc.syscall(_SYS_OPEN_TREE, _AT_FDCWD, os.fsencode(layer), flags), "open_tree")
     try:

@@ -8,7 +8,7 @@ from typing import Final
 
 # /dev is a tmpfs, so the mount point can be made under a read-only root and hides no file of the image.
 PATH_IN_CONTAINER: Final = "/dev/init"
-# Statically linked, because they run on the image's libraries. Each takes `-- COMMAND...`.
+# Statically linked, because they run in the image's file system. Each takes `-- COMMAND...`.
 _PROGRAMS: Final = ("tini-static", "catatonit", "docker-init")
 _OUTSIDE_PATH: Final = ("/usr/libexec/podman", "/usr/libexec/catatonit", "/usr/libexec/docker")
 

@@ -23,14 +23,14 @@ _SHIPPED: Final = {"RuntimeDefault": "default.json", "Strict": "strict.json"}
 
 @functools.cache
 def shipped() -> Mapping[str, Profile]:
-    """By their type in a manifest."""
+    """The built-in profiles, by their type in a manifest."""
     folder = importlib.resources.files("cloudless").joinpath("profiles/seccomp")
     return {kind: parse(folder.joinpath(name).read_bytes(), name=name) for kind, name in _SHIPPED.items()}
 
 
 def local(directory: Path, name: str) -> Profile:
-    """One of the owner's. Raises InvalidArgument for what is no name, FailedPrecondition(reason="FeatureMissing") where
-    it is missing or broken: another node may have it."""
+    """Reads one of the owner's profiles. Raises InvalidArgument for an invalid name, and
+    FailedPrecondition(reason="FeatureMissing") if it is missing or invalid, as another node may have it."""
     if not is_profile_name(name):
         raise InvalidArgument(f"{name!r:.80} is not a valid profile name", reason="UnknownProfile")
     try:
@@ -43,7 +43,7 @@ def local(directory: Path, name: str) -> Profile:
 
 
 def local_names(directory: Path) -> Mapping[str, str]:
-    """The owner's profiles by name, each with what is wrong with it; empty: nothing is. Blocks for reading them."""
+    """The owner's profiles by name, each with its error; empty if it is valid. Blocks while reading them."""
     try:
         names = sorted(name for name in os.listdir(directory) if is_profile_name(name))
     except OSError:
@@ -60,7 +60,7 @@ def local_names(directory: Path) -> Mapping[str, str]:
 
 
 def _read(directory: Path, name: str) -> bytes:
-    """A regular file of the folder, not what a link points to. One byte more than is allowed shows a larger one."""
+    """Reads a regular file without following links. Reads one byte beyond the limit, to detect an oversized file."""
     handle = os.open(directory / name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
     with os.fdopen(handle, "rb") as file:
         if not stat.S_ISREG(os.fstat(handle).st_mode):

@@ -22,7 +22,7 @@ _NAMES_MAX: Final = 2048  # of one rule
 _ARGUMENTS: Final = 6  # of a system call
 _ERRNO_MAX: Final = 4095
 
-# Those that need somebody beside the container (NOTIFY, TRACE) are not among them.
+# Excludes the actions that need a supervisor outside the container (NOTIFY, TRACE).
 _ACTIONS: Final = frozenset(
     f"SCMP_ACT_{name}" for name in ("ALLOW", "ERRNO", "KILL", "KILL_THREAD", "KILL_PROCESS", "TRAP", "LOG")
 )
@@ -56,7 +56,8 @@ class Rule:
 
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """Architectures by the name of the machine's own, as Go and OCI call it; or for every machine the same."""
+    """`by_machine` gives the architectures for each machine, by its Go and OCI name. If it is empty, `architectures`
+    applies to all machines."""
 
     default: Mapping[str, Any]  # defaultAction and defaultErrnoRet
     by_machine: Mapping[str, tuple[str, ...]]
@@ -77,8 +78,8 @@ def parse(text: str | bytes, *, name: str = "the profile") -> Profile:
 def compiled(
     profile: Profile, *, architecture: str, capabilities: Sequence[str], kernel: tuple[int, int]
 ) -> dict[str, Any]:
-    """What of a profile holds on this machine, for a container with these capabilities, as the OCI runtime spec wants
-    it. `architecture` as in OCI (`amd64`)."""
+    """The profile's rules that apply on this machine to a container with these capabilities, in the OCI runtime spec's
+    format. `architecture` is as in OCI (`amd64`)."""
     architectures = profile.by_machine.get(architecture, ()) if profile.by_machine else profile.architectures
     rules = [
         {"names": list(rule.names), **rule.settings}
@@ -102,7 +103,7 @@ def _excluded(of: Conditions, architecture: str, capabilities: Sequence[str]) ->
 
 
 class _Bad(ValueError):
-    """What is wrong, in words."""
+    """A defect of the profile."""
 
 
 def _json(text: str | bytes) -> object:

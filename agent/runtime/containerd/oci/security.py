@@ -8,8 +8,8 @@ from collections.abc import Iterable
 from cloudless.core.spec import Capabilities
 from cloudless.errors import InvalidArgument
 
-# What servers need to give up root and to bind a low port. Docker's list without device nodes, raw sockets,
-# chroot, audit and the setting of other programs' capabilities.
+# What servers need to drop root and bind a low port: Docker's list without device nodes, raw sockets, chroot, audit,
+# and setting other programs' capabilities.
 DEFAULT_CAPABILITIES = (
     "CAP_CHOWN",
     "CAP_DAC_OVERRIDE",
@@ -37,8 +37,8 @@ class CapabilitySet:
 
 
 def effective_capabilities(wanted: Capabilities | None, *, host: Iterable[str], privileged: bool) -> CapabilitySet:
-    """Default list, minus `drop`, plus `add`; ALL is understood in both. Raises InvalidArgument for a name that
-    does not exist, or that this host cannot grant (the OCI runtimes ignore both in silence)."""
+    """Default list, minus `drop`, plus `add`; ALL is understood in both. Raises InvalidArgument for a name that does
+    not exist, or that this host cannot grant (the OCI runtimes ignore both silently)."""
     available = frozenset(host)
     if privileged:
         return CapabilitySet(tuple(name for name in ALL_CAPABILITIES if name in available), ())

@@ -57,14 +57,14 @@ _READONLY_PATHS = ("/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sys
 
 @dataclass(frozen=True, slots=True)
 class Host:
-    """What this node can do, found out once."""
+    """The node's capabilities, detected once."""
 
     architecture: str
     capabilities: tuple[str, ...]
     seccomp_profiles: Mapping[str, Profile] | None  # RuntimeDefault and Strict; None: the kernel has no seccomp
     kernel: tuple[int, int] = (4, 14)
     app_armor_profiles: frozenset[str] = frozenset()  # those that are loaded; none where the kernel has no AppArmor
-    selinux_label: str = ""  # of our policy module; empty: not enabled, or without the module
+    selinux_label: str = ""  # our policy module's; empty if SELinux or the module is missing
     swap_accounting: bool = False
     cgroup_prefix: str = "cloudless"
     controllers: frozenset[str] = CONTROLLERS  # those that the kernel has enabled
@@ -199,7 +199,7 @@ def resources(
     `controllers` is left out, because runc would refuse to start the container."""
     cpu: dict[str, int] = {"shares": _shares(wanted.requests, wanted.limits)}
     if limit := wanted.limits.cpu_millis:
-        # ten milliseconds of a CPU are the least that a period of 100 ms can express
+        # 10 milli-CPUs is the lowest limit that a period of 100 ms can express.
         period = _PERIOD_US if limit * _PERIOD_US >= _QUOTA_US_MIN * 1000 else _LONG_PERIOD_US
         cpu |= {"period": period, "quota": max(_QUOTA_US_MIN, limit * period // 1000)}
     limits: dict[str, Any] = {
@@ -215,8 +215,8 @@ def resources(
 def exec_process(
     own: Mapping[str, Any], *, command: Sequence[str], env: Mapping[str, str], terminal: bool
 ) -> dict[str, Any]:
-    """The process of an exec: the container's `own` with another command, hence with the same restrictions, which
-    an exec does not inherit by itself. Raises InvalidArgument for an empty command."""
+    """The process spec of an exec: the container's `own` with another command. An exec does not inherit the container's
+    restrictions otherwise. Raises InvalidArgument for an empty command."""
     if not command or not command[0]:
         raise InvalidArgument("the command is empty", reason="NoCommand")
     process = dict(own)
@@ -262,7 +262,7 @@ def _process(
     if os.path.normpath("/" + cwd.lstrip("/")).startswith("/proc/"):  # a runtime's own open files (CVE-2024-21626)
         raise InvalidArgument(f"the working directory {cwd!r} is in /proc", reason="BadWorkingDirectory")
     granted = list(capabilities.granted)
-    # a program that is not root keeps, across its start, only what was asked for by name
+    # A non-root program keeps only the explicitly added capabilities across execve.
     effective = granted if user.uid == 0 else list(capabilities.added)
     ambient = [] if user.uid == 0 else list(capabilities.added)
     return {
@@ -302,8 +302,8 @@ def _strings(document: Mapping[str, Any], key: str) -> list[str]:
 
 
 def _app_armor(context: SecurityContext, host: Host) -> str:
-    """The profile's name; empty: none. One that is asked for by name has to be there; the default is left out where the
-    kernel has no AppArmor, because naming it would fail the start, and what is missing is advertised."""
+    """The profile's name; empty: none. A profile requested by name must be loaded. The default is omitted if the kernel
+    has no AppArmor, because it would fail the start; the node reports the missing feature."""
     profile = context.app_armor_profile
     kind = profile.type if profile else ""
     if kind == "Unconfined" or (context.privileged and not kind):
@@ -331,13 +331,13 @@ def _selinux(context: SecurityContext, host: Host, replica_id: str) -> str:
 
 
 def _file_label(process_label: str) -> str:
-    """Of the files that a process of this label may reach: the same categories."""
+    """The file label with the same categories as this process label."""
     level = process_label.split(":", 3)[3]
     return f"system_u:object_r:{SELINUX_FILE_TYPE}:{level}"
 
 
 def _categories(replica_id: str) -> str:
-    """Two different ones of the 1024 that a policy has."""
+    """Two distinct MCS categories of the policy's 1024, derived from the replica id."""
     digest = hashlib.sha256(replica_id.encode()).digest()
     first = int.from_bytes(digest[:2]) % _CATEGORIES
     second = (first + 1 + int.from_bytes(digest[2:4]) % (_CATEGORIES - 1)) % _CATEGORIES
@@ -369,7 +369,7 @@ def _seccomp(
 def _sysctls(context: SecurityContext, surroundings: Surroundings) -> dict[str, str]:
     settings: dict[str, str] = {}
     if surroundings.network_namespace is not None:
-        # of the replica's own network: ping and low ports need no capability there
+        # In the replica's own network, ping and low ports need no capability.
         groups = 2**31 if surroundings.users is None else USERS_OF_A_NAMESPACE
         settings = {"net.ipv4.ping_group_range": f"0 {groups - 1}", "net.ipv4.ip_unprivileged_port_start": "0"}
     for sysctl in context.sysctls:
@@ -416,7 +416,7 @@ def _mounts(
     ]
     if surroundings.network_namespace is not None:
         mounts.append(mount("/sys", "sysfs", "nosuid", "noexec", "nodev", sys_mode))
-    else:  # a new sysfs needs a network namespace of one's own; `ro` would not hold for what is mounted below it
+    else:  # a new sysfs needs its own network namespace, and `ro` would not apply to submounts
         bind = "rbind" if privileged else "bind"
         mounts.append(mount("/sys", "none", bind, "nosuid", "noexec", "nodev", sys_mode, source="/sys"))
     mounts.append(mount("/sys/fs/cgroup", "cgroup", "nosuid", "noexec", "nodev", "relatime", sys_mode))

@@ -15,7 +15,7 @@ from cloudless.core.service import DOMAIN
 
 MOUNTED_FILES = ("/etc/hosts", "/etc/hostname", "/etc/resolv.conf")
 _LOOPBACK_RESOLVERS = ("127.", "::1")
-# where systemd-resolved, which itself answers on loopback only, writes the servers behind it
+# The second file lists the upstream servers of systemd-resolved, which itself listens only on loopback.
 _RESOLV_CONF = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf"))
 _SEARCHED_MAX = 6  # older resolvers read no more
 
@@ -24,7 +24,7 @@ class Folders:
     """Everything below one directory, which other users cannot enter."""
 
     def __init__(self, root: Path) -> None:
-        # mounts and URIs need the one true path
+        # Mounts and URIs need the canonical path.
         self.root = Path(os.path.realpath(root))
         self.network = self.root / "netns"
         self.fifos = self.root / "fifo"
@@ -46,16 +46,16 @@ class Folders:
         return self._replicas / replica_id / "names"
 
     def nameservers(self, replica_id: str) -> tuple[str, ...]:
-        """The servers that the node's resolver asks for this replica; none: the node's own."""
+        """The replica's own upstream DNS servers; empty: the node's."""
         dns = sandbox_names.load(self.names(replica_id)).dns
         return dns.nameservers if dns is not None else ()
 
     def make(
         self, replica_id: str, *, address: str, addresses: Addresses, namespace: str = "", resolver: str = ""
     ) -> tuple[str, ...]:
-        """The replica's folders and files; returns its `nameservers`. Repeatable. `address` is empty on the host's
-        network; `resolver` is that of the DNS server that knows the services of `namespace` and all others; empty: the
-        host's are asked."""
+        """Creates the replica's directories and files, and returns its `nameservers`. Idempotent. `address` is empty on
+        the host's network. `resolver` is the address of the DNS server for the services of `namespace` and all others;
+        empty: use the host's servers."""
         own = self._replicas / replica_id
         own.mkdir(parents=True, exist_ok=True, mode=0o711)
         (self._logs / replica_id).mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -77,7 +77,7 @@ class Folders:
         return {path: own / os.path.basename(path) for path in MOUNTED_FILES}
 
     def users(self, replica_id: str, first_id: int) -> idmap.Users:
-        """Where a replica's own users are kept."""
+        """The location of a replica's user namespace."""
         own = self._replicas / replica_id
         return idmap.Users(own / "users", first_id, own / "layers")
 
@@ -124,10 +124,10 @@ def resolver_configuration(*, keep_loopback: bool) -> str:
 
 
 def own_configuration(host: str, *, resolver: str, namespace: str) -> str:
-    """The resolv.conf that asks `resolver`: first for names of the namespace, then for those of the fabric, then in the
-    search domains of the host's own configuration, which is given as its text.
+    """A resolv.conf that uses `resolver`. The search list is the namespace, then the fabric's domain, then the search
+    domains in `host`, the text of the host's resolv.conf.
 
-    Two dots: `web.shop` is a service of another namespace before it is a name of the world.
+    With ndots:2, `web.shop` is tried as a service of another namespace before it is tried as a public name.
     """
     searched = [f"{namespace}.{DOMAIN}", DOMAIN]
     options = ["ndots:2"]

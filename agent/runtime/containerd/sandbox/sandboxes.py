@@ -38,7 +38,7 @@ log = structlog.get_logger(__name__)
 
 
 class Sandboxes(Mapping[str, labels.SandboxRecord]):
-    """Those of this device, by replica. Who changes one holds its replica's lock. Event loop only."""
+    """This device's sandboxes, by replica. Changes require the replica's lock. Event loop only."""
 
     def __init__(
         self,
@@ -69,10 +69,10 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
     def __len__(self) -> int:
         return len(self._records)
 
-    # Life
+    # Lifecycle
 
     async def adopt(self, records: Sequence[containers_pb2.Container]) -> None:
-        """Takes over those that containerd has records of, with their networks."""
+        """Adopts the sandboxes that containerd has records of, with their networks."""
         found = [labels.read_sandbox(r.labels) for r in records if labels.CONTAINER not in r.labels]
         self._records = {sandbox.replica_id: sandbox for sandbox in found}
         self._ids.restore({sandbox.replica_id: sandbox.first_user for sandbox in found if sandbox.first_user})
@@ -89,16 +89,16 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
         )
 
     async def remove_strays(self) -> None:
-        """What a killed agent left of sandboxes that have no record."""
+        """Removes the files that a killed agent left of sandboxes without a record."""
         for holder in (self._storage, self._folders):
             for replica in holder.known() - set(self._records):
                 try:
                     await asyncio.to_thread(holder.remove, replica)
-                except OSError as error:  # something that a killed agent started has it open still
+                except OSError as error:  # a process that the killed agent started still has it open
                     log.warning("sandbox.stray_kept", replica=replica, cause=str(error))
 
     async def close(self) -> None:
-        """What runs keeps its network."""
+        """Running replicas keep their networks."""
         await self._networks.close()
         self._networks = self._new_networks()
 
@@ -110,10 +110,11 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
             isolation=self._isolation,
         )
 
-    # One of them
+    # Single sandboxes
 
     async def make(self, client: Client, tasks: Tasks, sandbox: Sandbox) -> labels.SandboxRecord:
-        """Leaves nothing behind when it fails. Raises InvalidArgument for what containerd does not run."""
+        """Creates a sandbox, and leaves nothing behind on failure. Raises InvalidArgument for a spec that containerd
+        cannot run."""
         replica = sandbox.replica_id
         if any(container.process for container in all_containers(sandbox.spec)):
             raise InvalidArgument("containerd runs images, not host processes", reason="FeatureMissing")
@@ -157,7 +158,7 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
         return made
 
     async def repair(self, known: labels.SandboxRecord) -> None:
-        """Makes what a sandbox consists of, where it is not there (any more)."""
+        """Creates the missing parts of a sandbox."""
         address = "" if known.host_network else known.address
         node = str(gateway(self._subnets.of(IPv4Address(address))).ip) if address else known.address
         nameservers = await asyncio.to_thread(
@@ -183,7 +184,7 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
             )
 
     async def repair_network(self, replica_id: str) -> None:
-        """After the device was switched off."""
+        """Recreates the replica's network after a reboot."""
         known = self._records[replica_id]
         if not known.host_network and not self._networks.exists(replica_id):
             await self.repair(known)
@@ -200,7 +201,8 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
         return shared
 
     async def remove(self, tasks: Tasks, replica_id: str) -> None:
-        """Its containers are gone already. The record goes last: a removal that was cut short is repeated from it."""
+        """Removes a sandbox whose containers are already gone. The record is deleted last, so that an interrupted
+        removal can be repeated."""
         if not self._records[replica_id].host_network:
             await self._networks.remove(replica_id)
         await asyncio.to_thread(self._storage.remove, replica_id)
@@ -210,7 +212,7 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
         del self._records[replica_id]
         log.info("sandbox.removed", replica=replica_id)
 
-    # Questions
+    # Queries
 
     def users(self, replica_id: str) -> Users | None:
         """None: the host's."""
@@ -224,7 +226,7 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
         return None if self._records[replica_id].host_network else self._networks.namespace_path(replica_id)
 
     def resolves(self) -> bool:
-        """Whether replicas here ask the agent for names, as far as can be known before there is a subnet."""
+        """Whether replicas use the agent's resolver, as far as is known before the node has a subnet."""
         if self._resolver is None:
             return False
         return not self._subnets.own or any(self._resolver(subnet[1]) for subnet in self._subnets.own)
@@ -238,5 +240,5 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
 
 
 def _owner(sandbox: labels.SandboxRecord) -> str:
-    """Whose replicas share a host port: a workload's."""
+    """The key under which replicas share a host port: their workload."""
     return f"{sandbox.namespace}/{sandbox.workload}"

@@ -28,7 +28,7 @@ _ROOT: Final = "tree-"
 
 @dataclass(frozen=True, slots=True)
 class Ownership:
-    """As the host numbers them. `fs_group` may read every file, whatever its mode."""
+    """File owners, as host ids. `fs_group` may read every file, whatever its mode."""
 
     root: int = 0
     fs_group: int | None = None

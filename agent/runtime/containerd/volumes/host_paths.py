@@ -28,7 +28,7 @@ _DIRECTORY: Final = os.O_PATH | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
 def pin(sandbox: Sandbox, container: Container, access: HostAccess, pins: SubPaths) -> dict[str, Path]:
-    """By volume name, a path that stays what was checked until `pins` is released. Raises FailedPrecondition."""
+    """By volume name, a path pinned to the checked file until `pins` is released. Raises FailedPrecondition."""
     mounted = {mount.name for mount in container.volume_mounts}
     found = {}
     for volume in sandbox.spec.volumes:

@@ -32,7 +32,7 @@ class Seed:
     path: str
     volume: Path
     marker: Path
-    group: int | None = None  # fsGroup, as the host numbers it
+    group: int | None = None  # fsGroup, as a host gid
 
 
 def declared(image_config: Mapping[str, Any], container: Container) -> list[str]:
@@ -73,9 +73,9 @@ def with_kept(image_config: Mapping[str, Any], spec: WorkloadSpec, container: Co
 
 
 def fill(seed: Seed, image: RootFilesystem, *, first_id: int) -> None:
-    """Copies the directory with owners, modes and times, unless that was done before. `first_id`: the container's root
-    as the host numbers it. No container may have the volume mounted yet, which holds because none starts before the
-    marker exists. Blocks. Raises InvalidArgument where the image has a file at the path, FailedPrecondition
+    """Copies the directory with owners, modes and times, unless that was done before. `first_id`: the host uid of the
+    container's root. No container may have the volume mounted yet, which holds because none starts before the marker
+    exists. Blocks. Raises InvalidArgument where the image has a file at the path, FailedPrecondition
     (StorageUnavailable)."""
     if seed.marker.exists():
         return

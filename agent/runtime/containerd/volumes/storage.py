@@ -28,7 +28,7 @@ from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.identity.files import put_in_place, sync_directory
 from cloudless.observe.redaction import SecretValues
 
-# Little that is not the workload's own: no journal, because nothing of this outlives a crash of the device.
+# Minimal overhead: no journal, because this data need not survive a crash of the device.
 _MAKE: Final = ("mkfs.ext4", "-q", "-F", "-m", "0", "-O", "^has_journal,^resize_inode")
 _MAKE_OPTIONS: Final = ("-E", "lazy_itable_init=1,nodiscard")
 _TIMEOUT_S: Final = 30
@@ -37,7 +37,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def why_no_limits() -> str:
-    """Why the kernel of this device cannot hold a replica to a limit; empty: it can."""
+    """Why this device's kernel cannot enforce storage limits; empty if it can."""
     for program in (_MAKE[0], "mount"):
         if shutil.which(program) is None:
             return f"{program} is not installed"
@@ -49,14 +49,15 @@ def why_no_limits() -> str:
     return "/proc is not mounted"
 
 
-# Folders of what is held in memory: secrets that are volumes, and those in the environment of a container.
+# The in-memory directories: for secret volumes, and for the secrets in a container's environment.
 VOLUMES: Final = "secrets"
 VARIABLES: Final = "variables"
 _ACCOUNT: Final = "account"
 
 
 class Storage:
-    """All of it, below `root`. Blocks for the disk: call it in a thread; calls for one replica must not overlap."""
+    """All replica storage, under `root`. Blocks on the disk: call it in a thread. Calls for one replica must not
+    overlap."""
 
     def __init__(self, root: Path) -> None:
         self._root = Path(os.path.realpath(root))
@@ -65,9 +66,9 @@ class Storage:
     def volume(
         self, replica_id: str, name: str, *, size_bytes: int, owner: int = 0, mode: int = 0, memory: bool = False
     ) -> Path:
-        """The folder of a volume, as it was left; an empty one with this mode if it is new. `size_bytes` 0: no limit.
-        `owner`: who has it from the start, user and group. `mode` 0: anybody may write to it. `memory`: it is a tmpfs.
-        Repeatable. Raises InvalidArgument for what is no name of a folder, FailedPrecondition (StorageUnavailable)."""
+        """A volume's directory; created empty with this mode if it does not exist. `size_bytes` 0: no limit. `owner`:
+        its initial user and group. `mode` 0: world-writable. `memory`: it is a tmpfs. Idempotent. Raises
+        InvalidArgument for an invalid name, FailedPrecondition (StorageUnavailable)."""
         folder, marker = self._named(replica_id, "volumes", name), self.seed_marker(replica_id, name)
         new = not os.path.ismount(folder) if memory else not folder.exists()
         self._folder(folder, 0 if memory else size_bytes)
@@ -102,8 +103,8 @@ class Storage:
         return self._root / replica_id / "seeded" / name
 
     def tree(self, replica_id: str, volume: Volume, use: str) -> Path:
-        """The folder for the files of one use of a file volume; its parent exists. That of a volume with secrets is in
-        the memory of `keep_secret`, which comes first. Raises as `volume` does."""
+        """The directory for one use of a file volume; its parent exists. For a volume with secrets it is on the tmpfs
+        of `keep_secret`, which must be called first. Raises as `volume` does."""
         if secret_sources(volume):
             folder = self._named(replica_id, VOLUMES, volume.name)
             if not os.path.ismount(folder):
@@ -116,8 +117,8 @@ class Storage:
         return folder / f"mount-{use}"
 
     def secret(self, replica_id: str, name: str, *, kind: str = VOLUMES) -> Path | None:
-        """The folder with what `keep_secret` was given: the files of a volume, or the variables of a container; None:
-        they are not here, or not any more."""
+        """The directory with the files given to `keep_secret` for a volume or for a container's variables; None if it
+        does not exist."""
         return _content(self._named(replica_id, kind, name))
 
     def secret_values(self, replica_id: str, name: str, *, kind: str = VOLUMES) -> dict[str, bytes] | None:
@@ -126,8 +127,8 @@ class Storage:
         return None if content is None else _read(content)
 
     def keep_secret(self, replica_id: str, name: str, files: Mapping[str, bytes], *, kind: str = VOLUMES) -> None:
-        """Holds these files in memory, whole or not at all, until the replica goes or the device is switched off. What
-        another container of the replica has brought before stays. Raises as `volume` does."""
+        """Stores these files in memory atomically, until the replica is removed or the device reboots. Files already
+        stored for another container of the replica are kept. Raises as `volume` does."""
         folder = self._named(replica_id, kind, name)
         if _content(folder) is not None:
             return
@@ -175,9 +176,8 @@ class Storage:
         return folder
 
     def over_limit(self, replica_id: str, *, layers: Mapping[str, int], volumes: Mapping[str, int]) -> str:
-        """What holds more than its limit in bytes, in words; empty: nothing. Measures, in time that grows with the
-        number of files, what the kernel does not hold to its limit; files that were deleted and are still open do not
-        count."""
+        """Describes the storage that exceeds its limit in bytes; empty if none does. Measures only what the kernel does
+        not limit, in time proportional to the number of files. Deleted files that are still open do not count."""
         for kind, limits, what in (
             ("layers", layers, "the root file system of container"),
             ("volumes", volumes, "the volume"),
@@ -226,8 +226,8 @@ class Storage:
 
 
 _SUFFIX: Final = ".img"
-# What a volume of given files shows; it is there once it is complete. Users of their own reach it only through folders
-# that everybody may enter and nobody may list: hence what follows is a random word.
+# The prefix of a volume's content directory, which exists only once it is complete. For user namespaces, its parents
+# must be traversable by all users (but not listable), so a random suffix protects it.
 _CONTENT: Final = "files-"
 # A cap, not an allocation. The largest environment is stored as files, and as JSON for the container and for each exec
 # that is starting; JSON takes up to six bytes for one.
@@ -262,11 +262,11 @@ def _read(content: Path) -> dict[str, bytes]:
 
 
 def _fill(folder: Path, files: Mapping[str, bytes]) -> Path:
-    """Writes the files into the folder's content, which is there with all of them or not at all."""
+    """Atomically creates the content directory with these files."""
     word = secrets.token_hex(16)
     partial, content = folder / f"partial-{word}", folder / f"{_CONTENT}{word}"
     try:
-        for left in folder.glob("partial-*"):  # by an agent that was killed
+        for left in folder.glob("partial-*"):  # left by a killed agent
             shutil.rmtree(left, ignore_errors=True)
         partial.mkdir(mode=0o700)
         for name, data in files.items():
@@ -283,7 +283,7 @@ def _fill(folder: Path, files: Mapping[str, bytes]) -> Path:
 
 
 def _mount_memory(folder: Path) -> None:
-    """A file system of its own in memory, which is not swapped out where the kernel can do that (Linux 6.4)."""
+    """Mounts a tmpfs, with swapping disabled if the kernel supports that (Linux 6.4)."""
     options = f"size={_SECRET_BYTES_MAX},mode=0711,nosuid,nodev"
     try:
         _run("mount", "-t", "tmpfs", "-o", f"{options},noswap", "tmpfs", str(folder))
@@ -294,7 +294,7 @@ def _mount_memory(folder: Path) -> None:
 def _mount(folder: Path, size_bytes: int) -> None:
     image = folder.with_name(folder.name + _SUFFIX)
     if not image.exists():
-        # under its own name only once it is complete: an agent may be killed at any time
+        # Renamed only when complete, as the agent may be killed at any time.
         partial = folder.with_name(folder.name + ".partial" + _SUFFIX)
         with partial.open("wb") as file:
             file.truncate(size_bytes)
@@ -306,14 +306,14 @@ def _mount(folder: Path, size_bytes: int) -> None:
 
 
 def _used_bytes(folder: Path) -> int:
-    """What a folder takes of the disk; 0 where that cannot be told. By du, which whatever a container leaves in there
-    neither confuses nor leads elsewhere."""
+    """A directory's disk usage; 0 if unknown. Uses du, which no content created by a container can confuse or lead
+    outside the directory."""
     command = ("du", "-skx", "--", str(folder))
     try:
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=_TIMEOUT_S)
     except (subprocess.TimeoutExpired, OSError):
         return 0
-    words = done.stdout.split()  # also where a file went while it was looked at
+    words = done.stdout.split()  # du also prints a total if a file vanished during the scan
     return int(words[0]) * 1024 if words and words[0].isdecimal() else 0
 
 
@@ -328,7 +328,7 @@ def _run(*command: str) -> None:
 
 
 def _remove(folder: Path) -> None:
-    """Takes a folder away with what is mounted on it. The loop device goes with its last mount."""
+    """Unmounts and removes a directory. The loop device is released with its last mount."""
     while os.path.ismount(folder):
         if _libc.umount2(os.fsencode(folder), 0) != 0 and _libc.umount2(os.fsencode(folder), _MNT_DETACH) != 0:
             number = ctypes.get_errno()

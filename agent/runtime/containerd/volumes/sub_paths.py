@@ -32,9 +32,9 @@ class SubPaths:
         self._folder = folder
 
     def bind(self, replica_id: str, volume: Path, sub_path: str, *, name: str, create: bool) -> Path:
-        """A path that stays the file or directory that `sub_path` is now, until `release`. `name` is the volume's.
-        `create`: make missing directories, with the mode and owner of the volume's root. Raises FailedPrecondition
-        (BadSubPath)."""
+        """Pins the file or directory now at `sub_path`, and returns a path to it that is valid until `release`. `name`
+        is the volume's. `create`: make missing directories, with the mode and owner of the volume's root. Raises
+        FailedPrecondition (BadSubPath)."""
         what = f"cannot mount the subPath {sub_path!r:.80} of volume {name}"
         if problem := relative_path_problem(sub_path):
             raise FailedPrecondition(f"{what}: it {problem}", reason="BadSubPath")
@@ -64,7 +64,7 @@ class SubPaths:
         own.rmdir()
 
     def release_all(self) -> None:
-        """Also what an agent left that was killed during a start. Raises OSError."""
+        """Releases all binds, including those of an agent that was killed during a start. Raises OSError."""
         if self._folder.is_dir():
             for replica_id in os.listdir(self._folder):
                 self.release(replica_id)
