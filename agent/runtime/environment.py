@@ -1,6 +1,6 @@
 """Resolves a container's variables, arguments and subPaths for one start. Pure, and the same for every runtime.
 
-Whatever contains a secret is returned apart from the container, which a runtime may write to disk.
+Values that contain a secret are returned separately from the container, which a runtime may write to disk.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ from cloudless.errors import FailedPrecondition
 
 @dataclass(frozen=True, slots=True)
 class Resolved:
-    """`container` has final values and no references. A word of its command or args that refers to a secret is as it
-    was written; `secret_arguments` then has all the words as the program gets them, and is empty otherwise."""
+    """`container` has final values and no references, except that command and args words that refer to a secret are
+    left unexpanded. In that case `secret_arguments` has all the expanded words; otherwise it is empty."""
 
     container: Container
     secrets: Mapping[str, str] = field(default_factory=dict, repr=False)
@@ -107,7 +107,8 @@ def resolve(
 
 
 def _slot(container: Container, index: int) -> str:
-    """The variable's name where that is a unique file name: replicas that an earlier agent started have these."""
+    """The storage key of a variable: its name if that is a unique file name, as replicas started by an earlier agent
+    use those."""
     name = container.env[index].name
     return name if is_key(name) and container.substitution is not Substitution.KUBERNETES else f"=env/{index}"
 

@@ -16,15 +16,15 @@ NOT_ALLOWED: Final = "HostAccessDenied"
 
 class HostAccess:
     """Blocks: call it in a thread. `terms` gives the owner's terms now; until it is set, nothing is allowed.
-    `protected` are the agent's own files and directories, which no entry opens."""
+    `protected` are the agent's own files and directories, which no entry can allow."""
 
     def __init__(self, protected: Iterable[Path] = ()) -> None:
         self.terms: Callable[[], OwnerTerms] = OwnerTerms
         self._protected = tuple(protected)
 
     def path(self, path: str, *, writes: bool) -> str:
-        """The path without symbolic links. Whoever opens it must not follow one, because a container may plant one at
-        any moment. Raises FailedPrecondition (HostAccessDenied)."""
+        """The path without symbolic links. The caller must not follow links when opening it, because a container may
+        plant one at any moment. Raises FailedPrecondition (HostAccessDenied)."""
         entries = self.terms().host_paths
         if refusal := path_refusal(path, entries, writes=writes):
             raise _denied(refusal, "--host-paths")

@@ -14,7 +14,7 @@ from cloudless.core.rules.security import USERS_OF_A_NAMESPACE
 from cloudless.errors import ResourceExhausted
 
 _FIRST: Final = 2**30
-_SINGLE: Final = 2**23  # ids of a runtime whose replicas have one each
+_SINGLE: Final = 2**23  # the range size for a runtime with one id per replica
 CONTAINERS: Final = range(_FIRST, _FIRST + 12_000 * USERS_OF_A_NAMESPACE, USERS_OF_A_NAMESPACE)
 PROCESSES: Final = range(CONTAINERS.stop, CONTAINERS.stop + _SINGLE)
 MODULES: Final = range(PROCESSES.stop, PROCESSES.stop + _SINGLE)
@@ -24,14 +24,14 @@ NOBODY: Final = 65534
 
 
 class IdBook:
-    """Which replica has which id of `ids`, so that no two replicas of a device share any."""
+    """Allocates ids from `ids` to replicas, so that no two replicas of a device share one."""
 
     def __init__(self, ids: range) -> None:
         self._ids = ids
         self._of: dict[str, int] = {}
 
     def allocate(self, replica_id: str) -> int:
-        """Its id, or the first one of its own. Repeatable. Raises ResourceExhausted."""
+        """The replica's id, or the first id of its range. Idempotent. Raises ResourceExhausted."""
         if replica_id not in self._of:
             taken = set(self._of.values())
             start = int.from_bytes(hashlib.sha256(replica_id.encode()).digest()[:4])

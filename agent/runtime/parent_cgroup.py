@@ -10,7 +10,7 @@ from typing import Final
 # Under memory pressure the kernel kills workloads before the owner's programs and the agent.
 OOM_SCORE_ADJ_MAX: Final = 1000
 _OOM_SCORE_ADJ_MIN: Final = 500
-# Of a container without a limit where no parent cgroup bounds it: enough for any server, too few for a fork bomb.
+# The pids limit of an unlimited container without a parent limit: enough for any server, too few for a fork bomb.
 PIDS_WITHOUT_PARENT: Final = 4096
 _NO_LIMIT_BYTES: Final = 2**62  # cgroup v1 shows no limit as a number above this
 
@@ -28,8 +28,8 @@ class Bounds:
         return self.pids // 2 or PIDS_WITHOUT_PARENT
 
     def oom_score_adj(self, limit_bytes: int) -> int:
-        """The kernel kills the process with the highest sum of this and its share of memory, in thousandths. Taking
-        off the share of its limit ranks a container that has one below every container that has none."""
+        """The kernel kills the process with the highest sum of this and its share of memory, in thousandths.
+        Subtracting the share of its limit ranks a container that has one below every container that has none."""
         share = -(-1000 * limit_bytes // self.memory_bytes) if self.memory_bytes else 0
         return max(_OOM_SCORE_ADJ_MIN, OOM_SCORE_ADJ_MAX - share)
 
@@ -71,7 +71,7 @@ class ParentCgroup:
             (self._memory / "memory.use_hierarchy").write_text("1")
         files = [self._memory_limit]
         if (with_swap := self._memory / "memory.memsw.limit_in_bytes").exists():
-            # The kernel refuses a limit with swap that is below the one without, at any moment.
+            # The kernel never allows the memory+swap limit to be below the memory limit, so the order matters.
             files.insert(0 if limit_bytes > _number(self._memory_limit) else 1, with_swap)
         for file in files:
             file.write_text(str(limit_bytes))
@@ -84,7 +84,7 @@ class ParentCgroup:
 
     def _create(self, directory: Path, controller: str) -> None:
         parent = self._mount if self._is_unified else self._mount / controller
-        if not (parent / "cgroup.procs").exists():  # a directory made here would be no cgroup
+        if not (parent / "cgroup.procs").exists():  # a directory created here would not be a cgroup
             raise FileNotFoundError(f"no cgroup hierarchy with the {controller} controller is mounted at {parent}")
         for part in directory.relative_to(parent).parts:
             if self._is_unified:

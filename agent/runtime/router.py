@@ -39,8 +39,8 @@ from cloudless.observe import redaction
 
 _OWN_RUNTIME = {Source.PROCESS: "process", Source.MODULE: "wasm"}  # images go to any other
 _EVENTS_MAX = 1024
-_LIST_TIMEOUT_S = 25.0  # of one runtime: less than who asks waits for all
-_NO_IMAGE = ("BadManifest", "PlatformMissing")  # reasons that a module has, asked for as an image
+_LIST_TIMEOUT_S = 25.0  # per runtime; below the caller's timeout for all of them
+_NO_IMAGE = ("BadManifest", "PlatformMissing")  # the errors from pulling a module as an image
 
 
 class RouterRuntime:
@@ -54,12 +54,13 @@ class RouterRuntime:
         self.step_input: step_variables.ReadInput = step_variables.no_input
         self._runtimes = tuple(runtimes)
         self._holders: dict[str, Runtime] = {}
-        self._tried: dict[str, Runtime] = {}  # could not make a replica's sandbox, and may have it all the same
-        self._told: set[Runtime] = set()  # what they have, at least once
+        # by replica: a runtime whose sandbox creation failed, but may have taken effect
+        self._tried: dict[str, Runtime] = {}
+        self._told: set[Runtime] = set()  # runtimes that have answered `list` at least once
         self._listeners: set[asyncio.Queue[RuntimeEvent | Exception | None]] = set()
 
     def add(self, runtime: Runtime) -> None:
-        """One more, started already. Whoever listens to events is made to listen, and look, again."""
+        """Adds a started runtime. Ends the event streams, so that listeners subscribe and list again."""
         self._runtimes = (*self._runtimes, runtime)
         for queue in self._listeners:
             queue.put_nowait(None)
@@ -73,7 +74,7 @@ class RouterRuntime:
             await runtime.close()
 
     async def describe(self) -> tuple[RuntimeInfo, tuple[Feature, ...]]:
-        """The router's own line; `describe_all` has those of the runtimes."""
+        """The router's own summary; `describe_all` describes the runtimes."""
         infos, features = await self.describe_all()
         available = any(info.available for info in infos)
         return RuntimeInfo(self.name, "", available, ", ".join(info.name for info in infos if info.available)), features
@@ -224,7 +225,7 @@ class RouterRuntime:
             try:
                 async for event in runtime.events():
                     if queue.qsize() >= _EVENTS_MAX:
-                        break  # the listener is too slow: it looks at everything instead
+                        break  # the listener is too slow, and must resync instead
                     queue.put_nowait(event)
             except CloudlessError as error:
                 end = error
@@ -261,7 +262,7 @@ class RouterRuntime:
             return await self._pull(reference, tell=tell)
 
     async def _pull(self, reference: str, *, tell: Callable[[str, str], None]) -> Image:
-        """Whether the name is an image's or a module's is known once the registry has been asked."""
+        """Only the registry's response shows whether the name is an image or a module."""
         images, modules = self._runtime_of(Source.IMAGE), self._runtime_of(Source.MODULE)
         if images is None and modules is None:
             raise FailedPrecondition("this node has no runtime that stores images", reason="RuntimeUnavailable")

@@ -76,7 +76,7 @@ async def prepared(sandbox: Sandbox, directory: StepDirectory, read_input: ReadI
 
 
 def _fill(directory: Path, text: str, *, files: bool) -> None:
-    """Another container of the replica may be running, so nothing that is there is followed."""
+    """Follows no links, because another container of the replica may be running."""
     if files:
         with contextlib.suppress(FileExistsError):
             (directory / FILES).mkdir()

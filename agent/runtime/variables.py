@@ -14,7 +14,7 @@ from cloudless.errors import InvalidArgument
 
 HTTP_PROXY: Final = "CLOUDLESS_PROXY"
 SOCKS_PROXY: Final = "CLOUDLESS_SOCKS_PROXY"
-# Of who reaches services by itself, or not at all: one manifest does for all runtimes.
+# For replicas that reach services directly, or not at all, so that one manifest works on all runtimes.
 NO_PROXY: Final[Mapping[str, str]] = {HTTP_PROXY: "", SOCKS_PROXY: ""}
 _REFERENCE: Final = re.compile(r"\$\(([A-Za-z_][A-Za-z0-9_]*)\)")
 _KUBERNETES: Final = re.compile(r"\$\$|\$\(([^)]*)\)")
@@ -30,8 +30,9 @@ _USE_A_FILE: Final = "mount large or binary secrets as a volume"
 def apart(
     variables: Iterable[EnvVar], secrets: Mapping[str, str], known: Mapping[str, str]
 ) -> tuple[tuple[EnvVar, ...], dict[str, str]]:
-    """Those that everybody may see, and the secret ones with their values: what refers to a secret is one, too.
-    `secrets` are decoded with `surrogateescape`; `known` as for `values`. Raises as `check_secrets` and `values` do."""
+    """Splits the variables into public ones, and secret ones with their values. A variable that refers to a secret is
+    secret too. `secrets` are decoded with `surrogateescape`; `known` is as for `values`. Raises as `check_secrets` and
+    `values` do."""
     check_secrets({name: _encoded(value) for name, value in secrets.items()})
     others = [each for each in variables if each.name not in secrets]
     expanded = _expand(others, {**NO_PROXY, **known, **secrets}, beside=secrets)

@@ -55,8 +55,8 @@ def _mounts(root: Path) -> tuple[dict[str, Path], Path | None]:
 
 @dataclass(slots=True)
 class Cgroups:
-    """`parents`: the folder that holds the groups, for each controller that can be used; `missing`: why not, for
-    each that cannot."""
+    """`parents`: the directory that holds the groups, for each usable controller. `missing`: the reason, for each
+    unusable one."""
 
     parents: dict[str, Path] = field(default_factory=dict)
     unified: frozenset[str] = frozenset()  # those of `parents` that are v2
@@ -64,7 +64,7 @@ class Cgroups:
 
     @classmethod
     def prepare(cls, prefix: str, *, root: Path = Path("/")) -> Cgroups:
-        """Makes the parents. Never raises: what cannot be had is in `missing`."""
+        """Creates the parents. Never raises: unusable controllers are listed in `missing`."""
         groups = cls()
         unified: set[str] = set()
         v1, v2 = _mounts(root)
@@ -108,7 +108,7 @@ class Cgroups:
         return sorted({str(path) for path in self._paths(group).values()})
 
     def shim_folders(self) -> list[str]:
-        """The group of the shims: out of the agent's own, whose service manager may kill it as a whole."""
+        """The shims' group. It is outside the agent's own cgroup, which the service manager may kill as a whole."""
         found = []
         for parent in {*self.parents.values()}:
             path = parent.parent / "shims"
@@ -187,7 +187,8 @@ class Cgroups:
         return Usage(cpu_us, memory_bytes, pids)
 
     def remove(self, group: str) -> None:
-        """Kills what is still in the group. Raises Unavailable when the kernel does not let go of it."""
+        """Kills the group's remaining processes and removes it. Raises Unavailable if the kernel does not release
+        it."""
         for path in {*self._paths(group).values()}:
             _remove(path)
 
@@ -200,7 +201,7 @@ class Cgroups:
         return sorted(found)
 
     def remove_parents(self) -> None:
-        """Removes the (empty) parents and their prefix; for tests and for an agent that leaves for good."""
+        """Removes the (empty) parents and their prefix; for tests and for uninstallation."""
         for parent in {*self.parents.values()}:
             for path in (parent, parent.parent / "shims", parent.parent):
                 with contextlib.suppress(OSError):

@@ -42,7 +42,7 @@ class Abilities:
     arch: str
     probes: Mapping[str, Finding]
     cgroups: Cgroups
-    own_users: bool  # for each replica; else root's replicas share one
+    own_users: bool  # one user per replica; otherwise a root agent's replicas share one
 
     def has(self, probe: str) -> bool:
         return self.probes[probe].available
@@ -196,7 +196,7 @@ def _rlimits(container: Container, abilities: Abilities, uid: int) -> list[str]:
     limits = container.resources.limits
     found = [f"{resource.RLIMIT_CORE}:0", f"{resource.RLIMIT_NOFILE}:{_FILES_MAX}"]
     if limits.memory_bytes and "memory" in abilities.cgroups.missing:
-        # Twice: what grows past the limit slowly is killed and reported; this stops what grows at once.
+        # Twice the limit: slow growth past the limit is killed and reported by polling; this stops sudden growth.
         found.append(f"{resource.RLIMIT_DATA}:{2 * limits.memory_bytes}")
     pids = limits.pids or (PIDS_WITHOUT_PARENT if container.resources.unlimited else 0)
     if pids and "pids" in abilities.cgroups.missing:
@@ -230,8 +230,8 @@ def record(
     abilities: Abilities,
     proxy: Mapping[str, str],
 ) -> dict[str, str | int | list[str]]:
-    """What `<attempt>.spec` holds. `proxy`: variables that say how it reaches services. Raises InvalidArgument or
-    FailedPrecondition for what cannot be honoured."""
+    """The content of `<attempt>.spec`. `proxy`: the variables by which it reaches services. Raises InvalidArgument or
+    FailedPrecondition for a spec that cannot be honoured."""
     context = merged(sandbox, container)
     _check(context, container, abilities)
     uid, gid = user_of(context, abilities, own=folder.user)

@@ -49,7 +49,7 @@ class _Output:
     async def items(self) -> AsyncIterator[tuple[bool, bytes]]:
         while (item := await self._queue.get()) is not None:
             yield item
-        self._queue.put_nowait(None)  # for whoever asks again
+        self._queue.put_nowait(None)  # so that a later iteration ends too
 
 
 class _Terminal:
@@ -127,7 +127,7 @@ class ProcessExec:
 
     async def close_stdin(self) -> None:
         if self._terminal:
-            await self._terminal.write(b"\x04")  # a terminal has no end of file but this
+            await self._terminal.write(b"\x04")  # Ctrl-D: a terminal's only end of file
         elif self._process.stdin:
             self._process.stdin.close()
 
@@ -136,7 +136,7 @@ class ProcessExec:
             self._terminal.resize(columns=columns, rows=rows)
 
     def kill(self, number: int = signal.SIGKILL) -> None:
-        """Signals the process and those of its group. Only before it is reaped: later its number is another's."""
+        """Signals the process and its group, unless it has been reaped, as its pid may then be reused."""
         if self._process.returncode is None:
             try:
                 os.killpg(self._process.pid, number)
@@ -204,7 +204,7 @@ async def start(spec: records.Record, request: ExecRequest) -> ProcessExec:
                 handed_over.callback(os.close, slave)
                 terminal = _Terminal(master)
                 terminal.resize(columns=request.columns, rows=request.rows)
-                if os.fstat(slave).st_mode & 0o077:  # some systems let a group write; Android lets nobody change it
+                if os.fstat(slave).st_mode & 0o077:  # some systems make it group-writable; Android forbids chmod
                     os.fchmod(slave, 0o600)
                 if "uid" in spec and records.number(spec, "uid") != SHARED:
                     os.chown(slave, records.number(spec, "uid"), records.number(spec, "gid"))
@@ -222,7 +222,7 @@ async def start(spec: records.Record, request: ExecRequest) -> ProcessExec:
         reading = asyncio.ensure_future(asyncio.to_thread(_read_all, error_read))
         try:
             report = await asyncio.shield(reading)
-        except BaseException:  # nobody waits for it any longer: it must not go on alone
+        except BaseException:  # the caller is gone, so the process must not keep running
             await session.close()
             await reading
             raise
@@ -233,7 +233,8 @@ async def start(spec: records.Record, request: ExecRequest) -> ProcessExec:
 
 
 def _in_memory(data: bytes) -> BinaryIO:
-    """A file at its start that no disk sees, where the system has such files."""
+    """An in-memory file with this data, positioned at its start. Falls back to the disk if the system has no such
+    files."""
     file: BinaryIO
     try:
         file = os.fdopen(linux.memory_file("record"), "w+b")

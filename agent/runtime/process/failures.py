@@ -18,8 +18,8 @@ _REASONS = {
 
 
 def refused(report: bytes) -> CloudlessError:
-    """`report`: `stage errno text` from launch.py. The program's own fault can never be mended here; a
-    restriction that this device does not have may exist on another one."""
+    """`report`: `stage errno text` from launch.py. A fault of the program is permanent; a restriction that this device
+    lacks may be available on another one."""
     text = report.decode(errors="replace")
     stage, _, rest = text.partition(" ")
     number, _, message = rest.partition(" ")

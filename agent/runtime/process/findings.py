@@ -39,8 +39,8 @@ class Finding:
 def run() -> Mapping[str, Finding]:
     """A finding for each of NAMES. Takes about 30 ms the first time (one small interpreter).
 
-    Raises Unavailable (KernelNotProbed) where the probe did not answer, as on a device that is out of memory; the next
-    call asks again. To take that for a kernel that can do nothing would run processes without their sandbox.
+    Raises Unavailable (KernelNotProbed) if the probe did not answer, as on a device that is out of memory; the next
+    call retries. Treating that as a kernel without features would run processes without their sandbox.
     """
     why = ""
     found: dict[str, Finding] = {}
@@ -50,7 +50,8 @@ def run() -> Mapping[str, Finding]:
         )
         why = (done.stderr.strip().splitlines() or [""])[-1]
         lines = [line.split(" ", 2) for line in done.stdout.splitlines()]
-        found = {line[0]: Finding(line[1] == "1", line[2]) for line in lines if len(line) == 3}  # not one that was cut
+        # skips a truncated line
+        found = {line[0]: Finding(line[1] == "1", line[2]) for line in lines if len(line) == 3}
     except (OSError, subprocess.TimeoutExpired) as error:
         why = str(error)
     if missing := [name for name in NAMES if name not in found]:

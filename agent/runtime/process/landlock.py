@@ -24,7 +24,7 @@ _RULES: tuple[tuple[int, tuple[str, ...]], ...] = (
     (_READ, ("/sys/kernel/mm/transparent_hugepage", "/dev/random", "/dev/urandom")),
     (_USE_DEVICE, ("/dev/null", "/dev/zero", "/dev/full", "/dev/tty")),
 )
-TERMINALS = ("/dev/pts", "/dev/ptmx")  # only where they are the replica's own: else others' are among them
+TERMINALS = ("/dev/pts", "/dev/ptmx")  # only with a private /dev/pts; otherwise it holds other users' terminals
 
 
 def handled(abi: int) -> tuple[int, int, int, int]:
@@ -45,7 +45,7 @@ def handled(abi: int) -> tuple[int, int, int, int]:
 
 
 def rules(abi: int, *, own: tuple[str, ...]) -> list[str]:
-    """`rights:path` for the launcher; a path that does not exist is passed over. `own`: the replica's folders."""
+    """`rights:path` for the launcher; a path that does not exist is skipped. `own`: the replica's folders."""
     everything = handled(abi)[0]
     found = [f"{rights & everything}:{path}" for rights, paths in _RULES for path in paths]
     return [*found, *(f"{everything}:{path}" for path in own)]
@@ -57,5 +57,5 @@ def to_use(*paths: str) -> list[str]:
 
 
 def to_read(abi: int, paths: list[str]) -> list[str]:
-    """Rules for more that may be read and executed; a path that does not exist is passed over."""
+    """Read and execute rules for additional paths. A path that does not exist is skipped."""
     return [f"{_RUN & handled(abi)[0]}:{path}" for path in paths]

@@ -79,7 +79,7 @@ def _limit(record: Record) -> None:
         except OSError:  # Android denies it
             pass
     if nice := number(record, "nice"):
-        # An agent that gives way itself may not be allowed to give its containers more than it has.
+        # An agent that is itself niced may not be allowed to give its containers a higher priority.
         os.setpriority(os.PRIO_PROCESS, 0, max(nice, os.getpriority(os.PRIO_PROCESS, 0)))
 
 
@@ -90,8 +90,8 @@ def _mount(source: str, target: str, kind: str | None, flags: int, options: str 
 
 
 def _private_mounts(record: Record) -> None:
-    """The replica's folder on /tmp, and a /dev/shm of its own: nobody else's sockets and files are seen there. With
-    `private_terminals` a /dev/pts as well, which holds what the program itself opens."""
+    """Mounts the replica's directory on /tmp and a private /dev/shm, which hides other programs' sockets and files.
+    With `private_terminals`, also a private /dev/pts."""
     _check("mount", _libc.unshare(_CLONE_NEWNS), "new mount namespace")
     _mount("none", "/", None, _MS_REC | _MS_PRIVATE)
     _mount(one(record, "private_tmp"), "/tmp", None, _MS_BIND)  # noqa: S108 (the mount point)
@@ -148,7 +148,7 @@ def restrict_files(record: Record) -> None:
 
 
 def _become(record: Record) -> None:
-    """Another user, with none of root's capabilities but those that the record keeps."""
+    """Switches to the record's user, and drops all capabilities that the record does not keep."""
     uid, gid = number(record, "uid"), number(record, "gid")
     keep = [int(value) for value in record.get("capability", [])]
     for capability in range(64):
@@ -181,7 +181,7 @@ def _seccomp(record: Record) -> None:
 
 
 def confine(record: Record, *, parent: int) -> None:
-    """`parent`: the process whose end ends this one."""
+    """`parent`: the process whose exit kills this one."""
     os.umask(0o022)
     _join_cgroups(record)
     _limit(record)
@@ -231,7 +231,7 @@ def execute(record: Record) -> None:
 
 
 def run(record: Record, *, parent: int, error_fd: int) -> None:
-    """Confines and executes; whatever fails goes to the error pipe, and this process ends with 127."""
+    """Confines and executes. On failure, writes to the error pipe and exits with status 127."""
     try:
         for number_ in (_signal.SIGPIPE, _signal.SIGXFSZ, _signal.SIGTERM, _signal.SIGINT, _signal.SIGHUP):
             _signal.signal(number_, _signal.SIG_DFL)

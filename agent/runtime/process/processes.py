@@ -23,7 +23,7 @@ class Process:
     start: int  # clock ticks since boot
 
     def alive(self) -> bool:
-        """False for a zombie: it does nothing any more, even if nobody reaps it."""
+        """False for a zombie, even if it is never reaped."""
         try:
             with open(f"/proc/{self.pid}/stat", "rb") as file:
                 stat = file.read()
@@ -33,7 +33,7 @@ class Process:
         return int(fields[19]) == self.start and fields[0] not in (b"Z", b"X")
 
     def send(self, number: int) -> None:
-        """Signals this very process; nothing happens when it is gone."""
+        """Signals this process, and never another that reuses its pid. No effect if it is gone."""
         try:
             descriptor = linux.open_process(self.pid)
             try:
@@ -53,7 +53,7 @@ class Process:
                 return
 
     async def ended(self) -> None:
-        """Returns once it has exited. Without pidfds it is looked at every 200 ms."""
+        """Returns once it has exited. Without pidfds, polls every 200 ms."""
         try:
             descriptor = linux.open_process(self.pid)
         except ProcessLookupError:

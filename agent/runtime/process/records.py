@@ -10,7 +10,7 @@ import os
 from collections.abc import Mapping, Sequence
 
 Record = dict[str, list[str]]
-_RESERVED_BYTES = 512  # more than the end of a container takes
+_RESERVED_BYTES = 512  # more than an exit record needs
 
 
 def encode(fields: Mapping[str, str | int | Sequence[str]]) -> bytes:
@@ -26,7 +26,7 @@ def encode(fields: Mapping[str, str | int | Sequence[str]]) -> bytes:
 
 
 def decode(data: bytes) -> Record | None:
-    """None when the record is not whole."""
+    """None if the record is incomplete."""
     items = data.decode("utf-8", "surrogateescape").split("\0")
     if items[-2:] != ["end=", ""]:
         return None
@@ -53,13 +53,13 @@ def write(path: str | os.PathLike[str], fields: Mapping[str, str | int | Sequenc
 
 
 def reserve(path: str | os.PathLike[str]) -> str:
-    """Room on the disk for a small record that this process writes there later, when the disk may be full. Returns the
-    file that holds it until then. Raises as `write`."""
+    """Reserves disk space for a small record that this process writes later, when the disk may be full. Returns the
+    placeholder file. Raises as `write` does."""
     return _write_beside(os.fspath(path), bytes(_RESERVED_BYTES))
 
 
 def _write_beside(path: str, data: bytes) -> str:
-    """The file that gets the record's name; what it has of the disk already is used again."""
+    """Writes the temporary file that is then renamed to the record. Reuses the space that `reserve` allocated."""
     temporary = f"{path}.{os.getpid()}.tmp"
     descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:

@@ -142,7 +142,7 @@ def _write_files(root: Path, container: Container, files: Mapping[str, bytes], *
         raise InvalidArgument(f"{bad!r:.80} is not a valid file name", reason="BadFileName")
     root.parent.mkdir(exist_ok=True)
     root.parent.chmod(0o711)
-    shutil.rmtree(root, ignore_errors=True)  # of an agent that was killed
+    shutil.rmtree(root, ignore_errors=True)  # left by a killed agent
     root.mkdir(mode=0o700)
     for directory in (*targets, *(os.path.dirname(path) for path in files)):
         (root / directory).mkdir(parents=True, exist_ok=True)

@@ -61,7 +61,7 @@ class ProcessRuntime:
     two agents on one device need different ones. `root`: where /proc and /sys are looked for (tests)."""
 
     name = "process"
-    user_ids: ClassVar[range] = ids.PROCESSES  # of replicas, where the agent is root
+    user_ids: ClassVar[range] = ids.PROCESSES  # for replicas, if the agent is root
 
     def __init__(
         self,
@@ -130,8 +130,8 @@ class ProcessRuntime:
         self._sessions.clear()
 
     async def purge(self) -> None:
-        """Removes every sandbox, the cgroups and the folder: for a device that the agent leaves for good. Starts the
-        runtime where it was not; it is closed afterwards. Repeatable."""
+        """Removes every sandbox, the cgroups and the directory, for uninstallation. Starts the runtime if necessary,
+        and closes it afterwards. Idempotent."""
         await self.start()
         for folder in list(state.replicas(self._directory)):
             await self.remove_sandbox(folder.replica_id)
@@ -237,7 +237,7 @@ class ProcessRuntime:
         replica_id, group = sandbox.replica_id, group_of(sandbox.replica_id, container.name)
         run = folder.run(container.name)
         if earlier := self._watches.settled(folder, container.name):
-            if earlier.exit is None:  # by the shim of an agent that was killed; the next call adopts it
+            if earlier.exit is None:  # started by a killed agent's shim; the next call adopts it
                 raise Unavailable(f"container {container.name} has just started", reason="RuntimeUnavailable")
             await self._watches.departed(earlier)
         if abilities.root and folder.user is None:
@@ -266,7 +266,7 @@ class ProcessRuntime:
             self._watches.watch((replica_id, container.name), started)
             self._hub.publish(RuntimeEvent(replica_id, container.name, "start"))
             log.info("container.started", replica=replica_id, container=container.name, attempt=attempt)
-            # Even when it has ended meanwhile: it was started, and the exit is what comes next.
+            # Report it as running even if it has already exited; the exit is observed next.
             return state.Attempt(started.folder, attempt, started.status, None).view(replica_id)
         (run / f"{attempt}.spec").unlink(missing_ok=True)
         await asyncio.to_thread(abilities.cgroups.remove, group)
@@ -325,12 +325,13 @@ class ProcessRuntime:
             await self._accounts.prepare(sandbox.replica_id, directory)
 
     def _variables(self, sandbox: Sandbox, folder: state.ReplicaFolder) -> Mapping[str, str]:
-        """Those by which a replica finds services and the API."""
+        """The variables by which a replica finds services and the API."""
         seen_at = memory.MOUNTED_AT if self._ready().private_tmp else memory.find(folder.path)
         return {**self._proxy(sandbox.replica_id), **self._accounts.variables(sandbox, f"{seen_at}/{_ACCOUNT}")}
 
     async def _hand_over(self, folder: state.ReplicaFolder) -> None:
-        """To a user of its own, unless another container still runs as the shared one: it would lose its files."""
+        """Moves the replica to its own user, unless a container still runs as the shared user and would lose access to
+        its files."""
         attempts = [self._watches.settled(folder, container) for container in folder.containers()]
         if all(attempt is None or attempt.exit is not None for attempt in attempts):
             await asyncio.to_thread(folder.hand_over, self._user_for(folder.replica_id))
@@ -345,7 +346,7 @@ class ProcessRuntime:
     def _record(
         self, sandbox: Sandbox, container: Container, folder: state.ReplicaFolder, group: str
     ) -> dict[str, Any]:
-        """What `launch.py` carries out. Raises InvalidArgument or FailedPrecondition."""
+        """The launch record for `launch.py`. Raises InvalidArgument or FailedPrecondition."""
         proxy = self._variables(sandbox, folder)
         return confine.record(sandbox, container, folder=folder, group=group, abilities=self._ready(), proxy=proxy)
 
@@ -356,10 +357,10 @@ class ProcessRuntime:
         attempt = self._attempt(replica_id, container)
         await self._watches.stop((replica_id, container), attempt, grace_ms=grace_ms, first=first)
 
-    # --- looking inside ---
+    # --- inspection ---
 
     async def set_serving(self, replica_ids: frozenset[str]) -> None:
-        """Nothing: a process listens on its port by itself."""
+        """No effect: a process binds its port itself."""
 
     def log_path(self, replica_id: str, container: str) -> Path:
         return state.ReplicaFolder(self._directory, replica_id).log(container)
@@ -405,7 +406,7 @@ class ProcessRuntime:
         return ""  # a process has no limit of storage
 
     async def files(self, replica_id: str, container: str) -> FileAccess:
-        """Its own folder: the rest is the device's."""
+        """Access to the replica's own directory only; all other files belong to the device."""
         attempt = self._running(replica_id, container)
         record, folder = attempt.spec(), self._folder(replica_id)
         return FileAccess(

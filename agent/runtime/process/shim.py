@@ -27,7 +27,7 @@ sys.path.append(os.path.dirname(os.path.abspath(__file__)))  # at the end: the s
 from records import Record, one, read, reserve, start_time, write
 
 _CLEANUP_S = 10.0
-_LAST_ORDERS_S = 90.0  # what a program may take to end when all are told to
+_LAST_ORDERS_S = 90.0  # the time that a program may take to exit in a system shutdown
 
 
 def _now_ms() -> int:
@@ -116,7 +116,7 @@ def _kill_the_rest(record: Record) -> None:
 
 
 def _detach() -> int:
-    """The process that goes on gets the write end for the answer; the first one passes it on and leaves."""
+    """Forks. The child gets the write end of a pipe for its result; the parent relays the result and exits."""
     read_end, write_end = os.pipe()
     if os.fork():
         os.close(write_end)
@@ -153,7 +153,7 @@ def main() -> None:
     base = f"{folder}/{attempt}"
     answer = _detach()
     for number_ in (_signal.SIGINT, _signal.SIGHUP):
-        _signal.signal(number_, _signal.SIG_IGN)  # whoever stops the agent's service does not stop its containers
+        _signal.signal(number_, _signal.SIG_IGN)  # stopping the agent's service must not stop its containers
     told_to_end_s = [-_LAST_ORDERS_S]
 
     def note(*_: object) -> None:
@@ -204,7 +204,8 @@ def main() -> None:
     _kill_the_rest(record)
     exit_code = 128 - code if code < 0 else code
     if exit_code == 0 and time.monotonic() - told_to_end_s[0] < _LAST_ORDERS_S:
-        # The agent tells the program alone. Who tells this one too ends all, as a reboot does: the work is not done.
+        # The agent signals only the program. A SIGTERM to the shim too means a system shutdown, so the work did not
+        # complete.
         exit_code = 128 + _signal.SIGTERM
     write(base + ".exit", {"exit_code": exit_code, "oom": int(oom), "finished_at_ms": finished_at_ms})
 

@@ -41,7 +41,7 @@ def boot_id(root: Path = Path("/")) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """One start of a container, as its files tell."""
+    """One start of a container, as recorded in its files."""
 
     folder: Path
     number: int
@@ -60,7 +60,7 @@ class Attempt:
         return self.folder / f"{self.number}.{kind}"
 
     def supervised(self) -> bool:
-        """A shim of this boot watches over it and will write down its end."""
+        """Whether a shim from this boot is alive and will record its exit."""
         return records.one(self.status, "boot") == boot_id() and self.shim.alive()
 
     def spec(self) -> records.Record:
@@ -102,12 +102,11 @@ class ReplicaFolder:
         return self.path / "run" / _checked(container)
 
     def create(self, sandbox: Sandbox, *, user: int | None, address: str = ADDRESS) -> None:
-        """`address`: where its ports are. `user`: who its containers run as, unless they say otherwise; None: as the
-        agent."""
+        """`address`: the address of its ports. `user`: its containers' default user; None: the agent's."""
         for folder in (self.path / "run", self.path / "logs", self.work):
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         if user is not None:
-            self.work.chmod(0o1777)  # as /tmp, for users of several containers; others do not get through those above
+            self.work.chmod(0o1777)  # like /tmp, for containers with different users; the parents keep others out
         ports = [
             f"{p.container_port}:{p.protocol or Protocol.TCP}:{p.name}"
             for container in running_containers(sandbox.spec)
@@ -137,7 +136,7 @@ class ReplicaFolder:
 
     @property
     def address(self) -> str:
-        """Where the replica's ports are, as `create` was told."""
+        """The address of the replica's ports, as given to `create`."""
         return records.one(records.read(self.path / "sandbox") or {}, "address", ADDRESS)
 
     @property
@@ -146,12 +145,13 @@ class ReplicaFolder:
         return records.number(records.read(self.path / "sandbox") or {}, "user") or None
 
     def hand_over(self, user: int) -> None:
-        """Gives it a user of its own, who gets its files. Nothing of it may run. Repeatable until it has returned."""
+        """Gives the replica its own user, and changes its files' owner. None of its processes may be running. May be
+        repeated if interrupted."""
         users.hand_over(self.work, user)
         self._write({**(records.read(self.path / "sandbox") or {}), "user": user})
 
     def _write(self, fields: Mapping[str, str | int | Sequence[str]]) -> None:
-        """Once for all of the replica's life, and so through a power cut."""
+        """Writes durably, because the record must last for the replica's life, even through a power cut."""
         write_private(self.path / "sandbox", records.encode(fields))
 
     def containers(self) -> list[str]:
@@ -199,7 +199,7 @@ def _checked(name: str) -> str:
 
 
 def delete(path: Path) -> None:
-    """Deletes a tree, also folders that a program has closed to its own user."""
+    """Deletes a tree, including directories that a program has made inaccessible to its own user."""
     try:
         shutil.rmtree(path)
         return

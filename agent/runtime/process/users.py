@@ -39,8 +39,8 @@ def _has(table: Path, wanted: range) -> bool:
 
 
 def hand_over(tree: Path, user: int) -> None:
-    """Gives this user what belongs to the one that replicas shared, and what an interrupted call has given already.
-    Nothing may run that can write there. Repeatable."""
+    """Changes to `user` the files owned by the shared user or by an earlier, interrupted call. No process that can
+    write there may be running. Idempotent."""
     for _, folders, files, here in os.fwalk(tree, follow_symlinks=False):
         for name in (*folders, *files):
             status = os.stat(name, dir_fd=here, follow_symlinks=False)

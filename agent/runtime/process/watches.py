@@ -53,7 +53,7 @@ class Watches:
         self._cgroups = cgroups
         self._close_sessions = close_sessions
         self._watches: dict[Key, _Watch] = {}
-        self._unwritten: dict[Key, state.Attempt] = {}  # ends that a full disk had no room for
+        self._unwritten: dict[Key, state.Attempt] = {}  # exits that could not be written to a full disk
         self._guard: asyncio.Task[None] | None = None
 
     def guard_memory(self) -> None:
@@ -74,8 +74,8 @@ class Watches:
         self._unwritten.pop(key, None)
 
     def settled(self, folder: state.ReplicaFolder, container: str) -> state.Attempt | None:
-        """The latest attempt. One whose shim is gone without a word (killed, or the device was restarted) cannot
-        have survived it: it is ended here and recorded as killed."""
+        """The latest attempt. If its shim is gone without an exit record (killed, or the device rebooted), the attempt
+        cannot have survived, and is recorded as killed."""
         attempt = folder.attempt(container)
         if attempt is None or attempt.exit is not None or attempt.supervised():
             return attempt
@@ -102,7 +102,7 @@ class Watches:
         return known
 
     async def departed(self, attempt: state.Attempt) -> None:
-        """The shim has written its last word, and needs a moment to leave."""
+        """Waits briefly for a shim to exit after it has written its exit record."""
         if not attempt.supervised():
             return
         try:
@@ -140,7 +140,7 @@ class Watches:
             if attempt.supervised():
                 await attempt.shim.ended()
             ended = self.settled(folder, container) if folder.exists() else None
-        finally:  # who waits for an end that cannot be told begins anew
+        finally:  # if the exit cannot be reported, waiters start over
             if self._watches.get(key) is watch:
                 del self._watches[key]
         if ended and ended.exit and ended.number == attempt.number:
@@ -152,13 +152,13 @@ class Watches:
         self._hub.publish(RuntimeEvent(replica_id, container, "exit"))
 
     async def _guard_memory(self) -> None:
-        """Where no cgroup limits memory: kills what is found over its limit, and says that it was for that."""
+        """The fallback without a memory cgroup: kills containers over their limit, and records an OOM kill."""
         while True:
             await asyncio.sleep(_GUARD_INTERVAL_S)
             for key in list(self._watches):
                 try:
                     self._hold_to_memory(*key)
-                except OSError as error:  # of one container at one moment: the others are looked at, and it again
+                except OSError as error:  # transient: check the others, and retry this one in the next round
                     log.warning("container.not_measured", replica=key[0], container=key[1], cause=str(error))
 
     def _hold_to_memory(self, replica_id: str, container: str) -> None:
@@ -169,6 +169,6 @@ class Watches:
         if limit_bytes and processes.tree_usage(attempt.shim.pid).memory_bytes > limit_bytes:
             try:
                 attempt.file("oom").touch()
-            finally:  # also where the disk has no room for the reason
+            finally:  # even if the disk is too full for the marker
                 attempt.program.send(signal.SIGKILL)
             log.warning("container.over_memory", replica=replica_id, container=container, limit=limit_bytes)

@@ -47,7 +47,7 @@ def check(path: str) -> int:
 
 
 def _compiled(engine: Any, path: str) -> Any:
-    """The module; None, and a word why, for what cannot be run."""
+    """The compiled module. If it cannot be run, prints the reason and returns None."""
     import wasmtime
 
     try:
@@ -68,7 +68,7 @@ def _compiled(engine: Any, path: str) -> Any:
 def run(options: argparse.Namespace) -> int:
     import wasmtime
 
-    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM, signal.SIGINT})  # in every thread that comes
+    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM, signal.SIGINT})  # inherited by all later threads
     config = wasmtime.Config()
     config.epoch_interruption = True
     engine = wasmtime.Engine(config)
@@ -96,7 +96,7 @@ def run(options: argparse.Namespace) -> int:
         signal.sigwait({signal.SIGTERM, signal.SIGINT})
         stopped.set()
         engine.increment_epoch()
-        # A module that sleeps or waits is in the host's hands, where no epoch is looked at.
+        # A module that sleeps or waits is in a host call, where the epoch is not checked.
         threading.Timer(0.2, os._exit, (STOPPED,)).start()
 
     threading.Thread(target=listen, daemon=True).start()

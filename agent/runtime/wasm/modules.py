@@ -39,7 +39,8 @@ _TOUCH_INTERVAL_MS: Final = 5 * 60_000
 
 @dataclass(frozen=True, slots=True)
 class Module:
-    """`digest` is the file's. `manifest` is what its registry means by the name; empty: it was imported."""
+    """`digest` is the file's. `manifest` is the digest that its registry resolved the name to; empty if it was
+    imported."""
 
     digest: str
     manifest: str = ""
@@ -47,7 +48,7 @@ class Module:
 
     @property
     def identity(self) -> str:
-        """The digest that people and signatures know it by."""
+        """The digest that users and signatures refer to."""
         return self.manifest or self.digest
 
 
@@ -58,7 +59,7 @@ def is_module(path: Path) -> bool:
 
 
 class Modules:
-    """`root` is made when the first one comes. Every method blocks, and may be called from any thread."""
+    """`root` is created with the first module. Every method blocks, and may be called from any thread."""
 
     def __init__(self, root: Path) -> None:
         self._root = root
@@ -73,7 +74,7 @@ class Modules:
         ]
 
     def find(self, reference: str) -> tuple[Path, Module]:
-        """The module's file and what is known of it. Raises FailedPrecondition (ImageMissing)."""
+        """The module's file and its record. Raises FailedPrecondition (ImageMissing)."""
         known = self._read()
         module = known.get(_spelled(reference, known))
         if module is None or not (path := self._path(module.digest)).exists():
@@ -85,8 +86,8 @@ class Modules:
         return path, module
 
     def add(self, file: Path, reference: str) -> Image:
-        """Takes a module in under this name; a module that has the name already loses it. Raises InvalidArgument for
-        what cannot be run; nothing is left of it then."""
+        """Imports a module under this name, which replaces any module of that name. Raises InvalidArgument, and keeps
+        nothing, if it cannot be run."""
         if not reference:
             raise InvalidArgument(
                 "a module file does not contain a name", reason="NoReference", remedy="specify one with --reference"
@@ -97,8 +98,8 @@ class Modules:
         return self._store(file, reference, "", 0)
 
     def add_pulled(self, file: Path, reference: str, *, manifest: str, now_ms: int) -> Image:
-        """As `add`, of what a registry means by the name. It is not compiled here: that is for the engine's own
-        process, which is confined. Raises InvalidArgument for what is no module at all."""
+        """Like `add`, for a module from a registry. It is not compiled here, but only in the confined engine process.
+        Raises InvalidArgument if the file is not a module."""
         if not is_module(file):
             raise InvalidArgument("the file contains no WebAssembly module", reason="BadImage")
         return self._store(file, reference, manifest, now_ms, put=_link)
@@ -121,7 +122,7 @@ class Modules:
         with self._changing:
             if not path.exists():
                 path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
-                # Another user runs it: the folders above may be entered, their contents not listed.
+                # Another user runs it, so the parent directories can be traversed but not listed.
                 self._root.chmod(0o711)
                 temporary = path.with_suffix(f".{os.getpid()}.tmp")
                 put(file, temporary)
@@ -133,7 +134,7 @@ class Modules:
         return Image(reference, module.identity, path.stat().st_size, used_at_ms=now_ms)
 
     def touch(self, reference: str, *, now_ms: int) -> None:
-        """Writes down that a pulled module is used now; not more often than every few minutes."""
+        """Records that a pulled module is in use, at most once every few minutes."""
         with self._changing:
             known = self._read()
             name = _spelled(reference, known)
@@ -149,14 +150,13 @@ class Modules:
         now_ms: Callable[[], int],
         enough: Callable[[], bool] | None = None,
     ) -> Sequence[Image]:
-        """Removes what came from registries, the least recently used first; what was imported stays, for nobody could
-        bring it back, and what runs has a link of its own. `keep` are names as specs have them, `now_ms` is the wall
-        clock."""
+        """Removes pulled modules, least recently used first. Imported ones are kept, as they cannot be fetched again,
+        and a running module has its own hard link. `keep` has names as in specs; `now_ms` is the wall clock."""
         kept = {full_name(each) for each in keep}
         removed = []
         with self._changing:
             known = self._read()
-            now = now_ms()  # after that: nothing was used later, but by a clock that was wrong
+            now = now_ms()  # read after the records, so that a later time can only come from a wrong clock
             for name, module in sorted(known.items(), key=lambda item: (item[1].used_at_ms, item[0])):
                 lately = now - unused_for_ms < module.used_at_ms <= now
                 if full_name(name) in kept or not module.manifest or lately:
@@ -179,12 +179,12 @@ class Modules:
         return self._root / "signatures" / f"{digest.removeprefix('sha256:')}.json"
 
     def has_manifest(self, digest: str) -> bool:
-        """Whether a module is here that came as this manifest (or index)."""
+        """Whether a stored module was pulled through this manifest or index."""
         return any(module.manifest == digest for module in self._read().values())
 
     @contextlib.contextmanager
     def partial(self, digest: str) -> Iterator[Path]:
-        """The file that a layer is pulled into; it stays where the block fails, for the next attempt."""
+        """The file that a layer is pulled into. If the block fails, it is kept for the next attempt."""
         path = self._root / "partial" / digest.removeprefix("sha256:")
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._root.chmod(0o711)
@@ -192,7 +192,7 @@ class Modules:
         path.unlink(missing_ok=True)
 
     def drop_partial(self, *, older_than_s: float, now_s: float) -> None:
-        """Removes what pulls that were given up have left."""
+        """Removes the leftovers of abandoned pulls."""
         for path in (self._root / "partial").glob("*"):
             with contextlib.suppress(FileNotFoundError):
                 if path.stat().st_mtime <= now_s - older_than_s:
@@ -212,7 +212,7 @@ class Modules:
 
 
 def _spelled(reference: str, known: Collection[str]) -> str:
-    """As the module of this name is called in `known`; the reference itself where there is none."""
+    """The spelling of this name in `known`; the reference itself if it is not there."""
     if reference in known:
         return reference
     full = full_name(reference)
@@ -220,7 +220,7 @@ def _spelled(reference: str, known: Collection[str]) -> str:
 
 
 def full_name(reference: str) -> str:
-    """One spelling for all of a name: with its tag where it says at which registry it is, else without `:latest`."""
+    """The canonical form of a name: with its tag if it names a registry, else without `:latest`."""
     if not references.names_registry(reference):
         return reference.removesuffix(":latest")
     try:
@@ -230,13 +230,13 @@ def full_name(reference: str) -> str:
 
 
 def _link(file: Path, to: Path) -> None:
-    """Of a file of our own, which is not copied and goes afterwards."""
+    """Hard-links one of the store's own temporary files, instead of copying it."""
     to.unlink(missing_ok=True)
     os.link(file, to)
 
 
 def _check(file: Path) -> None:
-    """In a process of its own: the agent never loads the engine, which costs tens of MiB."""
+    """Validates the module in a subprocess: the agent never loads the engine, which costs tens of MiB."""
     import subprocess
 
     argv = [sys.executable, "-I", str(HOST), "check", str(file)]

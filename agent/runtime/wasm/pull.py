@@ -37,7 +37,7 @@ from cloudless.agent.runtime_api import Image
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, ResourceExhausted
 
 MODULE_TYPES: Final = ("application/wasm", "application/vnd.wasm.content.layer.v1+wasm")
-# As tools call what such an index has for this runtime, the best first.
+# The platforms that tools use for WebAssembly in an index, best first.
 _PLATFORMS: Final = (Platform("wasm", "wasip1"), Platform("wasm", "wasi"), Platform("wasm32", "wasi"))
 _TAR_BYTES_MAX: Final = MODULE_BYTES_MAX + 2**20
 _PIECE: Final = 2**20
@@ -77,7 +77,7 @@ class ModulePuller:
         return document.digest, await self._below(document, reference, depth=1)
 
     async def _below(self, document: Document, reference: Reference, *, depth: int) -> Mapping[str, Any]:
-        """The layer of the module that the document is, or that an index has for this runtime."""
+        """The module's layer: from this manifest, or from an index's entry for this runtime."""
         content = parse_document(document.data)
         if "manifests" not in content:
             return await self._only_layer(content, reference)
@@ -88,7 +88,7 @@ class ModulePuller:
             found = await self._registry.manifest(reference, str(descriptor["digest"]))
             try:
                 return await self._below(found, reference, depth=depth + 1)
-            except BadDocument as error:  # what does not state its platform may be for another one
+            except BadDocument as error:  # a manifest without a platform may be for another one
                 refused = refused or error
             except FailedPrecondition as error:
                 if error.reason != PLATFORM_MISSING:
@@ -121,7 +121,7 @@ class ModulePuller:
             except CloudlessError as error:
                 progress.received(-progress.bytes_done)
                 if error.reason == MISMATCH and continued:
-                    continue  # what an earlier attempt left may be what is wrong; it is gone now
+                    continue  # the resumed partial data may have been corrupt; it is now deleted
                 if not self._registry.pass_over(hosts.pop(0), reference, error):
                     raise
 
@@ -158,8 +158,8 @@ class ModulePuller:
 
 
 def _fitting(manifests: object, name: str) -> Sequence[Mapping[str, Any]]:
-    """The descriptors that may be for this runtime: those that say so, then those that say nothing. Never empty. Raises
-    BadDocument, or FailedPrecondition(PlatformMissing)."""
+    """The descriptors that may be for this runtime: those with a matching platform, then those without one. Never
+    empty. Raises BadDocument, or FailedPrecondition(PlatformMissing)."""
     stated = [
         descriptor
         for platform in _PLATFORMS
@@ -173,7 +173,7 @@ def _fitting(manifests: object, name: str) -> Sequence[Mapping[str, Any]]:
 
 
 def _begun(path: Path, digest: str, size: int) -> tuple[Any, int]:
-    """The hash of what is there already, and how much that is; what cannot be a part of it is thrown away. Blocks."""
+    """The hash and size of the partial file. Discards a file that cannot be part of the layer. Blocks."""
     hasher, have = hashlib.sha256(), 0
     with contextlib.suppress(FileNotFoundError), path.open("rb") as file:
         while piece := file.read(_PIECE):
@@ -195,7 +195,7 @@ def _append(path: Path, piece: bytes) -> None:
 
 def unpack(layer: Path, into: Path) -> None:
     """The one .wasm file of an image's layer, a tar that may be packed with gzip. Blocks. Raises BadDocument."""
-    # Of the other runtime, for its archives; loaded only for such an image.
+    # Borrowed from the containerd runtime, and imported only for such an image.
     from cloudless.agent.runtime.containerd.image_store.tarindex import read_index
 
     tar = layer.with_suffix(".tar")

@@ -40,7 +40,7 @@ from cloudless.core.rules.volume import mount_target
 from cloudless.core.spec import Container
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
-# What the host itself takes, beside the module's memory: the interpreter, the engine, the compiled code.
+# The host process's overhead beyond the module's memory: the interpreter, the engine and the compiled code.
 HOST_BYTES: Final = 96 * 2**20
 MODULE: Final = ".module.wasm"  # in the replica's folder
 HOST_PIDS: Final = 32  # threads of the engine while it compiles
@@ -49,7 +49,7 @@ _PARTIAL_KEPT_S: Final = 24 * 3600.0
 
 
 class WasmRuntime(ProcessRuntime):
-    """`directory` as that of the process runtime, another one; modules are kept below it."""
+    """`directory` is like the process runtime's, but separate. Modules are stored under it."""
 
     name = "wasm"
     user_ids = ids.MODULES
