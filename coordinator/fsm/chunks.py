@@ -13,12 +13,12 @@ from typing import Any, Final, TypeVar
 
 K = TypeVar("K")
 
-_SORT_KEYS: Final = 2000  # at once
+_SORT_KEYS: Final = 2000  # keys sorted per call
 
 
 def split(data: bytes, *, piece_bytes: int) -> Iterator[bytes]:
-    """The message `data` in pieces of at least `piece_bytes`, each of whole fields. Raises ValueError where `data` is
-    no message."""
+    """Splits `data` into chunks of whole fields, each of at least `piece_bytes` except the last. Raises ValueError if
+    it is not a protobuf message."""
     size, at, start = len(data), 0, 0
     try:
         while at < size:
@@ -69,7 +69,7 @@ def _varint(data: bytes, at: int) -> tuple[int, int]:
 
 
 def in_order(keys: Iterable[K]) -> Iterator[K]:
-    """As `sorted`, which for a million keys does not let another thread run either."""
+    """Like `sorted`, but in small runs: one sort of a million keys would hold the GIL too long."""
     remaining: Any = iter(keys)
     runs: list[Any] = []
     while run := sorted(islice(remaining, _SORT_KEYS)):

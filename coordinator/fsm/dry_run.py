@@ -27,7 +27,7 @@ from cloudless.core.spec import WorkloadType
 from cloudless.errors import CloudlessError, ResourceExhausted
 
 PLANS_MAX: Final = 5_000
-HORIZON_MS: Final = 3_600_000  # what waits for longer is left waiting
+HORIZON_MS: Final = 3_600_000  # plans that wait for longer than this are not followed
 _ENDED: Final = (ReplicaPhase.FAILED, ReplicaPhase.SUCCEEDED)
 _MOVES: Final = frozenset({"NodeLost", "NodeDraining", "Evicted", "NoLongerMatches", "OwnerTerms"})
 
@@ -47,7 +47,7 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class Outlook:
-    """A workload before and after. `message` says what is wrong, empty when nothing is."""
+    """A workload before and after. `message` describes any problem, or is empty."""
 
     namespace: str
     name: str
@@ -61,12 +61,13 @@ class Outlook:
 @dataclass(frozen=True, slots=True)
 class Forecast:
     steps: tuple[Step, ...]
-    outlooks: tuple[Outlook, ...]  # of the workloads that something happens to, or that are asked for
-    after: State | None = field(default=None, compare=False, repr=False)  # the state in which it ends
+    outlooks: tuple[Outlook, ...]  # for the affected and the requested workloads
+    after: State | None = field(default=None, compare=False, repr=False)  # the final state
 
 
 class WhatIf:
-    """One snapshot and what is done to it. `index` is the snapshot's; `now_ms` the wall clock that it is run at."""
+    """A dry run on one snapshot. `index` is the snapshot's, and `now_ms` the wall clock time at which the run
+    starts."""
 
     def __init__(
         self, state: State, *, index: int, now_ms: int, weights: Weights, usage: Mapping[str, NodeUsage]
@@ -81,11 +82,11 @@ class WhatIf:
         self._queue: deque[WorkloadKey] = deque()
         self._queued: set[WorkloadKey] = set()
         self._wakes: dict[WorkloadKey, int] = {}
-        self._reasons: dict[str, str] = {}  # of replicas that were told to stop
+        self._reasons: dict[str, str] = {}  # the stop reason, by replica
         self._asked: set[WorkloadKey] = set()
 
     def apply(self, command: Command) -> None:
-        """Does what the log would do with it. Raises the error of a command that would be refused."""
+        """Applies a command as the state machine would. Raises its error if it is refused."""
         self._index += 1
         t = Transition(self.state, index=self._index, now_ms=self._now_ms, actor="system/what-if", request_id="")
         COMMANDS[type(command)].apply(t, command)
@@ -95,11 +96,11 @@ class WhatIf:
         self._nodes_obey(t.changes)
 
     def ask_for(self, key: WorkloadKey) -> None:
-        """The forecast tells of this workload whether or not something happens to it."""
+        """Includes this workload in the forecast even if it is not affected."""
         self._asked.add(key)
 
     def drop_nodes(self, node_ids: Iterable[str]) -> None:
-        """These nodes are gone, and nobody waits for them any more."""
+        """Marks these nodes as lost."""
         for node_id in sorted(node_ids):
             self._index += 1
             node = replace(
@@ -144,7 +145,7 @@ class WhatIf:
                 try:
                     self.apply(command)
                 except CloudlessError:
-                    continue  # as the log would: the next plan decides anew
+                    continue  # as in the log, the plan is dropped and the next one decides again
         return self._compare()
 
     # -- running ------------------------------------------------------------------------------------------
@@ -160,7 +161,7 @@ class WhatIf:
         return record is not None and record.spec.type is WorkloadType.CRON and not record.deleting
 
     def _pass_time(self) -> bool:
-        """To the earliest time that a plan waits for; False when none does."""
+        """Advances to the earliest time that a plan waits for. Returns False if none is waiting."""
         if not self._wakes:
             return False
         key = min(self._wakes, key=lambda k: (self._wakes[k], k))
@@ -169,7 +170,7 @@ class WhatIf:
         return True
 
     def _nodes_obey(self, changes: Iterable[Change]) -> None:
-        """What changed replicas lead their nodes to report."""
+        """Applies the reports that nodes would send for the changed replicas."""
         by_node: dict[str, list[ReportedReplica]] = {}
         for change in changes:
             replica = self.state.replicas.get(change.key) if change.kind == "replica" else None
@@ -211,7 +212,7 @@ class WhatIf:
         after = {r.id: r for r in self.state.replicas_of(*key)}
         here = {i for i, r in after.items() if serves(r)}
         gone = [r for i, r in sorted(before.items()) if serves(r) and i not in here]
-        # One that waited for a place and got it counts as new, too.
+        # A pending replica that was placed also counts as new.
         new = [r for i, r in sorted(after.items()) if i in here and not (i in before and serves(before[i]))]
         steps = []
         for replica in gone:
@@ -234,12 +235,12 @@ class WhatIf:
 
 
 def serves(replica: Replica) -> bool:
-    """Whether the replica is on a node, to stay."""
+    """Whether the replica is placed, and is not stopping, terminated or lost."""
     return bool(replica.node_id) and not replica.stopping and replica.status.phase not in (*_ENDED, ReplicaPhase.LOST)
 
 
 def outlook(before: State, after: State, key: WorkloadKey) -> Outlook:
-    """How a workload stands before and after."""
+    """Compares a workload's placement before and after."""
     record = after.workloads.get(key)
     placed_before = sum(map(serves, before.replicas_of(*key)))
     replicas = after.replicas_of(*key)

@@ -24,13 +24,15 @@ else:
 class Entry:
     """One entry of the log.
 
-    `schema` is what an entry that was read says; `encode` writes the one that the command needs, so that a member of
-    an older version reads every command that it knows. `request_id` names the proposal: a repeat gets the first
-    answer; empty: it is never repeated. `issued_at_ms` is the proposer's wall clock and the only time that apply
-    sees. `actor` is `user/alice`, `node/n1` or `system/reconciler`. `traceparent` names the trace that the proposal is
-    part of, for those who act on the entry; it changes nothing, so every version may write it. `since_index` is that of
-    a request which was sent before: its first attempt stands there at the earliest; 0: nobody says so.
-    `audit` is appended to the audit log with the command's outcome.
+    - `schema`: as read from the log. `encode` writes the oldest schema that the command needs, so that an older member
+      can read every command that it knows.
+    - `request_id`: the deduplication key; a retry gets the first result. Empty if the entry is never retried.
+    - `issued_at_ms`: the proposer's wall clock, and the only time that apply sees.
+    - `actor`: such as `user/alice`, `node/n1` or `system/reconciler`.
+    - `traceparent`: the proposal's trace context, for components that act on the entry. It does not affect the state,
+      so every version may write it.
+    - `since_index`: for a retry, the earliest index at which its first attempt can be; 0 if not given.
+    - `audit`: appended to the audit log with the command's outcome.
     """
 
     schema: int
@@ -54,7 +56,7 @@ def encode(entry: Entry) -> bytes:
 
 
 def decode(data: bytes, *, known: int = schemas.SCHEMA) -> Entry:
-    """The entry that `data` holds. Raises ValueError for bytes that are no entry of a schema up to `known`."""
+    """Decodes an entry. Raises ValueError if `data` is not a valid entry of a schema up to `known`."""
     try:
         entry = convert.decode(data, Entry, log_pb2.RaftEntry)
     except DecodeError as error:

@@ -30,8 +30,8 @@ _REMEDY_MAX: Final = 512
 
 @quick_frozen
 class Applied:
-    """What one entry led to. `events` are those that it added, `changes` one per object that it touched; `traceparent`
-    is the entry's own; `rows` are for the on-disk tables."""
+    """The effects of one entry: the `events` that it added, one of `changes` per object that it touched, its
+    `traceparent`, and the `rows` for the on-disk tables."""
 
     state: State
     result: ApplyResult
@@ -44,15 +44,16 @@ class Applied:
 def apply(
     state: State, data: bytes, *, index: int, term: int, strict: bool = False, known: int = schemas.SCHEMA
 ) -> Applied:
-    """Applies the entry `data`, which stands at `index` of the log.
+    """Applies the entry `data` at `index` of the log.
 
-    An entry that cannot be read, or is of a schema above `known`, is refused with code `invalid_argument` (reason
-    BadEntry) and changes nothing. A refused command changes nothing but the memory of its request id,
-    and the audit log. A repeated
-    request id gets the first answer and no second effect; where that answer may be forgotten, it is refused (reason
-    AnswerForgotten). A bug inside an apply function is refused with code `internal`; with `strict` it is raised
-    instead, for tests. Never raises otherwise, except MemoryError: a member that cannot hold the state must stop rather
-    than go on with another one than its peers.
+    - An entry that is unreadable, or of a schema above `known`, is refused with code `invalid_argument` (reason
+      BadEntry) and changes nothing.
+    - A refused command changes only the deduplication cache and the audit log.
+    - A repeated request id gets the first result and has no second effect. If that result may have been evicted, the
+      entry is refused (reason AnswerForgotten).
+    - A bug in an apply function is refused with code `internal`. With `strict` it is raised instead, for tests.
+
+    Otherwise raises only MemoryError: a member that cannot hold the state must stop rather than diverge from its peers.
     """
     try:
         entry = log_entry.decode(data, known=known)
@@ -78,8 +79,8 @@ def apply(
         t, result = _refused(state, t, bug)
     if entry.audit is not None:
         record_write(t, entry.audit, result)
-    # Plans are committed in the term that they were made in, or never: their answers would only take the place of
-    # others. Software of schema 11 remembers them all the same.
+    # Plans are fenced to their term and never retried, so caching their results would only evict others. Members of
+    # schema 11 still cache them.
     remembered = None
     forgotten = type(entry.command) is c.ApplyPlan and versions.forget_plans(state)
     if entry.request_id and COMMANDS[type(entry.command)].remembered and not forgotten:
@@ -97,15 +98,15 @@ def _forgotten() -> FailedPrecondition:
 
 
 def _refused(state: State, t: Transition, error: Exception) -> tuple[Transition, ApplyResult]:
-    """The answer to a refused command, and a transition in which nothing happened."""
+    """An empty transition, and the result for a refused command."""
     untouched = Transition(state, index=t.index, now_ms=t.now_ms, actor=t.actor, request_id=t.request_id)
     if isinstance(error, CloudlessError):
-        # Kept for repeats, tens of thousands of them: a refusal that quotes a long text must not fill the memory.
+        # Tens of thousands of results are cached, so truncate errors that quote long input.
         return untouched, ApplyResult(
             code=error.code,
             message=error.message[:_MESSAGE_MAX],
             reason=error.reason,
             remedy=error.remedy[:_REMEDY_MAX],
         )
-    # The type alone: a bug's text may differ between members (an address, an order).
+    # Use only the type: the message may differ between members (a memory address, an iteration order).
     return untouched, ApplyResult(code="internal", message=f"bug in apply: {type(error).__name__}", reason="Internal")

@@ -44,7 +44,7 @@ class StateBuilder:
         self._records: dict[Table[Any], Any] = {}  # a mutation of each table's Map
         self._epochs: dict[Table[Any], int] = {}
         self._events: BoundedLog[Event] = BoundedLog(EVENTS_MAX)
-        self._by_node: dict[str, Any] = {}  # the id's own mutation of a Map
+        self._by_node: dict[str, Any] = {}  # by node id, a mutation of its Map of replica ids
         self._by_workload: dict[WorkloadKey, Any] = {}
         self._making_room: dict[str, Any] = {}
         self._pending: dict[WorkloadKey, int] = {}
@@ -99,11 +99,11 @@ class StateBuilder:
         self._epochs[table] = epoch or self._epochs.get(table, 0)
 
     def add_events(self, events: Sequence[Event]) -> None:
-        """The next ones, in order."""
+        """Appends events, in order."""
         self._events = self._events.extended(events)
 
     def add_results(self, results: Sequence[RememberedResult]) -> None:
-        """The next ones, in order; their request ids are new."""
+        """Appends results, in order. Their request ids must be new."""
         self._results = self._results.extended(results)
 
     def finish(self, trust_domain: str) -> State:

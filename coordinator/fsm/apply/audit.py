@@ -56,7 +56,7 @@ def checkpoint_audit(t: Transition, command: CheckpointAudit) -> ApplyResult:
         raise InvalidArgument("the checkpoint is outside the audit log", reason="BadCommand")
     if new.sequence < old.sequence or new.first_sequence < old.first_sequence:
         raise Conflict("the audit log has a newer checkpoint", reason="CheckpointSuperseded")
-    # The newest checkpoint covers the whole chain. One for each hour remains, to locate a change.
+    # The newest checkpoint covers the whole chain. One per hour is kept, to locate tampering.
     if old.time_ms // _HOUR_MS == new.time_ms // _HOUR_MS:
         t.rows.append(DeleteRow(CHECKPOINTS, (old.sequence,)))
     stored: Any = new

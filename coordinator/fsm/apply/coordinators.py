@@ -53,7 +53,7 @@ def enroll_coordinator(t: Transition, command: EnrollCoordinator) -> ApplyResult
 
 
 def enrolled(state: State, command: EnrollCoordinator) -> Coordinator | None:
-    """The coordinator, where this very admission (token, id and key) has taken place already."""
+    """The coordinator's record if this same enrolment (token, id and key) has already happened, else None."""
     before, token = state.coordinators.get(command.coordinator_id), state.tokens.get(command.token_id)
     if before is None or before.removed or token is None or before.id not in token.used_by:
         return None
@@ -62,8 +62,8 @@ def enrolled(state: State, command: EnrollCoordinator) -> Coordinator | None:
 
 
 def admitting_coordinator_token(state: State, command: EnrollCoordinator, *, now_ms: int) -> JoinToken:
-    """The token that admits the coordinator for the first time. Raises what the admission is refused with:
-    TokenRefused, Conflict (CoordinatorIdUsed), FailedPrecondition (CoordinatorTooOld), InvalidArgument."""
+    """Checks a first enrolment and returns its token. Raises TokenRefused, Conflict (CoordinatorIdUsed),
+    FailedPrecondition (CoordinatorTooOld), InvalidArgument."""
     name = command.coordinator_id
     _check_about(name, command.version, command.log_schema)
     if not command.public_key_sha256:

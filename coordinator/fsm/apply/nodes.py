@@ -23,8 +23,8 @@ from cloudless.core.replacing import replace
 from cloudless.core.syntax.labels import is_dns_label, is_label_key, is_label_value
 from cloudless.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, TokenRefused
 
-SKEW_MS_MAX: Final = 5_000  # a device's clock that is further off is worth a warning
-_USED_BY_KEPT: Final = 1000  # names kept with a token that admits many
+SKEW_MS_MAX: Final = 5_000  # a larger clock offset causes a warning
+_USED_BY_KEPT: Final = 1000  # node names kept per multi-use token
 
 
 def enroll_node(t: Transition, command: EnrollNode) -> ApplyResult:
@@ -61,8 +61,8 @@ def enroll_node(t: Transition, command: EnrollNode) -> ApplyResult:
 
 
 def admitting_token(state: State, command: EnrollNode, *, now_ms: int) -> JoinToken:
-    """The token that admits the node. Raises what the enrolment is refused with: TokenRefused, InvalidArgument
-    (BadNodeName, NodeKeyMissing), AlreadyExists (NodeKeyMismatch)."""
+    """Checks an enrolment and returns its token. Raises TokenRefused, InvalidArgument (BadNodeName, NodeKeyMissing),
+    AlreadyExists (NodeKeyMismatch)."""
     name = command.node_id
     if not is_dns_label(name):
         raise InvalidArgument(
@@ -192,8 +192,8 @@ def report_node(t: Transition, command: ReportNode) -> ApplyResult:
 
 
 def _with_records(node: Node, command: ReportNode) -> Node:
-    """What the proposer made of the node's past, where it knew all of it: a record that is older than the one here was
-    made in ignorance of what happened between."""
+    """Stores the health records that the proposer computed. A record older than the stored one is ignored, because it
+    was computed without the transitions in between."""
     record, presence = command.reliability, command.presence
     if record is not None:
         if not 0 <= record.available_permille <= 1000 or record.losses_milli < 0 or record.failed_starts_milli < 0:
@@ -212,7 +212,7 @@ def _with_records(node: Node, command: ReportNode) -> Node:
 
 
 def _tell_clock(t: Transition, node: Node, was_ms: int) -> None:
-    """Once it goes wrong by more than is harmless, and again where it jumps."""
+    """Emits a warning when the clock offset first exceeds the limit, and again when it jumps."""
     skew_ms = node.clock_skew_ms
     jumped = abs(was_ms) <= SKEW_MS_MAX or abs(skew_ms - was_ms) > SKEW_MS_MAX
     if abs(skew_ms) <= SKEW_MS_MAX or skew_ms == was_ms or not jumped:
@@ -239,11 +239,12 @@ def _tell_state(t: Transition, node: Node, was: NodeState) -> None:
 
 
 def _evict_what_no_longer_fits(t: Transition, node: Node) -> None:
-    """Keeps the promise that fragments fit their device when the device (its owner's limits) shrinks.
+    """Evicts replicas until their reservations fit a device whose capacity (its owner's limits) has shrunk.
 
-    The least important replicas go, among equals the newest. They keep their fragment until they have stopped.
+    The lowest priority goes first, and within it the newest. Evicted replicas keep their fragment until they have
+    stopped.
     """
-    results_stay = versions.keep_runs(t.state)  # they hold nothing
+    results_stay = versions.keep_runs(t.state)  # the results of runs reserve nothing
     held = [r for r in t.state.replicas_on(node.id) if not r.stopping and not (results_stay and is_result(r))]
     used = resources.total(replica.fragment for replica in held)
     if not resources.exceeded(used, node.device.capacity):
@@ -293,8 +294,8 @@ def remove_node(t: Transition, command: RemoveNode) -> ApplyResult:
 
 
 def _renew_others(t: Transition, gone: Collection[Replica]) -> None:
-    """Of replicas that served and went without a trace, the others change as well: a plan that was made before, and
-    counted on them, stops none of these (`apply_plan`)."""
+    """When ready replicas are removed outright, bumps the revision of their workloads' other ready replicas. An earlier
+    plan that counted on the removed ones then stops none of them (`apply_plan`)."""
     served = [each for each in gone if each.status.phase is ReplicaPhase.READY and not each.stopping]
     for namespace, name in sorted({(each.namespace, each.workload) for each in served}):
         for other in t.state.replicas_of(namespace, name):

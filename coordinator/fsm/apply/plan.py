@@ -63,9 +63,8 @@ def apply_plan(t: Transition, command: ApplyPlan) -> ApplyResult:
 
 
 def _planned_on_another(record: WorkloadRecord, command: ApplyPlan) -> bool:
-    """Whether people have changed the workload since the plan was made: a new spec, another number, a pause. The change
-    has called for a new plan. Where neither a rollout nor runs are known, plans are applied as members of schema 2
-    do."""
+    """Whether a user changed the workload (spec, replica count, pause) after the plan was made. That change has
+    triggered a new plan. Workloads without a rollout or runs skip the check, as on members of schema 2."""
     known = record.rollout is not None or record.spec.type in RUN_TYPES
     return known and 0 < command.planned_at_index < record.revision
 
@@ -75,7 +74,7 @@ def _carry_out(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> Non
     if progress is not None and not record.deleting:
         if command.roll_back:
             roll_back(t, record, progress)
-            return  # the rest of the plan was for the generation that is given up
+            return  # the rest of the plan was for the abandoned generation
         record = record_progress(t, record, progress)
     if command.expired:
         expire(t, record)
@@ -85,9 +84,9 @@ def _carry_out(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> Non
     anew = _serving_since(t, record, command)
     _stop(t, record, command, anew)
     if record.deleting or anew:
-        return  # what the plan places counts on all of its stops
+        return  # the plan's placements depend on all of its stops
     if command.policies_revision != t.state.epoch(Policy):
-        return  # decided on other policies, whose change has called for a new plan
+        return  # the policies have changed since, which has triggered a new plan
     preempt(t, record, command)
     runs_keep_version = versions.keep_runs(t.state)
     headroom = Headroom(t.state, record)
@@ -153,7 +152,7 @@ def _place(
         if planned.replaces:
             _tell_of_move(t, replica, decision)
     elif planned.replaces:
-        return  # the other one stays where it is
+        return  # the replica that it would replace stays
     elif existing is None or existing.placement.summary != decision.summary:
         _leave_pending(t, replica, decision)
 
@@ -179,9 +178,9 @@ def _is_pending_one_of(replica: Replica, record: WorkloadRecord) -> bool:
 def _obstacle(
     t: Transition, spec: WorkloadSpec, node_id: str, fragment: ResourceAmounts, sharing: WorkloadKey | None
 ) -> FilterRejection | None:
-    """Why the node cannot take a replica now; None when it can. `sharing`: the workload whose host ports are free for
-    it where the node can share them. Only the entry says so: software that knows nothing of it applies entries that do
-    not say it, and must do the same with them."""
+    """Why the node cannot take a replica now, or None. `sharing`: the workload whose host ports count as free, if the
+    node can share them. It must come from the entry alone, so that entries without it apply as they do on older
+    versions."""
     node = t.state.nodes.get(node_id)
     found = _node_obstacle(node)
     if found is None and node is not None:
@@ -274,9 +273,11 @@ def _leave_pending(t: Transition, replica: Replica, decision: PlacementDecision)
 
 
 def _serving_since(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> frozenset[str]:
-    """Replicas that the plan stops, and that became ready, or changed while they were, after it was made: what serves
-    nobody is stopped without regard to how many are ready, and these may be the ones that have to stay. The next plan
-    decides again. Where no rollout is known, plans are applied as members of schema 2 do."""
+    """The replicas that the plan stops, but that became ready, or changed while ready, after it was made.
+
+    The planner stops unready replicas regardless of availability, and these may now be needed, so the next plan decides
+    again. Workloads without a rollout skip the check, as on members of schema 2.
+    """
     if record.rollout is None or record.deleting or command.planned_at_index <= 0:
         return frozenset()
     stopped = (t.state.replicas.get(planned.replica_id) for planned in command.stops)
@@ -305,7 +306,7 @@ def _stop(t: Transition, record: WorkloadRecord, command: ApplyPlan, left_out: f
             t.remove_replica(replica)
             continue
         if stale and replica.status.phase is ReplicaPhase.READY:
-            continue  # planned on an availability that is no more; the next plan decides again
+            continue  # availability has dropped since the plan was made; the next plan decides again
         if not allowance.take(replica, planned.reason):
             continue  # another workload's plan has used up the budget meanwhile
         t.put_replica(replace(replica, stopping=True, stop_reason=planned.reason))
@@ -319,8 +320,8 @@ def _stop(t: Transition, record: WorkloadRecord, command: ApplyPlan, left_out: f
 
 
 def preempt(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> None:
-    """Stops replicas of other workloads, of clearly lower priority, whose room the planned ones need."""
-    results_stay = versions.keep_runs(t.state)  # they hold nothing
+    """Stops replicas of workloads with clearly lower priority, to free capacity for the planned ones."""
+    results_stay = versions.keep_runs(t.state)  # the results of runs reserve nothing
     for planned in command.preemptions:
         victim = t.state.replicas.get(planned.replica_id)
         if victim is None or victim.stopping or not victim.node_id or (results_stay and is_result(victim)):
@@ -334,7 +335,7 @@ def preempt(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> None:
         ready = victim.status.phase is ReplicaPhase.READY
         changed = versions.recount(t.state) and 0 < command.planned_at_index < victim.revision
         if ready and (changed or lost_availability_since(t, other, command.planned_at_index, whoever_stopped=True)):
-            continue  # what it costs may be more than when it was planned; the next plan decides again
+            continue  # the disruption may be greater than planned; the next plan decides again
         t.put_replica(replace(victim, stopping=True, stop_reason=PREEMPTED))
         t.emit(
             "scheduling.preempted",
@@ -354,9 +355,8 @@ def preempt(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> None:
 def lost_availability_since(
     t: Transition, record: WorkloadRecord, index: int, *, whoever_stopped: bool = False
 ) -> bool:
-    """Whether a replica of the workload may have ceased to be available after the log index of a plan. What another
-    workload's plan took counts, and what its device has no room for any more; what the workload's own plans stopped,
-    only with `whoever_stopped`."""
+    """Whether a replica of the workload may have become unavailable after a plan's log index. Preemptions and capacity
+    evictions count. Stops by the workload's own plans count only with `whoever_stopped`."""
     if index <= 0:
         return False
     taken = (PREEMPTED, CAPACITY_REDUCED) if versions.recount(t.state) else (PREEMPTED,)
@@ -375,13 +375,13 @@ def lost_availability_since(
     return False
 
 
-# -- giving up --------------------------------------------------------------------------------------------
+# -- lost replicas ----------------------------------------------------------------------------------------
 
 
 def _give_up(t: Transition, record: WorkloadRecord, replica_id: str) -> None:
-    """Frees what a replica on an unreachable node held. It is remembered, so that the node, if it returns, is
-    told to stop it; with a deleted workload nothing is left to remember, and the node stops what it is not
-    assigned."""
+    """Marks a replica on an unreachable node as lost, and frees its reservation. The record stays, so that the node is
+    told to stop it if it returns. If the workload is being deleted the record is removed, and the node stops the
+    replica as unassigned."""
     replica = t.state.replicas.get(replica_id)
     if (
         replica is None

@@ -16,9 +16,9 @@ from cloudless.errors import NotFound
 
 
 def report_replicas(t: Transition, command: ReportReplicas) -> ApplyResult:
-    """Takes over each status that its replica's lifecycle allows; ignores the rest and says why in the answer.
+    """Stores each status that its replica's lifecycle allows. Ignores the others, and gives the reason in the result.
 
-    A node learns what is true from its assignments, not from this answer, so that nothing here is refused.
+    Invalid reports are not refused, because a node learns the true state from its assignments, not from this result.
     """
     node = t.state.nodes.get(command.node_id)
     if node is None:

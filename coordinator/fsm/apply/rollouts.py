@@ -32,12 +32,13 @@ from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 
 
 def record_progress(t: Transition, record: WorkloadRecord, progress: RolloutProgress) -> WorkloadRecord:
-    """Stores what the plan carries of the record's generation, and tells of it. Returns the record as it is then."""
+    """Stores the plan's rollout progress for the current generation, and emits its events. Returns the updated
+    record."""
     before = record.rollout
     if progress == before:
         return record
     if before is not None and before.generation == progress.generation:
-        # People's words: the plan was made with them, and does not change them.
+        # Only users set these flags; a plan never changes them.
         progress = replace(progress, paused=before.paused, promoted=before.promoted)
     newest = record.history[-1]
     if not newest.change_cause and (cause := record.metadata.annotations.get(rollouts.CHANGE_CAUSE, "")):
@@ -49,7 +50,7 @@ def record_progress(t: Transition, record: WorkloadRecord, progress: RolloutProg
     if completes and record.generation > 1:
         _tell(t, record, "complete", f"all replicas are of generation {progress.generation}", progress)
     elif before is None or before.generation != progress.generation or completes:
-        pass  # what began it has told of it, and that a first version is complete is told by its replicas
+        pass  # the command that started it emitted the event; a first version's replicas report its completion
     elif progress.phase is not before.phase and progress.phase is RolloutPhase.FAILED:
         _tell(t, record, "failed", progress.message, progress, severity=Severity.ERROR)
     elif progress.phase is not before.phase and progress.phase in (
@@ -63,9 +64,9 @@ def record_progress(t: Transition, record: WorkloadRecord, progress: RolloutProg
 
 
 def roll_back(t: Transition, record: WorkloadRecord, progress: RolloutProgress) -> None:
-    """The stable generation's spec becomes a new generation, whose rollout tells of what happened.
+    """Rolls back: the stable generation's spec becomes a new generation, whose rollout status gives the cause.
 
-    It is rolled out without steps and promotion, and not rolled back in its turn.
+    That rollout has no steps or promotion, and is never rolled back itself.
     """
     stable = rollouts.stable_revision(record, progress)
     if stable is None or (record.rollout is not None and record.rollout.generation != record.generation):
@@ -105,7 +106,7 @@ def _reverted(
     return t.state.workloads[record.metadata.namespace, record.metadata.name]
 
 
-# -- what people say --------------------------------------------------------------------------------------
+# -- user commands ----------------------------------------------------------------------------------------
 
 
 def control_rollout(t: Transition, command: ControlRollout) -> ApplyResult:
@@ -162,7 +163,7 @@ def _resumed(record: WorkloadRecord, progress: RolloutProgress, *, now_ms: int) 
         )
     if rollouts.is_complete(progress):
         return replace(progress, paused=False, message="")
-    # The time of the pause is not held against it.
+    # Time spent paused does not count towards the progress deadline.
     return replace(progress, paused=False, phase=RolloutPhase.PROGRESSING, progressed_at_ms=now_ms, message="goes on")
 
 
@@ -210,7 +211,7 @@ def _undo(t: Transition, record: WorkloadRecord, progress: RolloutProgress, to_g
     _tell(t, after, "undone", f"generation {record.generation} gives way to that of {target.generation}", progress)
 
 
-# -- telling ----------------------------------------------------------------------------------------------
+# -- events -----------------------------------------------------------------------------------------------
 
 
 def _name(record: WorkloadRecord) -> str:

@@ -24,10 +24,10 @@ from cloudless.errors import Conflict, FailedPrecondition, NotFound
 
 
 def start_run(t: Transition, command: StartRun) -> ApplyResult:
-    """A run by hand, beside those that are due. The answer's message is its number, in digits: see `number_in`.
+    """Starts a manual run, in addition to the scheduled ones. The result's message is its number: see `number_in`.
 
-    It is one of the workload's runs in everything else: with the concurrency Forbid it is refused while another one
-    is not finished, with Replace it ends that one.
+    The concurrency policy applies as to any run: Forbid refuses it while another is unfinished, and Replace ends that
+    one.
     """
     record = t.state.workloads.get((command.namespace, command.name))
     what = f"workload {command.namespace}/{command.name}"
@@ -65,14 +65,15 @@ def number_in(result: ApplyResult) -> int:
 
 
 def take_runs(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> WorkloadRecord:
-    """The record with what the plan says of its runs. Raises Conflict for a plan that does not follow from it."""
+    """Applies the plan's runs and returns the updated record. Raises Conflict if the plan is stale."""
     if record.deleting or not (command.runs or command.scheduled_until_ms):
         return record
     if record.spec.type not in runs.RUN_TYPES:
         raise _outdated(record, "it has no runs any more")
     known = {run.number: run for run in record.runs}
     last = record.last_run
-    # Only by who knew these very runs: else the start would not tell two plans for the same run apart.
+    # Only a plan that is known to be based on these runs may correct their times. For other plans, the start time is
+    # what distinguishes two plans for the same run.
     mend_times = command.planned_at_index > 0 and versions.mend_times(t.state)
     for run in command.runs:
         before = known.get(run.number)
@@ -98,7 +99,7 @@ def take_runs(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> Work
 
 
 def check_stops(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> None:
-    """Raises Conflict for a plan that stops what has succeeded since it was made: the run would do it again."""
+    """Raises Conflict if the plan stops a replica that has succeeded since, because the run would repeat its work."""
     if record.deleting or record.spec.type not in runs.RUN_TYPES or not versions.keep_runs(t.state):
         return
     for planned in command.stops:
@@ -108,7 +109,7 @@ def check_stops(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> No
 
 
 def remember_results(t: Transition, replicas: Iterable[Replica]) -> None:
-    """Unfinished runs count what ended of these replicas, which are about to be forgotten."""
+    """Adds the results of these replicas, which are about to be removed, to their unfinished runs."""
     for replica in replicas:
         record = t.state.workloads[replica.namespace, replica.workload]
         run = next((run for run in record.runs if run.number == replica.run), None)
@@ -124,14 +125,14 @@ def _succeeded(replica: Replica) -> bool:
 
 
 def may_place(record: WorkloadRecord, planned: PlannedReplica) -> bool:
-    """Whether a planned replica has a run that goes on, or needs none."""
+    """Whether a planned replica belongs to an active run, or needs none."""
     if planned.run == 0:
         return record.spec.type not in runs.RUN_TYPES
     return any(run.number == planned.run and runs.is_unfinished(run) and run.started_at_ms for run in record.runs)
 
 
 def expire(t: Transition, record: WorkloadRecord) -> None:
-    """Deletes a job whose time after the end is over. Raises Conflict when it is not."""
+    """Deletes a finished job whose `ttlAfterFinished` has passed. Raises Conflict if it has not."""
     ttl_ms = runs.completion_of(record.spec).ttl_after_finished_ms
     over = (
         record.spec.type is WorkloadType.JOB
@@ -184,7 +185,7 @@ def _check_change(record: WorkloadRecord, before: JobRun, after: JobRun, *, mend
 
 
 def _restamped(before: JobRun, after: JobRun) -> JobRun:
-    """The run as it was, with the times of its start and end that the plan has: a wrong clock had written others."""
+    """The stored run with the plan's start and end times, which correct those that a wrong clock wrote."""
     started_ms, finished_ms = before.started_at_ms, before.finished_at_ms
     return replace(
         before,

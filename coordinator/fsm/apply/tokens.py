@@ -16,8 +16,8 @@ from cloudless.core.replacing import replace
 from cloudless.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, TokenRefused
 from cloudless.identity.spiffe import COORDINATOR, is_name
 
-# Tokens that ended this long ago are forgotten, so that they do not pile up: all that ended by the end of a day (UTC)
-# together, when the next one is made. Most creations then look at no other token.
+# Tokens that expired more than RETENTION_MS ago are removed when a token is created. They go a whole day (UTC) at a
+# time, so that most creations scan no other token.
 _DAY_MS: Final = 24 * 3_600_000
 RETENTION_MS: Final = 7 * _DAY_MS
 USES_MAX: Final = 100_000
@@ -74,8 +74,8 @@ def _check_coordinator_token(state: State, token: JoinToken) -> None:
 
 
 def check_id_unused(state: State, coordinator_id: str) -> None:
-    """Raises Conflict (CoordinatorIdUsed) where a coordinator has or had this id: what it acknowledged under it, no
-    other may answer for."""
+    """Raises Conflict (CoordinatorIdUsed) if a coordinator has or had this id. A new one could not honour what the old
+    one acknowledged."""
     before = state.coordinators.get(coordinator_id)
     if before is not None:
         what = "was removed" if before.removed else "exists"
@@ -87,8 +87,8 @@ def check_id_unused(state: State, coordinator_id: str) -> None:
 
 
 def usable_token(state: State, token_id: str, *, now_ms: int, fresh: str) -> JoinToken:
-    """The token, if it may be used once more. `fresh` is the command that makes another one. Raises TokenRefused:
-    TokenUnknown, TokenRevoked, TokenExpired, TokenUsedUp."""
+    """Returns the token if it can be used once more. `fresh` is the CLI command that creates another. Raises
+    TokenRefused: TokenUnknown, TokenRevoked, TokenExpired, TokenUsedUp."""
     token = state.tokens.get(token_id)
     remedy = f"create a new one: {fresh}"
     if token is None:
@@ -104,7 +104,7 @@ def usable_token(state: State, token_id: str, *, now_ms: int, fresh: str) -> Joi
 
 
 def approving_token(state: State, node_name: str, *, now_ms: int) -> JoinToken | None:
-    """One that may still be used, and is for a node of just this name: an administrator expects that one."""
+    """A usable token for exactly this node name, which shows that an administrator expects the node."""
     found = (
         token
         for token in state.tokens.values()

@@ -27,7 +27,7 @@ def put_user(t: Transition, command: PutUser) -> ApplyResult:
         _tell(t, "security.user_created", user)
         return t.accepted("created")
     if before.revoked:
-        # Certificates of the revoked user may still be about; they must not come back to life.
+        # The revoked user's certificates may still exist, and must not become valid again.
         raise FailedPrecondition(
             f"user {user.name} was revoked", reason="UserRevoked", remedy="create the user under another name"
         )
@@ -54,7 +54,7 @@ def revoke_user(t: Transition, command: RevokeUser) -> ApplyResult:
 
 
 def _keep_an_admin(t: Transition, before: User, after: User) -> None:
-    """Refuses the change after which nobody could manage users any more."""
+    """Refuses a change that would leave the fabric without an administrator."""
     if not roles.is_cluster_admin(before) or roles.is_cluster_admin(after):
         return
     if not any(roles.is_cluster_admin(user) for user in t.state.users.values() if user.name != before.name):

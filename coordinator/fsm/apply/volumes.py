@@ -141,7 +141,7 @@ def _grow(t: Transition, node: Node, growth: VolumeGrowth) -> None:
 
 
 def check_node_removal(t: Transition, node: Node, *, abandon: bool) -> None:
-    """Raises FailedPrecondition (NodeHoldsVolumes) if data would be lost without having been given up."""
+    """Raises FailedPrecondition (NodeHoldsVolumes) if data would be lost and `abandon` is not set."""
     at_stake = ["/".join(TABLE.key(volume)) for volume in volumes_on(t.state, node.id) if holds_data(volume)]
     if at_stake and not abandon:
         named = ", ".join(at_stake[:_NAMED_MAX]) + (", ..." if len(at_stake) > _NAMED_MAX else "")
@@ -153,8 +153,9 @@ def check_node_removal(t: Transition, node: Node, *, abandon: bool) -> None:
 
 
 def abandon_volumes(t: Transition, node: Node) -> None:
-    """For a node that is removed, once its replicas are. A lost volume keeps its record, so that its users do not start
-    with an empty one, and so that it is usable again if the device enrols with its data under the same name."""
+    """Handles the volumes of a removed node, after its replicas are removed. A lost volume keeps its record, so that
+    its users do not start with an empty one, and so that it is usable again if the device enrols with its data under
+    the same name."""
     for volume in volumes_on(t.state, node.id):
         if volume.deleting or volume.status.phase in (VolumePhase.CREATING, VolumePhase.UNCLAIMED):
             _unbind(t, volume)

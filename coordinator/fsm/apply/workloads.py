@@ -39,7 +39,7 @@ def put_workload(t: Transition, command: PutWorkload) -> ApplyResult:
     metadata, spec = command.metadata, command.spec
     before = t.state.workloads.get((metadata.namespace, metadata.name))
     same_spec = before is not None and (before.spec is spec or before.spec == spec)
-    if not same_spec:  # else name and spec were checked when it was put first
+    if not same_spec:  # otherwise the name and spec were checked when they were stored
         _check(metadata, spec)
         _check_host_ports(t, spec)
     _expect(before, metadata, command.expected_revision)
@@ -76,7 +76,7 @@ def put_workload(t: Transition, command: PutWorkload) -> ApplyResult:
 
 
 def _check_host_ports(t: Transition, spec: WorkloadSpec) -> None:
-    """Services may have ports of the nodes as well."""
+    """Raises Conflict (HostPortInUse) if a service uses one of the spec's host ports as a node port."""
     wanted = resources.host_ports_of(spec)
     for (namespace, name), service in sorted(t.state.table(Service).items()) if wanted else ():
         for port, protocol in sorted(wanted & resources.node_ports_of(replace(service.spec, ports=service.ports))):
@@ -167,7 +167,7 @@ def delete_workload(t: Transition, command: DeleteWorkload) -> ApplyResult:
 
 
 def _check(metadata: Metadata, spec: WorkloadSpec) -> None:
-    """What the state's own invariants rest on; everything else was validated before it was proposed."""
+    """Checks only what the state's invariants depend on. The proposer has validated everything else."""
     if not is_dns_label(metadata.name) or not is_dns_label(metadata.namespace):
         raise InvalidArgument(f"{metadata.namespace!r}/{metadata.name!r} is no workload name", reason="BadName")
     _check_replicas(spec.replicas)
@@ -210,16 +210,16 @@ def _same_generation(record: WorkloadRecord, spec: WorkloadSpec) -> WorkloadReco
 
 
 def revert_workload(t: Transition, record: WorkloadRecord, to: WorkloadRevision, *, cause: str) -> WorkloadRecord:
-    """The spec of an earlier revision becomes a new generation, which this returns as it was put.
+    """Stores an earlier revision's spec as a new generation, and returns the stored record.
 
-    Replicas that still run that revision are of the new generation from now on: they run what it asks for, and going
-    back must not restart what works.
+    Replicas that still run that revision move to the new generation, so that a rollback does not restart working
+    replicas.
     """
     spec = rollouts.spec_as_of(record, to)
     replicas = t.state.replicas_of(record.metadata.namespace, record.metadata.name)
     runs_still = any(each.generation == to.generation and not each.stopping for each in replicas)
     if not runs_still and not image_volumes.keeps(spec) and versions.level(t.state) >= image_volumes.SCHEMA:
-        spec = image_volumes.inherited(spec, record.spec)  # the revision is from before they were kept
+        spec = image_volumes.inherited(spec, record.spec)  # the revision predates kept image volumes
     after = next_generation(t, replace(record, updated_at_ms=t.now_ms), spec, cause=cause)
     t.put_workload(after)
     for replica in replicas:
