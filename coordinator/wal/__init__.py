@@ -11,5 +11,5 @@ compaction), `snapshots` and `recovery`. `engine.storage` combines them for an e
 Only `files` and `syncer` touch a real disk; `cloudless.testing.fakes.disk` simulates `files`. `inspect` checks a
 directory without changing it.
 
-May import: `fsm` and `core`.
+May import: `fsm`, `core` and the subsystems' `core` packages.
 """

@@ -14,7 +14,7 @@ from typing import Protocol
 
 from cloudless.errors import FailedPrecondition
 
-# "No room for it": the write was refused, nothing is wrong with the device.
+# Out of space: the write was refused, but the device is healthy.
 NO_SPACE = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 
 
@@ -22,26 +22,26 @@ class AppendFile(Protocol):
     """One file, open for writing at its end, by one writer. Errors are OSError, with the system's errno."""
 
     def append(self, data: bytes) -> None:
-        """Writes all of `data` behind what was there. When it raises, any prefix of `data` may be in the file."""
+        """Appends all of `data`. After an error, any prefix of `data` may be in the file."""
         ...
 
     def truncate(self, size_bytes: int) -> None:
-        """Ends the file there; the next `append` goes there."""
+        """Sets the file's size. The next `append` continues from there."""
         ...
 
     def reserve(self, size_bytes: int) -> None:
-        """Makes the file longer than what is in it, without using space: what is appended goes into the hole, and a
-        `sync` has no new size to write. The hole reads as zeros; `truncate` removes it. `size_bytes`: of the whole
-        file."""
+        """Extends the file to a total of `size_bytes` with a sparse tail. Appends fill the hole, so `sync` has no new
+        size to write. The hole reads as zeros; `truncate` removes it."""
         ...
 
     def sync(self) -> None:
-        """fdatasync: contents and size survive a power cut once this returned. After an error nobody knows which
-        of the earlier writes are on the disk, and a repeat does not tell: give up (fsyncgate, LWN 752063)."""
+        """fdatasync: once this returns, the contents and size survive a power failure. After an error it is unknown
+        which earlier writes are on disk, and a retry does not show that, so the caller must give up (fsyncgate, LWN
+        752063)."""
         ...
 
     def size_bytes(self) -> int:
-        """Of the file, with what is reserved."""
+        """The file's size, including the reserved tail."""
         ...
 
     def close(self) -> None: ...
@@ -52,15 +52,15 @@ class DirectoryLock(Protocol):
 
 
 class Filesystem(Protocol):
-    """A name created, renamed or removed survives a power cut only after `fsync_dir` of its folder."""
+    """A name created, renamed or removed survives a power cut only after `fsync_dir` of its directory."""
 
     def make_dir(self, path: Path) -> None:
-        """Creates the folder and its parents (mode 0700), durably; no error when it exists."""
+        """Creates the directory and its parents (mode 0700), durably; no error when it exists."""
         ...
 
     def open_append(self, path: Path, *, at: int | None = None) -> AppendFile:
-        """Opens the file at its end, or at an offset behind which there is only what was reserved; creates it (mode
-        0600)."""
+        """Opens the file for writing at its end, or at the offset `at`, after which there must be only the reserved
+        tail. Creates it if necessary (mode 0600)."""
         ...
 
     def read(self, path: Path, *, offset: int = 0, length: int | None = None) -> bytes:
@@ -68,7 +68,7 @@ class Filesystem(Protocol):
         ...
 
     def list_names(self, directory: Path) -> tuple[str, ...]:
-        """Names of the files in the folder, sorted; empty when there is no such folder."""
+        """The sorted names of the files in the directory; empty if it does not exist."""
         ...
 
     def rename(self, source: Path, target: Path) -> None:
@@ -99,7 +99,7 @@ class OsAppendFile:
     """The `AppendFile` of `OsFilesystem`."""
 
     def __init__(self, path: Path, at: int | None) -> None:
-        # Without O_APPEND, which writes behind what is reserved. The system keeps the place of the next write.
+        # No O_APPEND, which would write after the reserved tail. The file offset tracks the next write.
         self.descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
         os.lseek(self.descriptor, at or 0, os.SEEK_END if at is None else os.SEEK_SET)
 

@@ -22,9 +22,9 @@ _resume = False
 def paused(*, freeze: bool = False) -> Iterator[None]:
     """No automatic collection inside, in any thread. May be nested and used from several threads.
 
-    `freeze`: for work that makes very many objects which stay, done rarely while the process serves: nothing that
-    exists at its end is scanned any more. Otherwise the next collection would look at all of them at once (a second for
-    100 000 replicas). Cycles that are garbage by then are never freed.
+    `freeze`: excludes all objects that exist at the end from future collections. Use it for rare work that creates many
+    long-lived objects while the process is serving; otherwise the next collection would scan them all at once (a second
+    for 100,000 replicas). Cycles that are already garbage are never freed.
     """
     global _paused, _resume
     with _guard:
@@ -44,12 +44,12 @@ def paused(*, freeze: bool = False) -> Iterator[None]:
 
 
 def prefer_latency() -> None:
-    """For a coordinator's `main`, once the store is open: short collections of young objects, full ones hardly ever.
+    """Tunes the interpreter for latency: short young collections, and rare full ones. Call it once the store is open.
 
-    What exists now (the recovered state, the program's code) is never scanned again; it is still freed when its
-    last reference goes, only cycles that are garbage already stay. Cycles made later are found while they are
-    young, or after a hundred million allocations. Threads change places every millisecond instead of every five, so
-    that writes wait less for the thread that encodes a snapshot (measured: half as long).
+    Existing objects (the recovered state, the code) are never scanned again. Reference counting still frees them; only
+    cycles that are already garbage remain. Later cycles are collected while they are young, or after a hundred million
+    allocations. The thread switch interval drops from 5 ms to 1 ms, which was measured to halve how long writes wait
+    for the thread that encodes a snapshot.
     """
     sys.setswitchinterval(0.001)
     gc.collect()

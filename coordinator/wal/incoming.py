@@ -10,7 +10,7 @@ from cloudless.errors import Corrupt
 class Incoming:
     """Collects the file of one snapshot under a temporary name. One thread at a time; every method may block.
 
-    After an error it is of no use any more; `discard` it. What a crash leaves of it is removed at the next start.
+    After an error it is unusable; `discard` it. A file left by a crash is removed at the next start.
     """
 
     def __init__(self, snapshots: Snapshots, index: int, total_bytes: int) -> None:
@@ -31,12 +31,11 @@ class Incoming:
 
     @property
     def offset(self) -> int:
-        """Bytes that are here, and on the disk: where the next piece has to begin."""
+        """The bytes received and synced, which is the offset of the next chunk."""
         return self._offset
 
     def append(self, data: bytes) -> None:
-        """The next piece; on the disk when this returns. Raises ValueError (more than was announced), DiskFull,
-        OSError."""
+        """Appends and syncs the next chunk. Raises ValueError (more bytes than announced), DiskFull, OSError."""
         assert self._file is not None
         if self._offset + len(data) > self.total_bytes:
             raise ValueError(f"{self._offset + len(data)} bytes of a snapshot of {self.total_bytes}")
@@ -49,8 +48,8 @@ class Incoming:
         self._offset += len(data)
 
     def finish(self) -> StoredSnapshot:
-        """Verifies what arrived and makes it durable under its name. Raises Corrupt (removed: it is not whole, or not
-        this snapshot), DiskFull, OSError."""
+        """Verifies the file and durably renames it. Raises Corrupt (it is incomplete or a different snapshot, and was
+        removed), DiskFull, OSError."""
         snapshots, file = self._snapshots, self._file
         assert file is not None
         try:
@@ -70,7 +69,7 @@ class Incoming:
         return found
 
     def discard(self) -> None:
-        """Removes what arrived; safe to repeat, and after `finish`."""
+        """Removes the temporary file. Idempotent, and safe after `finish`."""
         if self._file is not None:
             self._file.close()
             self._file = None

@@ -12,23 +12,22 @@ Place = tuple[int, int, int]  # segment, start and end of the record in it
 
 
 class Index:
-    """Entries are numbered without a gap behind `base_index`, the last one that was compacted away. Two columns of
-    plain numbers, and the places where segment or term change: a million entries take 8 MB. Not locked; `Log` does
-    that."""
+    """Entries are numbered without gaps after `base_index`, the last compacted one. The index is two integer arrays
+    plus the positions where the segment or term changes, so a million entries take 8 MB. `Log` does the locking."""
 
     def __init__(self) -> None:
         self.base_index = 0
         self.base_term = 0
         self.last_index = 0
         self.last_term = 0
-        self._starts = array("I")  # a segment has less than 4 GiB: its records say so too (`record.Record.synced`)
+        self._starts = array("I")  # 32 bits suffice: `record.Record.synced` also limits a segment to 4 GiB
         self._ends = array("I")
         self._terms: list[tuple[int, int]] = []  # (first entry, term)
         self._segments: list[tuple[int, int]] = []  # (first entry, segment)
 
     @property
     def term_runs(self) -> tuple[tuple[int, int], ...]:
-        """(first index, term) wherever the term changes, behind the base."""
+        """(first index, term) wherever the term changes, after the base."""
         return tuple(self._terms)
 
     def begin(self, index: int, term: int) -> None:
@@ -38,7 +37,7 @@ class Index:
         self._terms, self._segments = [], []
 
     def extend(self, segment: int, term: int, *, starts: Sequence[int], ends: Sequence[int]) -> None:
-        """The next entries: all of one term, in one segment."""
+        """Adds the next entries, which share one term and one segment."""
         if not starts:
             return
         first = self.last_index + 1
@@ -52,7 +51,7 @@ class Index:
         self.last_term = term
 
     def drop_from(self, index: int, *, term_before: int) -> None:
-        """Forgets this entry and all behind it."""
+        """Drops the entry at `index` and all later ones."""
         keep = index - self.base_index - 1
         if keep < 0:  # the entries before were in segments that are compacted away
             self.base_index, self.base_term, keep = index - 1, term_before, 0
@@ -62,14 +61,14 @@ class Index:
         self.last_index, self.last_term = index - 1, self._terms[-1][1] if self._terms else self.base_term
 
     def last_index_in(self, segment: int) -> int:
-        """The last entry of the oldest segment; the one before the first where it holds none."""
+        """The last index in `segment`, which must be the oldest; the base index if it has no entries."""
         for first, other in self._segments:
             if other > segment:
                 return first - 1
         return self.last_index
 
     def drop_up_to(self, index: int) -> None:
-        """Forgets the entries up to this one, which is there or the one before the first."""
+        """Drops the entries up to `index`, which must exist or be the base."""
         count = index - self.base_index
         if count:
             self.base_term = self.term_at(index)
@@ -79,7 +78,7 @@ class Index:
             del self._starts[:count], self._ends[:count]
 
     def term_at(self, index: int) -> int:
-        """Also of the entry before the first. Raises Compacted, or IndexError behind the end."""
+        """The term of an entry, or of the base. Raises Compacted, or IndexError past the end."""
         if index == self.base_index:
             return self.base_term
         if index < self.base_index:
@@ -89,7 +88,7 @@ class Index:
         return _value_at(self._terms, index)
 
     def places(self, from_index: int, to_index: int) -> list[Place]:
-        """Of `from_index` up to, not including, `to_index`; fewer at the end. Raises Compacted."""
+        """The locations of the entries from `from_index` to before `to_index`; fewer at the end. Raises Compacted."""
         if from_index <= self.base_index:
             raise self.compacted(from_index)
         stop = min(to_index, self.last_index + 1)

@@ -32,11 +32,11 @@ from cloudless.errors import CloudlessError, Corrupt
 @dataclass(frozen=True, slots=True)
 class SegmentReport:
     file: str
-    bytes: int  # without the room behind them
+    bytes: int  # excluding the reserved tail
     entries: int
     first_index: int  # 0: it holds no entry
     last_index: int
-    torn_bytes: int  # at its end; a coordinator would cut them
+    torn_bytes: int  # at its end; recovery would truncate them
     damage: str  # empty: none
 
 
@@ -51,10 +51,10 @@ class SnapshotReport:
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """`damage` is what a starting coordinator would refuse with; then the fields behind it are empty.
+    """`damage` is the error with which a coordinator would refuse to start; the fields after it are then empty.
 
-    `replay_hash` is the state of a replay of the whole log; empty when its beginning is compacted. It must equal
-    `state_hash`: see `consistent`.
+    `replay_hash` is the state hash after a replay of the whole log; empty when its beginning is compacted. It must
+    equal `state_hash`: see `consistent`.
     """
 
     segments: tuple[SegmentReport, ...]
@@ -74,7 +74,7 @@ class Report:
 
 
 class _Unchanged:
-    """A file that swallows what recovery does to its end (cutting a torn tail)."""
+    """A file that ignores recovery's writes, such as the truncation of a torn tail."""
 
     def __init__(self, size_bytes: int) -> None:
         self._size_bytes = size_bytes
@@ -102,7 +102,7 @@ class _Unchanged:
 
 
 class ReadOnlyFilesystem:
-    """Reads from another file system; what would change it does nothing."""
+    """Wraps a file system, and ignores all writes."""
 
     def __init__(self, inner: Filesystem) -> None:
         self._inner = inner
@@ -136,7 +136,7 @@ class ReadOnlyFilesystem:
 
 
 class _Reached(Generic[S]):
-    """The state that a snapshot and the entries behind it lead to."""
+    """The state rebuilt from a snapshot and the entries after it."""
 
     def __init__(self, machine: Machine[S]) -> None:
         self._machine = machine
@@ -175,8 +175,8 @@ class Inspector(Generic[S]):
         return Log.open(self._filesystem, self._wal_directory, segment_bytes=2**62, salt=lambda: 0, content=content)
 
     def newest(self) -> tuple[S, int, int]:
-        """The state that all entries lead to, committed or not, and index and term of the last one. Raises Corrupt, and
-        what the machine raises."""
+        """The state after all entries, committed or not, with the last entry's index and term. Raises Corrupt, or the
+        machine's errors."""
         reached, start, wal = self._replayed()
         if start is not None and start.index >= wal.last_index:
             return reached.state, start.index, start.term

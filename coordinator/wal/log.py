@@ -39,7 +39,7 @@ from cloudless.observe.histograms import LoopHistogram
 
 log = structlog.get_logger(__name__)
 
-ROOM_BYTES = 256 * 2**10  # a new size is written once for hundreds of entries
+ROOM_BYTES = 256 * 2**10  # so that the file size changes only once per hundreds of entries
 
 FSYNC_SECONDS = LoopHistogram(
     "cloudless_raft_fsync_duration_seconds",
@@ -73,18 +73,18 @@ class Log:
         self._salt = salt
         self._seconds = seconds
         self._guard = threading.Lock()
-        # Guarded.
+        # Protected by `_guard`.
         self._index = Index()
         self._salts: dict[int, int] = {}  # per live segment, ascending
-        # Of `compact` and `reset`, of which one at a time may run: segments that count no more, the oldest first. Their
-        # files may still be there.
+        # Obsolete segments whose files may still exist, oldest first. Owned by `compact` and `reset`, which must not
+        # run concurrently.
         self._void: list[int] = []
-        # Of the writer.
+        # Owned by the writer.
         self._hard_state = HardState()
         self._file: AppendFile | None = None
         self._sequence = 0
-        self._size = 0  # of the records
-        self._room = 0  # up to here the file should need no new size
+        self._size = 0  # the end of the records
+        self._room = 0  # the end of the reserved tail
         self._synced = 0
         self._failure: Unavailable | None = None
         self._last_sync_s = 0.0
@@ -104,9 +104,9 @@ class Log:
     ) -> Log:
         """Reads the log and makes it ready for writing; creates an empty one where there is none.
 
-        `salt` gives a random 32-bit number per segment, `seconds` the time for the fsync metric. `content`: what was
-        read of it already, by the same process. A torn tail is cut, with a warning. Raises Corrupt (see `reading`;
-        nothing was changed), DiskFull.
+        `salt` gives a random 32-bit number per segment, `seconds` the time for the fsync metric. `content`: the result
+        of `read_log`, if this process has already called it. A torn tail is truncated, with a warning. Raises Corrupt
+        (see `reading`; nothing was changed), DiskFull.
         """
         if content is None:
             content = read_log(filesystem, directory)
@@ -125,7 +125,7 @@ class Log:
         return self
 
     def _resume(self, segment: Segment) -> None:
-        """Makes the newest segment the one that is written; what survived in it is made durable first."""
+        """Makes the newest segment the active one, after making its surviving records durable."""
         self._sequence = segment.head.sequence
         self._size = segment.end
         if segment.torn is not None:
@@ -147,9 +147,9 @@ class Log:
         self.sync()
 
     def _written_anew(self, segment: Segment) -> AppendFile | None:
-        """The segment's good bytes in another file of its name. After a sync that failed under the process before, the
-        system's cache shows bytes that are not on the disk, and no later sync writes them (fsyncgate, LWN 752063):
-        nothing may rest on them. None: there is no room for it; then the file stays as it is."""
+        """Rewrites the segment's valid bytes to a new file of the same name. If a sync failed in the previous process,
+        the page cache shows bytes that are not on disk and that no later sync writes (fsyncgate, LWN 752063), so they
+        cannot be trusted. Returns None, leaving the file unchanged, if the disk is full."""
         temporary = segment.path.with_suffix(TEMPORARY)
         file: AppendFile | None = None
         try:
@@ -177,7 +177,7 @@ class Log:
 
     @property
     def base_index(self) -> int:
-        """The entry before the first: what a snapshot has to cover. 0: the log is whole."""
+        """The index before the first entry, which a snapshot must cover; 0 if nothing was compacted."""
         return self._index.base_index
 
     @property
@@ -185,8 +185,7 @@ class Log:
         return self._index.base_term
 
     def term_runs(self) -> tuple[tuple[int, int], ...]:
-        """(first index, term) of each run of entries of one term behind `base_index`: as many as there were elections
-        since."""
+        """(first index, term) of each run of entries with the same term after `base_index`: one per election."""
         with self._guard:
             return self._index.term_runs
 
@@ -208,7 +207,7 @@ class Log:
         return self._last_sync_s
 
     def term_at(self, index: int) -> int:
-        """Term of an entry, also of the one before the first. Raises Compacted, or IndexError behind the end."""
+        """The term of an entry, or of the base. Raises Compacted, or IndexError past the end."""
         with self._guard:
             return self._index.term_at(index)
 
@@ -245,12 +244,13 @@ class Log:
     def append(self, entries: Sequence[LogEntry], *, hard_state: HardState | None = None, sync: bool = True) -> None:
         """Writes a group of entries, and a hard state before them, with one write and one fdatasync.
 
-        Without `sync` they are durable only after the next `sync()`. Raises DiskFull: nothing of the group is in
-        the log; Unavailable (DiskFailed): unknown, the log is dead. ValueError: the entries do not continue it.
+        Without `sync` they are durable only after the next `sync()`. Raises DiskFull (none of the group is in the log),
+        Unavailable (DiskFailed: the outcome is unknown and the log is unusable), or ValueError (the entries do not
+        continue the log).
         """
         if self._failure is not None:
             raise self._failure
-        if len(entries) == 1 and hard_state is None:  # almost every write, and all of them wait for it: few calls
+        if len(entries) == 1 and hard_state is None:  # the fast path for nearly every write, with few calls
             (entry,), index = entries, self._index
             term, number, payload = entry.term, entry.index, entry.data
             if number != index.last_index + 1 or term < index.last_term or len(payload) > record.PAYLOAD_BYTES_MAX:
@@ -283,7 +283,7 @@ class Log:
         self._write(b"".join(parts))
         with self._guard:
             begin = 0
-            while begin < len(terms):  # they ascend
+            while begin < len(terms):  # terms ascend
                 end = bisect_right(terms, terms[begin], begin)
                 starts, ends = bounds[begin:end], bounds[begin + 1 : end + 1]
                 self._index.extend(self._sequence, terms[begin], starts=starts, ends=ends)
@@ -292,7 +292,7 @@ class Log:
             self._hard_state = hard_state
 
     def _check_continues(self, entries: Sequence[LogEntry], terms: list[int], sizes: list[int]) -> None:
-        """Raises ValueError. `terms`, `sizes`: of the entries."""
+        """Raises ValueError unless `entries`, with these `terms` and `sizes`, can be appended."""
         first, before = self.last_index + 1, self.last_term
         indexes = [entry.index for entry in entries]
         if indexes != list(range(first, first + len(entries))) or [before, *terms] != sorted([before, *terms]):
@@ -337,13 +337,14 @@ class Log:
 
     @property
     def descriptor(self) -> int:
-        """Of the real file that is written, for a writer that syncs it elsewhere; it writes nothing before `synced`."""
+        """The active file's descriptor, for syncing it elsewhere. The caller must not write until it has called
+        `synced`."""
         self._check_usable()
         assert isinstance(self._file, OsAppendFile)
         return self._file.descriptor
 
     def synced(self, error: OSError | None, took_s: float) -> None:
-        """Takes note of an fdatasync of all that was written. Raises Unavailable (DiskFailed) where it failed."""
+        """Records the result of an fdatasync of all writes so far. Raises Unavailable (DiskFailed) if it failed."""
         if error is not None:
             raise self._fail("sync", error) from error
         self._last_sync_s = took_s
@@ -351,9 +352,9 @@ class Log:
         self._synced = self._size
 
     def compact(self, to_index: int) -> int:
-        """Removes the segments whose entries all have an index up to `to_index`, oldest first; the one that is
-        written stays. Returns the number of files removed: one that cannot be removed, and those behind it, are left
-        for the next time, with a warning. Call it only when a durable snapshot covers `to_index`. May be repeated."""
+        """Removes the segments whose entries are all at or below `to_index`, oldest first, except the active one. A
+        durable snapshot must cover `to_index`. Returns the number of files removed. A file that cannot be removed
+        causes a warning, and is left for the next call together with the later ones. Idempotent."""
         removed = 0
         while True:
             removed += self._remove_void()
@@ -373,12 +374,12 @@ class Log:
         self._roll_bytes = 0
 
     def is_rid_of(self, index: int) -> bool:
-        """Whether no file holds an entry up to this one."""
+        """Whether no file holds an entry at or below `index`."""
         return self.base_index >= index and not self._void
 
     def reset(self, index: int, term: int) -> None:
-        """Drops every entry: the log goes on behind (`index`, `term`), which a durable snapshot covers. The hard
-        state stays. Raises as `append`."""
+        """Drops every entry: the log continues after (`index`, `term`), which a durable snapshot covers. The hard state
+        stays. Raises as `append`."""
         self._check_usable()
         older = tuple(self._salts)
         self._start_segment(SegmentHead(self._sequence + 1, index, term, self._salt(), reset=True))
@@ -390,9 +391,9 @@ class Log:
         self._remove_void()
 
     def follow(self, index: int, term: int) -> bool:
-        """Makes the log one that goes on behind (`index`, `term`), which a durable snapshot covers: as it is where it
-        contains that entry (§5.1 of the dissertation: what follows it stays), else emptied with `reset`. Returns
-        whether it was kept. Raises as `append`."""
+        """Makes the log continue after (`index`, `term`), which a durable snapshot covers. Keeps the log if it contains
+        that entry (§5.1 of the dissertation), and otherwise empties it with `reset`. Returns whether it was kept.
+        Raises as `append`."""
         if self.base_index <= index <= self.last_index and self.term_at(index) == term:
             return True
         self.reset(index, term)
@@ -404,7 +405,7 @@ class Log:
             return
         try:
             if self._failure is None:
-                with contextlib.suppress(DiskFull):  # to leave the room does no harm
+                with contextlib.suppress(DiskFull):  # a leftover reserved tail is harmless
                     self._end_file()
                 self.sync()
         finally:
@@ -412,7 +413,7 @@ class Log:
             self._file = None
             self._failure = self._failure or Unavailable("the log is closed", reason="StoreClosed")
 
-    # Inside
+    # Internals
 
     def _remove(self, path: Path, *, durably: bool = False) -> bool:
         """Whether the file is gone. A full copy-on-write file system may refuse even this; nothing depends on it."""
@@ -427,8 +428,8 @@ class Log:
         return True
 
     def _remove_void(self) -> int:
-        """Removes the files of segments that count no more, up to the first that cannot be; returns how many. Each is
-        gone for good before the next one goes: a gap is damage as long as no snapshot says otherwise."""
+        """Removes obsolete segment files, stopping at the first failure, and returns how many. Each removal is durable
+        before the next starts, because a gap counts as corruption unless a snapshot covers it."""
         removed = 0
         while self._void and self._remove(self._directory / file_name(self._void[0]), durably=True):
             del self._void[0]
@@ -440,9 +441,9 @@ class Log:
         return record.encode(Kind.STATE, term=state.term, index=0, payload=payload, synced=self._synced, salt=salt)
 
     def _reserve(self, file: AppendFile, end: int) -> int:
-        """Makes room behind `end`, where the records end. Returns up to where they may go before it is called again. It
-        saves time and no more: where the file system refuses it, each write makes the file longer."""
-        room = min(end + ROOM_BYTES, self._segment_bytes)  # so that there is hardly ever something to cut in the end
+        """Reserves a sparse tail after `end`, the end of the records, and returns its limit. This is only an
+        optimization: if the file system refuses, each write extends the file."""
+        room = min(end + ROOM_BYTES, self._segment_bytes)  # capped, so that a full segment rarely needs truncation
         if room <= end:
             return end
         with contextlib.suppress(OSError):
@@ -450,7 +451,7 @@ class Log:
         return room
 
     def _end_file(self) -> None:
-        """Removes the room behind the last record, for good with the next sync. Raises as `append`."""
+        """Removes the reserved tail, durably with the next sync. Raises as `append`."""
         assert self._file is not None
         try:
             if self._file.size_bytes() > self._size:
@@ -463,7 +464,7 @@ class Log:
         self._room = self._size
 
     def _roll(self) -> None:
-        self._end_file()  # on the disk before the next segment exists: from then on, anything behind it is damage
+        self._end_file()  # sync before the next segment exists: from then on, trailing bytes count as corruption
         self.sync()
         self._start_segment(SegmentHead(self._sequence + 1, self.last_index, self.last_term, self._salt()))
 
@@ -517,7 +518,7 @@ class Log:
             if error.errno not in NO_SPACE:
                 raise self._fail("write", error) from error
             try:
-                # The refusal must hold after a crash too: what was written of the group is gone for good.
+                # The refusal must hold after a crash too, so durably remove the partial write.
                 self._file.truncate(self._size)
                 self._file.sync()
             except OSError as second:

@@ -23,7 +23,7 @@ S_co = TypeVar("S_co", covariant=True)
 
 
 class Applied(Protocol[S_co]):
-    """What one entry led to."""
+    """The effects of one entry."""
 
     @property
     def state(self) -> S_co: ...
@@ -53,12 +53,12 @@ class Machine(Protocol[S]):
         traceparent: str = "",
         since_index: int = 0,
     ) -> bytes:
-        """The bytes that go into the log. `state` is the newest one here. Raises ValueError for a command that cannot
-        be written, CloudlessError for one that must not be proposed now. `since_index`: see `core.log_entry.Entry`."""
+        """Encodes a log entry. `state` is the newest local one. Raises ValueError for a command that cannot be encoded,
+        CloudlessError for one that must not be proposed now. `since_index`: see `fsm.log_entry.Entry`."""
         ...
 
     def apply(self, state: S, data: bytes, *, index: int, term: int) -> Applied[S]:
-        """Total and deterministic. Raises CloudlessError only where this member must not go on at all."""
+        """Total and deterministic. Raises CloudlessError only if this member must stop."""
         ...
 
     def encode(self, state: S, *, index: int, term: int) -> bytes: ...
@@ -70,7 +70,7 @@ class Machine(Protocol[S]):
     def state_hash(self, state: S) -> str: ...
 
     def events(self, state: S) -> Iterable[Event]:
-        """The events that a state remembers, the newest first."""
+        """The events that the state keeps, newest first."""
         ...
 
 
@@ -86,13 +86,14 @@ class TableMachine(Protocol):
 
 
 class FabricMachine:
-    """The machine of `coordinator.core`. `trust_domain` is that of a new fabric; a stored one keeps its own. `member`:
-    the coordinator whose machine it is. `schema` is the newest of log entries that it understands, writes and announces
-    (`core.versions`). `audited(command, request_id, actor)` returns the audit record that an entry carries.
+    """The fabric's state machine. `trust_domain` applies to a new fabric; a stored one keeps its own. `member`: this
+    coordinator's id. `schema`: the newest log schema that it understands, writes and announces (`core.versions`).
+    `audited(command, request_id, actor)` returns the audit record that an entry carries.
 
-    `apply` and `decode` raise FailedPrecondition (CoordinatorTooOld) as soon as the fabric uses what this machine does
-    not understand, as it happens to a version that is older than the one before it: to pass over an entry that the
-    others applied would leave another state than theirs, in snapshots, too, where a newer version would find it."""
+    `apply` and `decode` raise FailedPrecondition (CoordinatorTooOld) as soon as the fabric uses a schema that this
+    machine does not understand, as after a downgrade. Skipping an entry that the others applied would make the state
+    diverge, and its snapshots would pass that on to a newer version.
+    """
 
     def __init__(
         self,
@@ -161,16 +162,16 @@ class FabricMachine:
         return state.rows_index
 
     def _check_understood(self, state: State) -> None:
-        """Whoever proposes a newer command has seen every coordinator say that it understands it. So what they say
-        stands in the log before the first entry that this machine would have to pass over."""
+        """Raises if the fabric's schema is too new. A newer command is proposed only after every coordinator has
+        announced support, so the announcements precede the first entry that this machine would have to skip."""
         own = state.coordinators.get(self._member)
         if own is not None and own.removed:
-            return  # it ends for another reason
+            return  # it stops anyway, because it was removed
         if (behind := versions.too_old(state, self._member, schema=self.schema)) is not None:
             raise behind
 
 
 def _give_way() -> None:
-    """Lets the event loop have the interpreter where it waits for it. It would get it anyway, but each time only after
-    a millisecond (`gc_tuning`), and it needs it several times for each write."""
+    """Yields the GIL to a waiting event loop. That would otherwise wait a millisecond each time (`gc_tuning`), and it
+    needs the GIL several times per write."""
     time.sleep(0)

@@ -33,9 +33,9 @@ from cloudless.errors import Corrupt
 
 @dataclass(slots=True)
 class LogContent:
-    """`salts`: of each segment that counts, by its number, ascending. `internal`: the entries that are an engine's own
-    (`record.INTERNAL`). `newest`: the segment to go on with; None: there is no log. `void`: numbers of the files that
-    count no more, ascending."""
+    """`salts`: of each valid segment, by ascending number. `internal`: the engine's own entries (`record.INTERNAL`).
+    `newest`: the segment to continue, or None if there is no log. `void`: the numbers of the obsolete files, ascending.
+    """
 
     index: Index = field(default_factory=Index)
     salts: dict[int, int] = field(default_factory=dict)
@@ -60,7 +60,7 @@ def read_log(filesystem: Filesystem, directory: Path, *, covered_index: int = 0)
 
 
 def _beginning(filesystem: Filesystem, directory: Path, found: tuple[int, ...]) -> tuple[int, Path | None]:
-    """Where in `found` the files begin that count; and the one that is missing before them, if that is why."""
+    """The position in `found` of the first valid segment, and the missing file before it if it follows a gap."""
     for at in range(len(found) - 1, 0, -1):
         if read_head(filesystem, directory / file_name(found[at])).reset:
             return at, None

@@ -43,14 +43,14 @@ FLAG_RESET = 1  # the log before this segment is void: a snapshot took its place
 _HEADER = struct.Struct("<4sB3xIIIQQ")
 _CRC = struct.Struct("<I")
 _SEGMENT = struct.Struct("<QIII")
-FRAME = struct.Struct("<4sB3xIIIQQI")  # both at once: what precedes a payload
+FRAME = struct.Struct("<4sB3xIIIQQI")  # the header with its checksum
 HEADER_BYTES = FRAME.size
 SEGMENT_HEAD_BYTES = HEADER_BYTES + _SEGMENT.size
 assert _HEADER.size + _CRC.size == HEADER_BYTES
 
 
-# Entries of an engine's own (a term's first entry, a change of members) begin with this byte, which no command does:
-# no protobuf message begins with a zero. They move the applied index and nothing else.
+# An engine's internal entries (a term's first entry, a membership change) start with this byte. No command does,
+# because no protobuf message starts with a zero. They only advance the applied index.
 INTERNAL: Final = b"\x00"
 
 
@@ -98,7 +98,7 @@ class SegmentHead:
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """A record that passed both checksums. `end` is the offset behind it."""
+    """A record that passed both checksums. `end` is the offset after it."""
 
     kind: Kind
     term: int
@@ -110,7 +110,7 @@ class Record:
 
 
 class BadRecord(ValueError):
-    """No good record starts at `offset`; `why` in words."""
+    """No valid record starts at `offset`. `why` is human-readable."""
 
     def __init__(self, offset: int, why: str) -> None:
         super().__init__(f"offset {offset}: {why}")
@@ -125,7 +125,7 @@ def encode(kind: Kind, *, term: int, index: int, payload: bytes, synced: int, sa
 
 
 def encode_entries(entries: Sequence[LogEntry], *, synced: int, salt: int) -> list[bytes]:
-    """What `encode` makes of each, in pieces: a head's two parts and a payload, three for each entry."""
+    """Like `encode` for each entry, but returns three pieces per entry: the header, its checksum and the payload."""
     pieces: list[bytes] = []
     add, head, checksum, crc32, kind = pieces.append, _HEADER.pack, _CRC.pack, zlib.crc32, int(Kind.ENTRY)
     for entry in entries:
@@ -138,8 +138,8 @@ def encode_entries(entries: Sequence[LogEntry], *, synced: int, salt: int) -> li
 
 
 def decode(data: bytes, offset: int, *, salt: int, origin: int = 0) -> Record:
-    """The record at `offset` of `data`, which begins at offset `origin` of its file. Raises BadRecord for anything
-    else; never another error, whatever the bytes."""
+    """The record at `offset` of `data`, which begins at offset `origin` of its file. Raises BadRecord for any invalid
+    bytes, and never another error."""
     if len(data) - offset < HEADER_BYTES:
         raise BadRecord(offset, f"{len(data) - offset} bytes are left, but a header needs {HEADER_BYTES}")
     magic, kind_number, length, payload_crc, synced, term, index = _HEADER.unpack_from(data, offset)
@@ -167,7 +167,7 @@ def encode_segment_head(head: SegmentHead) -> bytes:
 
 
 def decode_segment_head(data: bytes) -> tuple[SegmentHead, int]:
-    """The head of a segment file and the offset behind it. Raises BadRecord."""
+    """The head of a segment file and the offset after it. Raises BadRecord."""
     record = decode(data, 0, salt=0)
     if record.kind is not Kind.SEGMENT or len(record.payload) != _SEGMENT.size:
         raise BadRecord(0, "a segment must start with its marker")
@@ -178,7 +178,7 @@ def decode_segment_head(data: bytes) -> tuple[SegmentHead, int]:
 
 
 def good_records_after(data: bytes, offset: int, *, salt: int) -> Iterator[Record]:
-    """Every good record that starts behind `offset`, found by its magic and checksums."""
+    """Every valid record that starts after `offset`, found by its magic and checksums."""
     at = data.find(MAGIC, offset + 1)
     while at >= 0:
         try:

@@ -20,8 +20,8 @@ _READ_ENTRIES = 4096
 
 
 def load_newest(snapshots: Snapshots, load: Callable[[bytes], tuple[int, int]]) -> StoredSnapshot | None:
-    """Gives the newest snapshot whose file and content are good to `load` (see `StateHost.load`), and returns it
-    without its body; None when there is none."""
+    """Passes the newest valid snapshot to `load` (see `StateHost.load`), and returns it without its body; None if there
+    is none."""
     for stored in snapshots.good():
         try:
             load(stored.body)
@@ -34,8 +34,8 @@ def load_newest(snapshots: Snapshots, load: Callable[[bytes], tuple[int, int]]) 
 
 
 def check_continuity(start: StoredSnapshot | None, index: Index, snapshots: Snapshots) -> None:
-    """`index`: that of the log. Raises Corrupt when entries are missing between the snapshot (or the very beginning)
-    and the log, or when the two are not of the same history."""
+    """Raises Corrupt if entries are missing between the snapshot (or entry 1) and the log's `index`, or if the two have
+    different histories."""
     covered = start.index if start else 0
     if index.base_index > covered:
         have = f"the newest readable snapshot is of entry {covered}" if start else "there is no readable snapshot"
@@ -53,7 +53,7 @@ def check_continuity(start: StoredSnapshot | None, index: Index, snapshots: Snap
 
 
 def replay(wal: Log, apply: Callable[[LogEntry], object], *, after: int, to_index: int) -> None:
-    """Gives the entries behind `after`, up to and with `to_index`, to `apply`. Raises Corrupt."""
+    """Passes the entries from `after + 1` to `to_index` inclusive to `apply`. Raises Corrupt."""
     while after < to_index:
         entries = wal.entries(after + 1, min(after + 1 + _READ_ENTRIES, to_index + 1))
         if not entries:

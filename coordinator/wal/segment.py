@@ -40,7 +40,7 @@ REMEDY = (
 
 @dataclass(frozen=True, slots=True)
 class Torn:
-    """The part at the end of a segment that never became durable; `length` is without the zeros behind it."""
+    """The part at the end of a segment that never became durable; `length` excludes trailing zeros."""
 
     offset: int
     length: int
@@ -49,8 +49,8 @@ class Torn:
 
 @dataclass(frozen=True, slots=True)
 class Entries:
-    """Entries of one term that stand one behind the other, from `first_index` on: where the record of each starts and
-    ends. `internal`: those among them that are an engine's own (`record.INTERNAL`)."""
+    """Consecutive entries of one term from `first_index` on, with the start and end offset of each record. `internal`:
+    the engine's own entries among them (`record.INTERNAL`)."""
 
     first_index: int
     term: int
@@ -61,8 +61,8 @@ class Entries:
 
 @dataclass(frozen=True, slots=True)
 class Segment:
-    """One segment as read: what is in it behind its head, in order (a Record is one that is no entry), and the offset
-    behind the last good record."""
+    """A parsed segment. `parts` is its content after the head, in order, where a Record is anything but an entry. `end`
+    is the offset after the last valid record."""
 
     path: Path
     head: SegmentHead
@@ -90,12 +90,12 @@ def corrupt(path: Path, bad: BadRecord) -> Corrupt:
 
 
 def read_head(filesystem: Filesystem, path: Path) -> SegmentHead:
-    """What a segment says of itself. Raises Corrupt."""
+    """Reads a segment's head. Raises Corrupt."""
     return _head(path, filesystem.read(path, length=record.SEGMENT_HEAD_BYTES))[0]
 
 
 def _head(path: Path, data: bytes) -> tuple[SegmentHead, int]:
-    """The head, and the offset behind it."""
+    """The head, and the offset after it."""
     try:
         # It was synced under a temporary name before the file got this one: it is never torn.
         head, offset = record.decode_segment_head(data)
@@ -137,10 +137,10 @@ def read_segment(filesystem: Filesystem, path: Path, *, newest: bool) -> Segment
 
 
 def _read_entries(data: bytes, at: int, salt: int, parts: list[Entries | Record]) -> int:
-    """Adds the good entries from offset `at` on; returns the offset of the first record that is none.
+    """Adds the valid entries from offset `at` on to `parts`. Returns the offset of the first other record.
 
-    What `record.decode` accepts as an entry, in a loop that does as little as Python can: a restart may have a
-    million of them to check. Whatever is not plainly good is left to `record.decode`.
+    This is `record.decode` for entries, inlined because a restart may check a million of them. Anything that is not
+    clearly valid is left to `record.decode`.
     """
     unpack, crc32, view = record.FRAME.unpack_from, zlib.crc32, memoryview(data)
     header_bytes, checked_bytes = record.HEADER_BYTES, record.HEADER_BYTES - 4

@@ -100,7 +100,7 @@ def decode_head(data: bytes) -> tuple[StoredSnapshot, int, int, int]:
 
 
 def decode(data: bytes) -> StoredSnapshot:
-    """Raises ValueError, in words, for anything that `encode` did not make; never another error."""
+    """Raises a descriptive ValueError for anything that `encode` did not produce, and never another error."""
     _, start, _, _ = decode_head(data)
     return _with_body(data[:start], data[start:])
 
@@ -134,12 +134,12 @@ def file_name(index: int) -> str:
 
 
 class Snapshots:
-    """The snapshots of one folder. May be used from several threads."""
+    """The snapshots of one directory. May be used from several threads."""
 
     def __init__(self, filesystem: Filesystem, directory: Path) -> None:
         self._filesystem = filesystem
         self._directory = directory
-        self._guard = threading.Lock()  # of the two below; held for moments only
+        self._guard = threading.Lock()  # protects the next two; held only briefly
         self._good: dict[int, int] = {}  # index -> bytes, of files that were read or written whole by this process
         self._held: Counter[int] = Counter()
         self._publishing = threading.Lock()  # while names change
@@ -179,7 +179,7 @@ class Snapshots:
                 log.warning("snapshot.damaged", file=str(self._directory / file_name(index)), cause=error.message)
 
     def reject(self, index: int) -> None:
-        """The content of this file is of no use, although its checksum is right: not to be counted on."""
+        """Marks a snapshot as unusable although its checksum is valid."""
         with self._guard:
             self._good.pop(index, None)
 
@@ -189,8 +189,8 @@ class Snapshots:
             return max(self._good, default=0)
 
     def compactable_index(self) -> int:
-        """Up to here the log may go: the index of the older of the `KEEP` newest good snapshots, or of one that is
-        held, if that is older; 0 while there are fewer."""
+        """The index up to which the log may be compacted: that of the oldest of the `KEEP` newest valid snapshots, or
+        of an older held one. 0 while there are fewer than `KEEP`."""
         with self._guard:
             newest = sorted(self._good, reverse=True)[:KEEP]
             return min((newest[-1], *self._held)) if len(newest) == KEEP else 0
@@ -198,7 +198,7 @@ class Snapshots:
     # Sending
 
     def hold(self, index: int) -> None:
-        """Keeps this snapshot, and the log behind it, until `release`: it is being sent. May be nested."""
+        """Keeps this snapshot and the log after it until `release`, while it is being sent. May be nested."""
         with self._guard:
             self._held[index] += 1
 
@@ -214,7 +214,7 @@ class Snapshots:
             return self._good[index]
 
     def read_part(self, index: int, offset: int, length: int) -> bytes:
-        """A piece of the whole file, as it is; fewer bytes at its end. Raises FileNotFoundError where it is gone."""
+        """A range of the raw file; fewer bytes at its end. Raises FileNotFoundError if it was removed."""
         return self._filesystem.read(self._directory / file_name(index), offset=offset, length=length)
 
     # Writing
@@ -243,8 +243,8 @@ class Snapshots:
         return size
 
     def publish(self, temporary: Path, index: int, size_bytes: int) -> None:
-        """Gives a whole, synced file its name, durably; then removes all but the newest good ones and those held. What
-        cannot be removed is left for the next time."""
+        """Durably renames a complete, synced file, then removes all snapshots but the newest valid ones and those held.
+        A file that cannot be removed is left for the next call."""
         with self._publishing:
             self._filesystem.rename(temporary, self._directory / file_name(index))
             self._filesystem.fsync_dir(self._directory)
@@ -258,8 +258,8 @@ class Snapshots:
             self._filesystem.fsync_dir(self._directory)
 
     def remove(self, name: str) -> None:
-        """Removes a file of the folder if it is there. A full copy-on-write file system may refuse even this; nothing
-        depends on it."""
+        """Removes a file from the directory, if it exists. A full copy-on-write file system may refuse even this;
+        nothing depends on it."""
         try:
             self._filesystem.unlink(self._directory / name)
         except FileNotFoundError:
@@ -268,15 +268,15 @@ class Snapshots:
             log.warning("snapshot.file_not_removed", file=str(self._directory / name), cause=str(error))
 
     def remove_leftovers(self) -> None:
-        """Removes what a process left half written; for the start, before anything is written."""
+        """Removes partly written files. Call it at startup, before any write."""
         for name in self._filesystem.list_names(self._directory):
             if name.endswith((TEMPORARY, INCOMING)):
                 self.remove(name)
 
 
 def _write(file: AppendFile, head: bytes, body: bytes) -> None:
-    """Syncs a large body piece by piece: to write it out at once keeps the log's syncs waiting three times as long
-    (measured with 150 MB: up to 68 ms, and 20 ms in pieces)."""
+    """Syncs a large body in chunks. One large sync delays the log's syncs three times as long (measured with 150 MB: up
+    to 68 ms, against 20 ms in chunks)."""
     if len(body) <= _PIECE_BYTES:
         file.append(head + body)
         return

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from typing import Final
 
-# The loop may be held for this long now and then, as it may between two heartbeats. A disk that stalled for longer is
-# not trusted again until that has faded below it: after a hundred syncs for half a second.
+# The loop may occasionally block this long, as it may between two heartbeats. After a longer stall, syncs use a thread
+# until the stall has decayed below this: about a hundred syncs for a stall of half a second.
 STALL_S: Final = 0.05
 _FADE: Final = 0.98
 _REMEMBERED: Final = 16
@@ -18,7 +18,8 @@ _SLOW_MAX: Final = _REMEMBERED // 2
 
 
 class Pace:
-    """`limit_s`: while most syncs take no longer, they are done on the event loop. A new disk is not trusted."""
+    """Syncs run on the event loop while most of them take at most `limit_s`. Until that is measured, they use a
+    thread."""
 
     __slots__ = ("_limit_s", "_slow", "_slowest_s")
 
@@ -28,7 +29,7 @@ class Pace:
         self._slowest_s = 0.0
 
     def took(self, sync_s: float) -> None:
-        """After each sync."""
+        """Records the duration of a sync."""
         self._slow = (self._slow << 1 | (sync_s > self._limit_s)) & (2**_REMEMBERED - 1)
         self._slowest_s = max(self._slowest_s * _FADE, sync_s)
 

@@ -20,7 +20,7 @@ _REQUEST: Final = struct.Struct("=i")
 _ANSWER: Final = struct.Struct("=qq")
 
 Synced: TypeAlias = Callable[[OSError | None, float], None]
-"""Is told how a sync failed, or None, and how many seconds it took."""
+"""Called with a sync's error, or None, and its duration in seconds."""
 
 
 class Syncer:
@@ -28,7 +28,7 @@ class Syncer:
 
     def __init__(self, serve: Callable[[int, int], object]) -> None:
         self._loop = asyncio.get_running_loop()
-        self._synced: Synced | None = None  # of the sync under way
+        self._synced: Synced | None = None  # the callback of the sync in progress
         self._waiting: list[asyncio.Future[None]] = []
         requests, self._requests = os.pipe()
         self._answers, answers = os.pipe()
@@ -37,7 +37,7 @@ class Syncer:
 
     @classmethod
     def open(cls) -> Syncer | None:
-        """None: there was no C compiler where this was installed."""
+        """Returns None if the C extension was not built, because the installation had no compiler."""
         found = find_spec(MODULE)
         if found is None or found.origin is None:
             return None
@@ -50,13 +50,13 @@ class Syncer:
         self._synced = synced
 
     async def join(self) -> None:
-        """Returns when no sync is under way."""
+        """Waits until no sync is in progress."""
         while self._synced is not None:
             self._waiting.append(self._loop.create_future())
             await self._waiting[-1]
 
     def close(self) -> None:
-        """Ends the thread; nobody hears of a sync that is under way. To be called once."""
+        """Stops the thread. The callback of a sync in progress is not called. Call it only once."""
         self._loop.remove_reader(self._answers)
         os.close(self._requests)
         os.close(self._answers)
