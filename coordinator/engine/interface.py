@@ -27,7 +27,7 @@ RunBlocking = Callable[[Callable[[], Any]], Awaitable[Any]]
 
 @quick_frozen
 class Committed:
-    """Where an entry stands in the log, and what applying it on this member returned."""
+    """An entry's position in the log, and the result of applying it on this member."""
 
     index: int
     term: int
@@ -36,10 +36,10 @@ class Committed:
 
 @dataclass(frozen=True, slots=True)
 class MemberStatus:
-    """One coordinator, as the engine of the asked one sees it. `address` is that of its member listener (host:port),
-    `match_index` the newest entry known to be on its disk; -1 where only the leader knows. `contact_age_ms` is the
-    time since its last answer, -1 where unknown, `round_trip_us` how long it usually takes to answer, its disk included
-    where it writes; 0 where that was not measured."""
+    """One coordinator, as the local engine sees it. `address`: its member listener (host:port). `match_index`: the
+    newest entry known to be on its disk, or -1 if only the leader knows. `contact_age_ms`: the time since its last
+    response, or -1 if unknown. `round_trip_us`: its usual response time, including any disk write, or 0 if not
+    measured."""
 
     id: str
     address: str = ""
@@ -52,7 +52,7 @@ class MemberStatus:
 
 @dataclass(frozen=True, slots=True)
 class EngineStatus:
-    """`role`: leader, follower, candidate, learner or removed. `leader`: the id of the one it knows, or ""."""
+    """`role`: leader, follower, candidate, learner or removed. `leader`: the known leader's id, or ""."""
 
     engine: str
     member: str
@@ -76,14 +76,14 @@ class StateHost(Protocol):
     def applied_term(self) -> int: ...
 
     def apply(self, entry: LogEntry) -> Any:
-        """Applies the entry behind `applied_index`; returns its outcome (None for an internal entry). Never raises for
-        bad data; a CloudlessError says that this member must not go on, any other exception is a bug: the engine has
-        to fail."""
+        """Applies the entry after `applied_index`, and returns its outcome (None for an internal entry). Never raises
+        for bad data. A CloudlessError means that this member must stop, and any other exception is a bug; the engine
+        must fail on both."""
         ...
 
     def load(self, body: bytes) -> tuple[int, int]:
-        """While opening: makes a snapshot's body the state; returns its index and term. Raises Corrupt, ValueError,
-        and then nothing changed; any other CloudlessError as `apply` does."""
+        """Loads a snapshot's body as the state while the store opens, and returns its index and term. Raises Corrupt or
+        ValueError, leaving the state unchanged; any other CloudlessError means the same as from `apply`."""
         ...
 
     async def install(self, body: bytes) -> tuple[int, int]:
@@ -93,12 +93,13 @@ class StateHost(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class EngineParts:
-    """What an engine is made of. `directory` is the store's own and locked; `seconds` is a monotonic timer;
-    `on_failure` has to be called once when the engine can never commit again. `real_io`: neither `filesystem` nor
-    `run_blocking` stands in for the system's, so that an engine may go past them (`wal.syncer`).
+    """An engine's dependencies. `directory` is the store's, and is locked. `seconds` is a monotonic timer. The engine
+    must call `on_failure` once when it fails permanently. `real_io`: neither `filesystem` nor `run_blocking` is
+    simulated, so the engine may bypass them (`wal.syncer`).
 
     `tables` are the host's. An engine sends a copy with each snapshot, installs the copy before the snapshot, and
-    applies no entries of other members while they are congested. None: the host has no tables."""
+    applies no entries of other members while they are congested. None: the host has no tables.
+    """
 
     directory: Path
     member: str
@@ -118,21 +119,21 @@ class Engine(Protocol):
     exactly once per process, on the event loop."""
 
     def propose(self, data: bytes, *, term: int | None = None) -> Awaitable[Committed]:
-        """To be awaited at once. Ends when the entry is committed and applied on this member. On a follower it is
-        forwarded to the leader.
+        """Proposes an entry; await the result at once. It completes when the entry is committed and applied on this
+        member. A follower forwards the entry to the leader.
 
-        `term`: the leader's own work, planned while it led in this term; it is committed only if this member still
-        leads in it, else FailedPrecondition (LeadershipLost) and it will never be committed.
+        `term` fences the leader's own work: the entry is committed only if this member is still leader of that term.
+        Otherwise the call raises FailedPrecondition (LeadershipLost), and the entry is never committed.
 
-        Raises ResourceExhausted and DiskFull (not accepted; a repeat may succeed), InvalidArgument (too large),
-        Unavailable (NoLeader: not accepted; otherwise the outcome is unknown: repeat with the same request id). A
-        cancelled call has an unknown outcome too.
+        Raises ResourceExhausted and DiskFull (not accepted; a retry may succeed), InvalidArgument (too large),
+        Unavailable (NoLeader: not accepted; otherwise the outcome is unknown, so retry with the same request id). A
+        cancelled call also has an unknown outcome.
         """
         ...
 
     async def read_index(self) -> int:
-        """An index that is at least as new as everything acknowledged before the call, anywhere. Once this member has
-        applied it (which it has on return), a read of its state is linearizable. Raises Unavailable (NoLeader)."""
+        """Returns an index that covers every write acknowledged by any member before the call. This member has applied
+        it on return, so a read of its state is linearizable. Raises Unavailable (NoLeader)."""
         ...
 
     @property
@@ -153,18 +154,19 @@ class Engine(Protocol):
 
     def on_leadership(self, listener: Callable[[bool], None]) -> None:
         """Calls the listener at once and at every change, on the event loop, before anything else happens in the new
-        role. A term in which it leads begins with True and ends with False, also where two follow each other."""
+        role. Each term as leader starts with True and ends with False, even if two such terms are consecutive."""
         ...
 
     def status(self) -> EngineStatus: ...
 
     async def save_snapshot(self, snapshot: StoredSnapshot) -> tuple[int, int]:
-        """Stores a snapshot durably and lets go of the log that it makes superfluous. Returns its size in bytes and the
-        number of segments (or keys) removed. Raises DiskFull, OSError, Unavailable: what was there is unchanged."""
+        """Stores a snapshot durably and compacts the log that it covers. Returns its size in bytes and the number of
+        segments (or keys) removed. Raises DiskFull, OSError or Unavailable, leaving the existing data unchanged."""
         ...
 
     async def close(self) -> None:
-        """Takes no more proposals, finishes those it can, hands leadership over if it has it, releases everything."""
+        """Stops accepting proposals, finishes those it can, transfers leadership if it is leader, and releases its
+        resources."""
         ...
 
 
@@ -173,11 +175,11 @@ class Purging(Protocol):
     """An engine that can remove old entries and snapshots ahead of time. `Store.purge` drives it."""
 
     def begin_purge(self) -> None:
-        """Keeps the entries from now on apart from the earlier ones."""
+        """Stores later entries separately from earlier ones, so that those can be removed."""
         ...
 
     async def finish_purge(self, index: int) -> tuple[str, ...]:
-        """Removes all that the stored snapshots make superfluous. Returns the copies that it cannot remove, in words.
+        """Removes everything that the stored snapshots cover. Returns descriptions of the copies that it cannot remove.
         Raises Unavailable (PurgeIncomplete) if entries up to `index`, or earlier snapshots, remain."""
         ...
 
@@ -188,8 +190,8 @@ def purge_incomplete(index: int) -> Unavailable:
 
 @runtime_checkable
 class Membership(Protocol):
-    """Changes of who is a member. Any member takes them and forwards them to the leader. An engine without members of
-    its own (single, etcd) raises FailedPrecondition (NotReplicated). Each may be repeated: what is already so is fine.
+    """Membership changes. Any member accepts them and forwards them to the leader. An engine without members of its own
+    (single, etcd) raises FailedPrecondition (NotReplicated). All are idempotent.
 
     Raises FailedPrecondition: ChangeUnderWay, UnknownMember, NotCaughtUp, LastVoter, MajoritySilent, MemberIdUsed;
     Unavailable.
@@ -203,7 +205,7 @@ class Membership(Protocol):
         ...
 
     async def transfer(self, member: str = "") -> str:
-        """Hands leadership to this member, or to the most up to date one; returns who leads then."""
+        """Transfers leadership to `member`, or by default to the most up-to-date one. Returns the new leader."""
         ...
 
 
@@ -240,5 +242,5 @@ class NotReplicated:
 
 
 OpenEngine = Callable[[EngineParts, StateHost], Awaitable[Engine]]
-"""Recovers the host to what is stored and returns an engine that takes proposals. Raises Corrupt, DiskFull,
-FailedPrecondition, Unavailable; everything is undone then."""
+"""Recovers the host from storage, and returns an engine that accepts proposals. Raises Corrupt, DiskFull,
+FailedPrecondition or Unavailable, after undoing everything."""

@@ -19,8 +19,8 @@ CONFIGURATION: Final = b"\x00c"
 
 
 def other_members(own_id: str, start: StoredSnapshot | None, internal: Sequence[LogEntry]) -> tuple[str, ...]:
-    """Ids of the others, by the newest configuration in this snapshot and among the engine's own entries of the log.
-    Raises Corrupt."""
+    """The other members' ids, from the newest configuration in the snapshot or the log's internal entries. Raises
+    Corrupt."""
     newest, behind = (start.configuration, start.index) if start is not None and start.configuration else (b"", 0)
     for entry in internal:
         if entry.index > behind and entry.data.startswith(CONFIGURATION):
@@ -35,7 +35,8 @@ def other_members(own_id: str, start: StoredSnapshot | None, internal: Sequence[
 
 
 def one_of_several(others: Iterable[str]) -> InvalidArgument:
-    """What an engine of a single member refuses the folder of one of several with; `others`: as far as known."""
+    """The single-member engine's error for a data directory from a larger cluster. `others`: the known other
+    members."""
     named = f" (others: {', '.join(sorted(others))})" if others else ""
     return InvalidArgument(
         f"store.engine is single, but this is one of several coordinators{named}",

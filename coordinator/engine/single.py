@@ -48,21 +48,21 @@ TERM = Gauge("cloudless_raft_term", "Current term.")
 STATE = Gauge("cloudless_raft_state", "1 for this member's current role.", ["state"])
 LEADER_CHANGES = Counter("cloudless_raft_leader_changes_total", "Leader changes seen by this member.")
 
-# Bounds of what waits for the disk; behind them a caller is told to come back.
+# Limits on proposals that wait for the disk. Above them, callers are told to retry.
 QUEUE_ENTRIES_MAX = 16_384
 QUEUE_BYTES_MAX = 128 * 2**20
-# Bounds of one group, that is of one write and one fdatasync.
+# Limits on one group, which is one write and one fdatasync.
 GROUP_ENTRIES_MAX = 2048
 GROUP_BYTES_MAX = 8 * 2**20
 ENTRY_BYTES_MAX = 16 * 2**20
 assert ENTRY_BYTES_MAX <= record.PAYLOAD_BYTES_MAX
 
-# Small groups are written on the event loop while that does not hold it up (see `wal.sync_policy`).
+# Small groups are written on the event loop while syncs are fast (see `wal.sync_policy`).
 INLINE_SYNC_S = 0.0005
 INLINE_ENTRIES_MAX = 8
 INLINE_BYTES_MAX = 32 * 2**10
 
-APPLY_SLICE_S = 0.005  # then other tasks of the event loop get their turn
+APPLY_SLICE_S = 0.005  # then applying yields to the event loop
 
 
 @dataclass(slots=True)
@@ -74,9 +74,9 @@ class _Pending:
 
 
 async def open_single(parts: EngineParts, host: StateHost) -> SingleEngine:
-    """An `OpenEngine`: recovers the host to the end of the log, all of which is committed. Raises InvalidArgument
-    (WrongEngine), too, for the folder of one of several members, having changed nothing: there the end of the log may
-    not be committed."""
+    """An `OpenEngine`: recovers the host to the end of the log, all of which is committed. Also raises InvalidArgument
+    (WrongEngine), without changing anything, for a data directory from a larger cluster, where the end of the log may
+    be uncommitted."""
 
     def check(start: StoredSnapshot | None, internal: Sequence[LogEntry]) -> None:
         if others := other_members(parts.member, start, internal):
@@ -109,7 +109,7 @@ class SingleEngine:
         self._on_failure = parts.on_failure
         self._loop = asyncio.get_running_loop()
         self._term = max(self._wal.hard_state.term, self._wal.last_term) + 1
-        self._new_term: HardState | None = HardState(self._term, parts.member)  # goes with the first group
+        self._new_term: HardState | None = HardState(self._term, parts.member)  # written with the first group
         self._queue: deque[_Pending] = deque()
         self._durable: deque[_Pending] = deque()
         self._commit_index = self._wal.last_index
@@ -186,7 +186,7 @@ class SingleEngine:
         return await future
 
     async def read_index(self) -> int:
-        """Nothing is acknowledged before it is applied here."""
+        """Returns the applied index, because no write is acknowledged before it is applied here."""
         self._check_usable()
         return self._host.applied_index
 
@@ -205,7 +205,7 @@ class SingleEngine:
         return ()
 
     async def close(self) -> None:
-        """Finishes the proposals and the snapshot under way, and closes the files; safe to repeat."""
+        """Finishes the proposals and the snapshot in progress, and closes the files. Idempotent."""
         if not self._closed:
             led, self._closed = self.leading, True
             if led:
@@ -228,7 +228,7 @@ class SingleEngine:
     # Writing
 
     def _schedule(self) -> None:
-        """All that is proposed in one turn of the event loop goes into one group."""
+        """Schedules a flush. All proposals from one event loop iteration form one group."""
         if not self._flushing:
             self._flushing = True
             self._loop.call_soon(self._flush)
@@ -290,7 +290,7 @@ class SingleEngine:
         else:
             self._settle()
 
-    # After the disk
+    # Applying
 
     def _committed(self, group: list[_Pending]) -> None:
         self._pace.took(self._wal.last_sync_s)
@@ -301,7 +301,7 @@ class SingleEngine:
             self._apply_durable()
 
     def _apply_durable(self) -> None:
-        """Applies in order, in slices of time; the log goes on meanwhile."""
+        """Applies durable entries in order, in time slices, so that writes to the log continue meanwhile."""
         self._applying = False
         began = self._seconds()
         while self._durable:
@@ -310,7 +310,7 @@ class SingleEngine:
             assert entry is not None
             try:
                 outcome = self._apply(entry)
-            except Exception as error:  # a broken promise of `apply`; to go on would be to serve a wrong state
+            except Exception as error:  # `apply` must not raise; continuing would serve a wrong state
                 log.exception("store.apply_bug", index=entry.index, term=entry.term)
                 self._fail(
                     [pending],
@@ -339,7 +339,7 @@ class SingleEngine:
             self._fail(group, Internal(f"bug in the write path: {error!r}", remedy="restart, and report this"))
 
     def _fail(self, group: list[_Pending], error: CloudlessError) -> None:
-        """The log is dead: nothing that waits can be answered with certainty."""
+        """Fails the engine permanently. The outcome of every pending proposal is unknown."""
         if self._failure is None:
             led, self._failure = self.leading, error
             log.critical("store.failed", cause=str(error))

@@ -37,11 +37,10 @@ class Storage:
     ) -> Storage:
         """Opens both, and loads the newest good snapshot into the host; replays nothing.
 
-        `notice`: called in order for each entry left in the log that is an engine's own. `check` gets that snapshot and
-        those entries before anything is changed; what it raises is raised. `installs`: snapshots may come from other
-        members. A crash after such a file got its name, and before the log was made to follow it, leaves a log that
-        does not contain its last entry; that log is then emptied. Raises Corrupt (nothing was changed), DiskFull;
-        everything is closed then.
+        `notice` is called for each of the engine's internal entries in the log, in order. `check` gets the snapshot and
+        those entries before anything is changed, and its errors propagate. `installs`: snapshots may come from other
+        members. A crash between storing such a snapshot and updating the log leaves a log without the snapshot's last
+        entry; that log is emptied. Raises Corrupt (nothing was changed) or DiskFull, after closing everything.
         """
         snapshots = Snapshots(parts.filesystem, parts.directory / "snapshots")
         start = load_newest(snapshots, host.load)
@@ -65,7 +64,7 @@ class Storage:
                 log.warning("store.log_behind_snapshot", last_index=wal.last_index, snapshot_index=start.index)
                 wal.reset(start.index, start.term)
                 content.internal.clear()
-            wal.compact(0)  # what a crash left of files that count no more
+            wal.compact(0)  # removes obsolete files that a crash left
         except BaseException:
             wal.close()
             raise
@@ -75,27 +74,27 @@ class Storage:
         return cls(wal, snapshots, start)
 
     def replay(self, host: StateHost, *, to_index: int) -> None:
-        """Applies the entries that the host does not have yet, up to and with `to_index`. Raises Corrupt."""
+        """Applies the entries that the host does not have yet, up to and including `to_index`. Raises Corrupt."""
         replay(self.wal, host.apply, after=host.applied_index, to_index=to_index)
 
     def save_snapshot(self, snapshot: StoredSnapshot) -> tuple[int, int]:
-        """Writes a snapshot of this member's own state, and removes the segments of the log that nobody needs any
-        more. Blocks; may run beside the log's writer. Returns its size in bytes and the number of segments removed.
-        Raises DiskFull, OSError: what was there is unchanged."""
+        """Writes a snapshot of this member's state, and removes the log segments that are no longer needed. Blocks; may
+        run concurrently with the log's writer. Returns its size in bytes and the number of segments removed. Raises
+        DiskFull or OSError, leaving the existing data unchanged."""
         size = self.snapshots.save(snapshot)
         return size, self.wal.compact(self.snapshots.compactable_index())
 
     def is_rid_of(self, index: int) -> bool:
-        """Whether no file holds an entry up to this one, or an earlier state. Blocks."""
+        """Whether no file holds an entry at or below `index`, or an earlier state. Blocks."""
         return self.wal.is_rid_of(index) and min(self.snapshots.indexes(), default=0) >= index
 
     def incoming(self, index: int, total_bytes: int) -> Incoming:
-        """To receive a snapshot from another member. Raises DiskFull, OSError."""
+        """Starts receiving a snapshot from another member. Raises DiskFull, OSError."""
         return Incoming(self.snapshots, index, total_bytes)
 
     def follow(self, index: int, term: int) -> bool:
-        """Makes the log follow a snapshot that arrived and is durable; see `Log.follow`. For the log's writer. Returns
-        whether what the log contained behind it was kept."""
+        """Makes the log continue after a received, durable snapshot; see `Log.follow`. Only the log's writer may call
+        it. Returns whether the later entries were kept."""
         kept = self.wal.follow(index, term)
         self.wal.compact(self.snapshots.compactable_index())
         return kept
@@ -106,12 +105,13 @@ class Storage:
 
 
 def _is_behind(content: LogContent, start: StoredSnapshot, *, installs: bool) -> bool:
-    """Whether the log says nothing of what follows this snapshot.
+    """Whether the log has no valid entries after this snapshot, and must be emptied.
 
-    Another entry in the place of its last one was never committed, nor was any behind it. It may be of a later term
-    (figure 3.7 of the dissertation): then the snapshot's was committed in a term later still, that of a leader who had
-    not got the other, and this member has heard of a term after all those in its log before it took the snapshot. Where
-    it has not, snapshot and log are not of the same history."""
+    A conflicting entry at the snapshot's index was never committed, nor was any after it. It may have a later term
+    (figure 3.7 of the dissertation). In that case the snapshot's entry was committed in a still later term, by a leader
+    that lacked the conflicting one, so this member saw a term above all in its log before it accepted the snapshot. If
+    it did not, the snapshot and the log have different histories.
+    """
     index = content.index
     if start.index > index.last_index:
         return True
