@@ -27,15 +27,15 @@ from cloudless.errors import CloudlessError, FailedPrecondition, Internal, NotFo
 
 _RECONNECT_S = 0.5
 _ABANDON_S = 2.0
-_LOOK_S, _LOOK_S_MAX = 0.01, 5.0  # between looks whether a killed program is gone
+_LOOK_S, _LOOK_S_MAX = 0.01, 5.0  # the poll interval for a killed program's exit
 _LOST_EXIT_CODE = 255
 _QUEUE = 16  # chunks of at most 64 KiB
-# runc itself needs some threads inside the container before the command begins, a different number each time: near the
-# limit of processes it dies of that now and then. Nothing of the command ran, so it may be tried again.
-# runc's text for this differs by version and by the moment of death, so containerd's prefix decides.
+# runc needs a varying number of threads in the container before the command starts, so near the pids limit it sometimes
+# fails. The command has not run then, so a retry is safe. runc's message varies by version and timing, so containerd's
+# prefix is matched instead.
 _RUNTIME_FAILED = "OCI runtime exec failed"
 _STARTS_MAX = 8
-_ending: set[asyncio.Future[None]] = set()  # programs that are to be ended as soon as containerd can be told
+_ending: set[asyncio.Future[None]] = set()  # execs to kill as soon as containerd is reachable
 
 
 class ContainerdExec:
@@ -57,14 +57,14 @@ class ContainerdExec:
         self._waiter: asyncio.Task[int] | None = None
         self._closing = False
         self._runtime_failed = False  # before the command began
-        self._was_cut_off = False  # from containerd, while it ran
+        self._was_cut_off = False  # the connection to containerd was lost while it ran
 
     @classmethod
     async def start(
         cls, client: Client, container_id: str, own: Process, request: ExecRequest, fifos: Path
     ) -> ContainerdExec:
-        """`own`: the container's process. Raises InvalidArgument for a command that cannot be run, FailedPrecondition
-        where the container does not."""
+        """`own`: the container's process. Raises InvalidArgument if the command cannot be run, FailedPrecondition if
+        the container is not running."""
         process = spec.exec_process(own.spec, command=request.command, env=request.env, terminal=request.tty)
         if request.tty:
             process["consoleSize"] = {"width": request.columns, "height": request.rows}
@@ -108,7 +108,7 @@ class ContainerdExec:
 
     async def write_stdin(self, data: bytes) -> None:
         if self._stdin is not None:
-            with contextlib.suppress(BrokenPipeError):  # it does not read any more; its exit tells the rest
+            with contextlib.suppress(BrokenPipeError):  # it closed its stdin; its exit code reports any failure
                 await self._stdin.write(data)
 
     async def close_stdin(self) -> None:
@@ -211,20 +211,20 @@ class ContainerdExec:
             await self.resize(columns=request.columns, rows=request.rows)
 
     async def _wait_for_exit(self) -> int:
-        """The exit code; outlives a restart of containerd. Deletes the process, which also ends its streams where a
-        grandchild holds on to them."""
+        """Returns the exit code, even across a restart of containerd. Deletes the process, which also ends its streams
+        if a grandchild still holds them."""
         code = _LOST_EXIT_CODE
         while True:
             try:
                 request = tasks_pb2.WaitRequest(container_id=self._container_id, exec_id=self._id)
                 code = int((await self._client.call(self._client.tasks.Wait, request, timeout=None)).exit_status)
                 break
-            except NotFound:  # the task went, and the process with it
+            except NotFound:  # the task is gone, and with it the process
                 break
             except Unavailable:
                 self._was_cut_off = True
                 await asyncio.sleep(_RECONNECT_S)
-                if self._closing:  # when nobody could be told to kill it
+                if self._closing:  # `close` could not reach containerd to kill it
                     with contextlib.suppress(CloudlessError):
                         await self._kill()
         if self._stdin is not None:
@@ -238,8 +238,8 @@ class ContainerdExec:
         await self._client.call(self._client.tasks.DeleteProcess, request)
 
     async def _abandon(self) -> None:
-        """Of a start that failed or was given up: it may have happened all the same, and must not go on. The streams
-        stay open until then: a shim that finds nobody at their other end waits, and answers nothing else."""
+        """Cleans up after a failed or cancelled start, which may have taken effect anyway. The streams stay open until
+        then, because a shim without a peer on them blocks and answers no other call."""
         try:
             async with asyncio.timeout(_ABANDON_S):
                 await self._end()
@@ -253,7 +253,7 @@ class ContainerdExec:
             self._close_streams()
 
     async def _end_later(self) -> None:
-        """Once containerd, which is away or busy, can be told; not after the runtime was closed."""
+        """Kills the process once containerd responds again. Gives up when the runtime is closed."""
         try:
             while not self._client.is_closed:
                 await asyncio.sleep(_RECONNECT_S)
@@ -264,7 +264,7 @@ class ContainerdExec:
             self._close_streams()
 
     async def _end(self) -> None:
-        """Returns when it is over, or never began. Raises Unavailable."""
+        """Returns once the process has exited, or if it never started. Raises Unavailable."""
         pause_s = _LOOK_S
         while True:
             try:
@@ -274,7 +274,7 @@ class ContainerdExec:
                 return
             except Unavailable:
                 raise
-            except CloudlessError:  # it runs
+            except CloudlessError:  # it is still running
                 with contextlib.suppress(CloudlessError):
                     await self._kill()
             await asyncio.sleep(pause_s)
@@ -292,5 +292,5 @@ class ContainerdExec:
             self._stdin.close()
         try:
             self._directory.rmdir()  # each stream has removed its file
-        except OSError:  # one that was made by half has not
+        except OSError:  # a partly created stream has not
             shutil.rmtree(self._directory, ignore_errors=True)

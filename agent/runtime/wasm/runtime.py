@@ -103,7 +103,7 @@ class WasmRuntime(ProcessRuntime):
         await super().close()
 
     async def purge(self) -> None:
-        """The modules, too."""
+        """Also removes the modules."""
         await super().purge()
         await asyncio.to_thread(state.delete, self._top)
 
@@ -135,7 +135,8 @@ class WasmRuntime(ProcessRuntime):
     ) -> ContainerView:
         found = await asyncio.to_thread(self._modules.find, container.module)
         demands = _demanded(sandbox, container)
-        # What ran here before policies changed goes on. What came after `prepare_image` looked is looked at here.
+        # A module that already ran here is exempt from later policy changes. Any other is verified again, as it may
+        # have changed since `prepare_image`.
         if demands and self._ran(sandbox, container) != found[1].identity:
             await self._images().verify(container.module, found[1].identity, demands)
         await asyncio.to_thread(self._modules.touch, container.module, now_ms=self._clock.now_ms())
@@ -147,7 +148,7 @@ class WasmRuntime(ProcessRuntime):
             del self._found[key]
 
     def _ran(self, sandbox: Sandbox, container: Container) -> str:
-        """What this container was made of when it was started last; empty: it never was."""
+        """The identity of the module that this container last ran; empty if it never started."""
         attempt = state.ReplicaFolder(self._directory, sandbox.replica_id).attempt(container.name)
         return records.one(attempt.spec(), _IDENTITY) if attempt is not None else ""
 
@@ -159,7 +160,7 @@ class WasmRuntime(ProcessRuntime):
 
     def _program(self, container: Container, folder: state.ReplicaFolder) -> Container:
         path, _ = self._found[folder.replica_id, container.name]
-        # Into the replica's own folder: nothing else of the agent's is seen from there.
+        # Link it into the replica's directory, as the sandbox can see no other file of the agent.
         link = folder.work / MODULE
         link.unlink(missing_ok=True)
         if self._ready().has("proot"):
@@ -202,7 +203,7 @@ class WasmRuntime(ProcessRuntime):
                 *loader_rules(abilities),
             ]
         if abilities.root and not _everyone_reaches():
-            # Root without a single capability, and Landlock around it: what it may read is as little.
+            # Run as root without any capability, under Landlock, which restricts its reads just as much.
             _require_landlock(abilities)
             fields["uid"] = fields["gid"] = 0
         return fields
@@ -223,7 +224,7 @@ class WasmRuntime(ProcessRuntime):
         return self._keeper
 
     async def prepare_image(self, sandbox: Sandbox, container: Container, *, tell: Callable[[str, str], None]) -> str:
-        """A module whose name says at which registry it is is pulled as an image is; others were imported."""
+        """A module whose name includes a registry is pulled like an image; others must have been imported."""
         if not container.module:
             return ""
         await self._bring_secrets(sandbox, container)
@@ -279,14 +280,14 @@ def _missing() -> str:
 
 
 def _interpreter() -> list[str]:
-    """Folders and files that the host reads: Python, its packages, the engine, itself."""
+    """The paths that the host process reads: Python, its packages, the engine and `host.py`."""
     spec = importlib.util.find_spec("wasmtime")
     engine = [str(Path(spec.origin).parent.parent)] if spec is not None and spec.origin else []
     return sorted({sys.prefix, sys.base_prefix, *engine, str(HOST)})
 
 
 def _everyone_reaches() -> bool:
-    """Whether another user may enter all folders on the way to the interpreter and to the host."""
+    """Whether other users can traverse all directories above the interpreter and `host.py`."""
     places = [Path(os.path.realpath(sys.executable)), Path(sys.prefix), *map(Path, _interpreter())]
     return all(parent.stat().st_mode & stat.S_IXOTH for place in places for parent in place.parents)
 
