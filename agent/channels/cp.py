@@ -48,8 +48,8 @@ OpenVolume = Callable[[pb.CopyOpen], contextlib.AbstractAsyncContextManager[Path
 
 
 async def copy(runtime: Runtime, asked: pb.CopyOpen, container: str, stream: Stream) -> None:
-    """Says `ready`, moves the archive, and sends the report. Raises what the copier says went wrong, FailedPrecondition
-    (`ContainerNotRunning`) also where the container ends meanwhile, and what the channel ends with."""
+    """Sends `ready`, transfers the archive, and sends the report. Raises the copier's error, FailedPrecondition
+    (`ContainerNotRunning`) if the container is not running or exits meanwhile, and the channel's errors."""
     _check_path(asked.path)
     access = await runtime.files(asked.replica_id, container)
     async with contextlib.AsyncExitStack() as stack:
@@ -61,7 +61,7 @@ async def copy(runtime: Runtime, asked: pb.CopyOpen, container: str, stream: Str
         process = await _start(_plan(access, asked))
         stack.push_async_callback(_end, process)
         await _until_opened(process)
-        if ended.is_set():  # until here its process id could not be another's
+        if ended.is_set():  # if it exited, its pid may have been reused
             raise _gone(asked.replica_id, container)
         log.info("copy.started", replica=asked.replica_id, container=container, upload=asked.upload)
         work = _upload(process, stream) if asked.upload else _download(process, stream)
@@ -75,7 +75,7 @@ async def copy(runtime: Runtime, asked: pb.CopyOpen, container: str, stream: Str
             except FailedPrecondition as error:
                 if error.reason != KILLED:
                     raise
-                await asyncio.wait((over,), timeout=_WITH_CONTAINER_S)  # both are ended together, in any order
+                await asyncio.wait((over,), timeout=_WITH_CONTAINER_S)  # both are killed together, in either order
                 if ended.is_set():
                     raise _gone(asked.replica_id, container) from None
                 raise
@@ -151,7 +151,7 @@ def _plan(access: FileAccess, asked: pb.CopyOpen) -> Plan:
 
 @contextlib.contextmanager
 def _watched(pid: int, ended: asyncio.Event) -> Any:
-    """Sets `ended` when the process does."""
+    """Sets `ended` when the process exits."""
     try:
         descriptor = linux.open_process(pid)
     except ProcessLookupError:
@@ -190,7 +190,7 @@ async def _start(plan: Plan) -> asyncio.subprocess.Process:
 
 
 async def _end(process: asyncio.subprocess.Process) -> None:
-    """It is given a moment to remove what is not whole."""
+    """Stops the copier, after a moment to remove partial files."""
     assert process.stdin
     process.stdin.close()
     if process.returncode is None:
@@ -224,7 +224,7 @@ async def _upload(process: asyncio.subprocess.Process, stream: Stream) -> None:
         if not report.done():
             taking.result()
         said = await report
-        taking.cancel()  # one sends at a time
+        taking.cancel()  # only one task may send at a time
         await asyncio.gather(taking, return_exceptions=True)
         await _tell(stream, said)
     finally:
@@ -262,13 +262,13 @@ async def _from_copier(process: asyncio.subprocess.Process, stream: Stream, wind
     while data := await process.stdout.read(_FRAME_BYTES):
         await window.take(len(data))
         await send(stream, pb.ChannelRequest(data=data))
-    report = await _report(process)  # before the end is said: an archive that is not whole has none
+    report = await _report(process)  # before `data_end`, which an incomplete archive must not get
     await send(stream, pb.ChannelRequest(data_end=True))
     await _tell(stream, report)
 
 
 async def _report(process: asyncio.subprocess.Process) -> pb.CopyReport:
-    """What the copier says at its end. Raises what it says went wrong, Internal where it says nothing."""
+    """The copier's final report. Raises the error that it reports, or Internal if it reports nothing."""
     assert process.stderr
     said = b""
     while data := await process.stderr.read(_REPORT_BYTES_MAX):

@@ -25,7 +25,7 @@ CONNECT_TIMEOUT_S: Final = 2.0
 
 
 class Overlay(Protocol):
-    """What channels ask the overlay network."""
+    """The overlay network, as used by channels."""
 
     def meet(self, node_id: str) -> None: ...
     async def path(self, node_id: str) -> pb.NetworkPath: ...
@@ -38,7 +38,8 @@ async def path(overlay: Overlay | None, node_id: str, stream: Stream) -> None:
 
 
 async def ping(overlay: Overlay | None, asked: pb.PingOpen, stream: Stream) -> None:
-    """Answers each with a Pong. Raises InvalidArgument for what cannot be asked, and as `Overlay.present`."""
+    """Sends a Pong for each ping. Raises InvalidArgument for an invalid request, and the errors of
+    `Overlay.present`."""
     if not 0 < asked.count <= PINGS_MAX or asked.interval_ms < INTERVAL_MS_MIN:
         bounds = f"1 to {PINGS_MAX} pings, at least {INTERVAL_MS_MIN} ms apart"
         raise InvalidArgument(f"a request must ask for {bounds}", reason="BadPing")
@@ -77,7 +78,7 @@ def _taking_part(overlay: Overlay | None) -> Overlay:
 
 
 def _asking(mesh: Mesh, node_id: str, size_bytes: int) -> Callable[[], Awaitable[pb.Pong]]:
-    """One message to a node, there and back."""
+    """A function that measures one round trip to a node."""
     if not 0 <= size_bytes <= mesh.mtu:
         raise InvalidArgument(
             f"a message between nodes is limited to {mesh.mtu} bytes", reason="BadPing", remedy="see mesh.mtu"
@@ -100,7 +101,7 @@ def _asking(mesh: Mesh, node_id: str, size_bytes: int) -> Callable[[], Awaitable
 
 
 def _connecting(address: str, port: int) -> Callable[[], Awaitable[pb.Pong]]:
-    """One TCP connection, which is closed as soon as it is made."""
+    """A function that opens one TCP connection and closes it immediately."""
 
     async def once() -> pb.Pong:
         loop = asyncio.get_running_loop()

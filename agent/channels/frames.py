@@ -24,7 +24,7 @@ class HungUp(Exception):
 
 
 class Broken(Exception):
-    """The stream broke: told apart from an Unavailable that the runtime raised."""
+    """The stream broke. Distinct from an Unavailable that the runtime raised."""
 
     def __init__(self, error: Unavailable) -> None:
         super().__init__(str(error))
@@ -49,7 +49,7 @@ async def receive(stream: Stream) -> pb.ChannelResponse:
 
 
 class Window:
-    """How much of what is sent may be under way; as `cloudless.aio.flow.Window`, of the event loop."""
+    """The send window: an asyncio version of `cloudless.aio.flow.Window`."""
 
     def __init__(self) -> None:
         self._sent = 0
@@ -57,7 +57,7 @@ class Window:
         self._changed = asyncio.Event()
 
     async def take(self, count: int) -> None:
-        """Waits until so much may be sent."""
+        """Waits until `count` bytes may be sent."""
         while self._sent - self._acknowledged >= WINDOW_BYTES:
             self._changed.clear()
             await self._changed.wait()
@@ -69,7 +69,7 @@ class Window:
 
 
 async def until_hung_up(work: Awaitable[None], stream: Stream, window: Window | None = None) -> None:
-    """Runs `work`; ends it when the other side ends the stream, which sends nothing else than what `window` is for."""
+    """Runs `work`, and cancels it when the peer ends the stream. The peer sends only acknowledgements for `window`."""
 
     async def listen() -> None:
         while True:
@@ -85,6 +85,6 @@ async def until_hung_up(work: Awaitable[None], stream: Stream, window: Window | 
         for task in (working, listening):
             task.cancel()
         await asyncio.gather(working, listening, return_exceptions=True)
-        # One of them keeps the error that is raised here, and that this frame: the stream would stay until the garbage
+        # Break the reference cycle task -> error -> this frame, which would keep the stream alive until the garbage
         # collector runs.
         del working, listening, task

@@ -28,8 +28,8 @@ _FRAME_BYTES: Final = 256 * 1024
 
 
 def unwilling(*, neighbours: bool, metered: bool, power_source: str, verdict: Verdict) -> str:
-    """Why a device gives no images to others now; empty: it does. `neighbours`: the setting; `power_source`: mains,
-    battery, unknown; `verdict`: of its owner."""
+    """Why a device serves no images to other nodes now; empty if it does. `neighbours`: the setting. `power_source`:
+    mains, battery or unknown. `verdict`: from its owner's terms."""
     if not neighbours:
         return "registries.neighbours is off"
     if metered:
@@ -40,7 +40,7 @@ def unwilling(*, neighbours: bool, metered: bool, power_source: str, verdict: Ve
 
 
 class BlobServer:
-    """Event loop only. `unwilling` says why this device gives nothing now; empty: it does."""
+    """Event loop only. `unwilling` returns why this device serves nothing now; empty if it does."""
 
     def __init__(self, runtime: Runtime, *, at_once: int, unwilling: Callable[[], str]) -> None:
         self._runtime = runtime
@@ -49,8 +49,8 @@ class BlobServer:
         self._serving = 0
 
     async def serve(self, asked: pb.ServeBlobOpen, stream: Stream) -> None:
-        """Says `ready` and sends the blob. Raises FailedPrecondition (`NotServing`), ResourceExhausted
-        (`NeighbourBusy`), NotFound (`BlobNotFound`), and what the channel ends with."""
+        """Sends `ready` and sends the blob. Raises FailedPrecondition (`NotServing`), ResourceExhausted
+        (`NeighbourBusy`), NotFound (`BlobNotFound`), and the channel's errors."""
         if asked.offset < 0:
             raise InvalidArgument("the offset must not be negative", reason="BadOffset")
         if why := self._unwilling():

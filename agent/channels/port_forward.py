@@ -20,13 +20,13 @@ from cloudless.errors import FailedPrecondition, InvalidArgument
 CONNECT_TIMEOUT_S: Final = 10.0
 _FRAME_BYTES: Final = 128 * 1024
 _PORT_MAX: Final = 65_535
-_EXCESS_BYTES: Final = 4 * 2**20  # one message more than the window may be under way
+_EXCESS_BYTES: Final = 4 * 2**20  # the data in flight may exceed the window by one message
 
 
 async def forward(stream: Stream, *, replica_id: str, address: str, port: int) -> None:
-    """Connects, says `ready`, and returns when both directions have ended. Raises InvalidArgument for no port,
-    FailedPrecondition (`PortRefused`, `PortUnreachable`, `ConnectionReset`, `ReplicaNotRunning`), and what the channel
-    ends with."""
+    """Connects, sends `ready`, and returns when both directions have ended. Raises InvalidArgument for an invalid port,
+    FailedPrecondition (`PortRefused`, `PortUnreachable`, `ConnectionReset`, `ReplicaNotRunning`), and the channel's
+    errors."""
     if not 0 < port <= _PORT_MAX:
         raise InvalidArgument(f"the port must be between 1 and {_PORT_MAX}, not {port}", reason="BadPort")
     reader, writer = await _connect(replica_id, address, port)
@@ -41,7 +41,7 @@ async def forward(stream: Stream, *, replica_id: str, address: str, port: int) -
         ) from None
     finally:
         if not writer.is_closing():
-            writer.transport.abort()  # it was cut: the replica shall not take it for an end in good order
+            writer.transport.abort()  # reset, so that the replica does not see a graceful close
         with contextlib.suppress(OSError):
             await writer.wait_closed()
 
@@ -53,8 +53,8 @@ async def join(
     *,
     frame: Callable[..., Any] = pb.ChannelRequest,
 ) -> None:
-    """Passes on both directions between a stream and a connection until both have ended. `frame` makes what the stream
-    takes. Raises ConnectionError of the connection, HungUp and Broken of the stream."""
+    """Relays both directions between a stream and a connection until both have ended. `frame` builds the stream's
+    messages. Raises ConnectionError for the connection, HungUp and Broken for the stream."""
     joined = _Joined(stream, reader, writer, frame)
     upward, downward, receipts = (
         asyncio.ensure_future(work()) for work in (joined.to_channel, joined.to_connection, joined.acknowledge)
@@ -63,7 +63,7 @@ async def join(
     tasks = (upward, downward, receipts, halves)
     try:
         await asyncio.wait((halves, downward, receipts), return_when=asyncio.FIRST_COMPLETED)
-        # The other side may hang up as soon as both have ended, which is no failure then.
+        # The peer may disconnect as soon as both directions have ended; that is not a failure.
         if not (joined.other_ended.is_set() and upward.done()):
             next(task for task in (downward, receipts, halves) if task.done()).result()
         upward.result()
@@ -103,8 +103,8 @@ async def _connect(replica_id: str, address: str, port: int) -> tuple[asyncio.St
 
 
 class _Joined:
-    """Both directions of one connection. Neither waits for the other: what a client sends is taken in at once, for it
-    sends no more than a window ahead of what the replica took; so its acknowledgements are never held up."""
+    """Both directions of one connection, independent of each other. The client's data is accepted immediately, as it is
+    at most one window ahead of the replica, so the client's acknowledgements are never blocked behind it."""
 
     def __init__(
         self,
@@ -119,10 +119,10 @@ class _Joined:
         self._reader = reader
         self._writer = writer
         self._window = Window()
-        self._sending = asyncio.Lock()  # data and acknowledgements go the same way
+        self._sending = asyncio.Lock()  # data and acknowledgements share the stream
         self._receipts = Receipts()
         self._received = 0
-        self._taken = 0  # by the replica's side, of what was received
+        self._taken = 0  # received bytes that the replica has consumed
         self._came = asyncio.Event()
 
     async def to_channel(self) -> None:
@@ -132,7 +132,7 @@ class _Joined:
         await self._send(self._frame(data_end=True))
 
     async def to_connection(self) -> None:
-        """Ends only by raising: also after the client's last byte, that it hung up has to be noticed."""
+        """Ends only by raising, because a disconnect must be detected even after the client's last byte."""
         while True:
             message = await receive(self._stream)
             kind = message.WhichOneof("frame")
@@ -154,7 +154,7 @@ class _Joined:
                 raise InvalidArgument("unexpected frame: expected connection data", reason="UnexpectedFrame")
 
     async def acknowledge(self) -> None:
-        """Tells the client what the replica took. Ends only by raising."""
+        """Acknowledges to the client what the replica has consumed. Ends only by raising."""
         while True:
             await self._came.wait()
             self._came.clear()

@@ -51,15 +51,15 @@ SessionStream: TypeAlias = MessageStream[pb.ConnectRequest, pb.ConnectResponse]
 
 CHANNELS_AT_ONCE: Final = 128
 _FRAME_BYTES: Final = 64 * 1024
-# After the program ended, how long its output may still be held open by a child of it.
+# How long to wait for output after the program exits, as a child may hold it open.
 _OUTPUT_GRACE_S: Final = 1.0
-_ADOPTION_S: Final = 20.0  # that a channel to a replica waits for an agent that has just started
+_ADOPTION_S: Final = 20.0  # how long a channel to a replica waits for adoption after an agent start
 _TO_A_REPLICA: Final = frozenset({"logs", "exec", "port", "copy"})
 _OVER: Final = frozenset({None, ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED})
 
 
 class Replicas(Protocol):
-    """What channels ask the supervisor."""
+    """The supervisor, as used by channels."""
 
     ready: asyncio.Event  # set once the replicas that were found at the agent's start are known
 
@@ -70,8 +70,8 @@ class Replicas(Protocol):
 
 
 class ChannelServer:
-    """`dial` opens a channel's stream beside the session that asked for it. `spool` is a folder for archives.
-    Without an `overlay` this node has no way to others."""
+    """`dial` opens a channel's stream on the connection of the session that requested it. `spool` is a directory for
+    archives. Without an `overlay` this node has no path to other nodes."""
 
     def __init__(
         self,
@@ -129,7 +129,7 @@ class ChannelServer:
             await stream.close()
 
     async def _run(self, kind: str, order: pb.OpenChannel, stream: Stream) -> pb.ChannelEnd:
-        """The channel's work; its failures become the end that is sent, a broken stream is raised."""
+        """Runs the channel's operation. A failure becomes the returned ChannelEnd; a broken stream is raised."""
         try:
             if len(self._tasks) > CHANNELS_AT_ONCE:
                 raise ResourceExhausted(
@@ -247,7 +247,7 @@ class ChannelServer:
         await until_hung_up(work(), stream)
 
     async def _log_path(self, asked: pb.LogsOpen) -> Path:
-        """The log of a replica that is here, or was. Raises NotFound."""
+        """The log of a current or removed replica. Raises NotFound."""
 
         def present() -> Path:
             return self._runtime.log_path(asked.replica_id, self._container(asked.replica_id, asked.container))
@@ -255,7 +255,7 @@ class ChannelServer:
         if self._logbook is None:
             return present()
         if self._replicas.assignment(asked.replica_id) is not None:
-            with contextlib.suppress(NotFound):  # its sandbox and its files go a moment before the rest
+            with contextlib.suppress(NotFound):  # its sandbox and files are removed shortly before its assignment
                 if (path := present()).exists():
                     return path
         kept = await self._logbook.find(asked.replica_id)
@@ -331,7 +331,7 @@ class ChannelServer:
             await _send_image(stream, image)
 
     async def _pull(self, asked: pb.PullImageOpen, stream: Stream) -> None:
-        """Tells how far it is, always the newest word; the image last."""
+        """Pulls an image. Sends the latest progress as it changes, and finally the image."""
         newest: list[tuple[str, str]] = []
         changed = asyncio.Event()
 
@@ -392,7 +392,7 @@ class _Exec:
                 await send(self._stream, frame)
 
     async def _take_input(self) -> None:
-        """Ends only by raising: the other side hung up. What a dying process no longer takes is dropped."""
+        """Ends only by raising, when the peer disconnects. Input that an exiting process no longer reads is dropped."""
         while True:
             message = await receive(self._stream)
             with contextlib.suppress(CloudlessError, BrokenPipeError, ConnectionError):

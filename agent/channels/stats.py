@@ -11,7 +11,7 @@ from cloudless.agent.runtime_api import ContainerStats, ReplicaVolume, Runtime
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.errors import CloudlessError
 
-_ENTRIES_MAX = 50_000  # that are looked at in one volume
+_ENTRIES_MAX = 50_000  # the most entries examined in one volume
 INTERVAL_MS_MIN: Final = 100
 INTERVAL_MS_MAX: Final = 5_000
 _AT_ONCE: Final = 8
@@ -20,8 +20,8 @@ _AT_ONCE: Final = 8
 async def measured(
     runtime: Runtime, containers: Sequence[tuple[str, str]], *, interval_ms: int
 ) -> list[pb.ContainerUsage]:
-    """Of each (replica id, container), in order; one that cannot be read says why. CPU time counts between the two
-    looks at the same container, which are about `interval_ms` apart."""
+    """The usage of each (replica id, container), in order; an unreadable one carries an error. CPU usage is the
+    difference between two readings about `interval_ms` apart."""
     interval_ms = max(INTERVAL_MS_MIN, min(interval_ms, INTERVAL_MS_MAX))
     turns = asyncio.Semaphore(_AT_ONCE)
 
@@ -34,7 +34,7 @@ async def measured(
         except CloudlessError as error:
             found.error = error.message
             return found
-        used_us = max(0, after.cpu_usage_us - before.cpu_usage_us)  # a restart begins again at nothing
+        used_us = max(0, after.cpu_usage_us - before.cpu_usage_us)  # a restart resets the counter
         found.cpu_millis = round(used_us / 1000 / max(ended_s - began_s, 0.001))
         found.memory_bytes, found.pids = after.memory_bytes, after.pids
         return found
@@ -60,7 +60,7 @@ async def image_volumes(runtime: Runtime, replica_ids: Collection[str]) -> list[
 
 
 def is_unwritten(volume: ReplicaVolume) -> bool:
-    """Whether it has no file but the image's own, unchanged. False if in doubt. It goes by ctime, which a container
+    """Whether it has no file but the image's own, unchanged. False if in doubt. It relies on ctime, which a container
     cannot set. Blocks."""
     try:
         seeded_ns = volume.marker.stat().st_ctime_ns if volume.marker.exists() else 0

@@ -13,7 +13,7 @@ from typing import Final
 from cloudless.agent.core import pressure
 from cloudless.errors import ResourceExhausted
 
-# An import must leave the node this much to live on: the largest, which is no less than `pressure` takes for a need.
+# The free space that an import must leave: the larger of these, which is at least the disk pressure threshold.
 _FREE_BYTES_MIN: Final = 256 * 2**20
 _FREE_SHARE_MIN: Final = 0.03
 _CHECK_EVERY_BYTES: Final = 16 * 2**20
@@ -21,8 +21,8 @@ _CHECK_EVERY_BYTES: Final = 16 * 2**20
 
 @asynccontextmanager
 async def receive_archive(data: AsyncIterator[bytes], spool: Path) -> AsyncIterator[tuple[Path, int]]:
-    """Writes what comes to a file below `spool` (made if need be) and hands over its path and size; the file is
-    deleted at the end of the block. Raises ResourceExhausted with reason `DiskFull` before the disk is full."""
+    """Writes the data to a file under `spool` (created if necessary), and yields its path and size. The file is deleted
+    at the end of the block. Raises ResourceExhausted (`DiskFull`) before the disk is full."""
     descriptor, path = _make_file(spool)
     try:
         size = 0
@@ -51,13 +51,13 @@ def _make_file(spool: Path) -> tuple[int, Path]:
 
 
 def empty_spool(spool: Path) -> None:
-    """Deletes what an earlier life of the agent left behind."""
+    """Deletes the files left from before an agent restart."""
     for leftover in spool.glob("import-*.tar"):
         leftover.unlink(missing_ok=True)
 
 
 def check_space(spool: Path, *, needed: int) -> None:
-    """Raises ResourceExhausted(DiskFull) where `needed` more bytes would leave the node too little to live on."""
+    """Raises ResourceExhausted(DiskFull) if `needed` more bytes would leave the node too little free space."""
     status = os.statvfs(spool)
     free = status.f_bavail * status.f_frsize
     size = status.f_blocks * status.f_frsize

@@ -207,7 +207,7 @@ def _write_layer(file: IO[bytes], files: Mapping[str, Path]) -> None:
         for name in sorted(files):
             with files[name].open("rb") as source:
                 status = os.fstat(source.fileno())
-                # Compiled modules count only while their sources keep their times.
+                # Cached bytecode is valid only if the sources keep their modification times.
                 layer.addfile(_entry(name, size=status.st_size, mtime=int(status.st_mtime)), source)
 
 

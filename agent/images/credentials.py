@@ -19,23 +19,23 @@ from cloudless.core.syntax.registry_credentials import CONFIG_BYTES_MAX, Credent
 from cloudless.errors import FailedPrecondition
 
 SECRET_MISSING: Final = "SecretMissing"  # noqa: S105 (a reason: a workload names one that does not exist)
-SECRETS_AWAY: Final = "CredentialsUnavailable"  # a coordinator has them, and none is in reach
+SECRETS_AWAY: Final = "CredentialsUnavailable"  # they are on a coordinator, and none is reachable
 
 AskSecrets: TypeAlias = Callable[[PullSecrets], Awaitable[Mapping[str, Credential]]]
-"""What these secrets hold, by registry, as a coordinator tells it. Raises CloudlessError (SecretMissing,
+"""Fetches the credentials in these secrets from a coordinator, by registry. Raises CloudlessError (SecretMissing,
 CredentialsUnavailable, ...)."""
 
 
 class Credentials(Protocol):
     async def find(self, registry: str, repository: str, secrets: PullSecrets | None = None) -> Credential | None:
-        """For `registry` as a reference or a mirror's setting names it, and who has these secrets; None: anonymous.
-        Raises FailedPrecondition (CredentialsExposed, BadCredentials), which says nothing of the secret, and what
-        `AskSecrets` raises."""
+        """The credential for `registry`, as named in a reference or mirror setting, for a caller with these secrets;
+        None: anonymous. Raises FailedPrecondition (CredentialsExposed, BadCredentials), which never contains the
+        secret, and the errors of `AskSecrets`."""
         ...
 
 
 class Anonymous:
-    """Knows none."""
+    """Has no credentials."""
 
     async def find(self, registry: str, repository: str, secrets: PullSecrets | None = None) -> Credential | None:
         return None
@@ -83,7 +83,7 @@ class FileCredentials:
 
 
 class WorkloadCredentials:
-    """Those of the workload that wants the image; where they have nothing for the registry, the node's."""
+    """The workload's credentials, or the node's if the workload has none for the registry."""
 
     def __init__(self, ask: AskSecrets, node: Credentials) -> None:
         self._ask = ask

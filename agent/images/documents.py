@@ -21,13 +21,13 @@ INDEXES = (INDEX, "application/vnd.docker.distribution.manifest.list.v2+json")
 
 DOCUMENT_BYTES_MAX = 4 * 2**20
 INDEX_DEPTH_MAX = 4
-LAYERS_MAX = 500  # an overlay takes about as many
+LAYERS_MAX = 500  # about the limit of overlayfs
 IMAGES_MAX = 100
 _DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
 
 
 class BadDocument(ValueError):
-    """It cannot be what it says it is; the message tells why."""
+    """The document is invalid; the message says why."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,7 +115,7 @@ def choose_platform(manifests: object, platform: Platform) -> list[Mapping[str, 
     return [descriptor for _, descriptor in sorted(ranked, key=lambda pair: pair[0])]
 
 
-_UNSTATED = 50  # after what fits by its own word
+_UNSTATED = 50  # ranks below a stated match
 _ANOTHER_VARIANT = 90
 
 

@@ -29,13 +29,13 @@ from cloudless.observe.redaction import SecretValues
 
 UNAUTHORIZED: Final = "RegistryUnauthorized"
 _ANSWER_BYTES_MAX: Final = 2**20
-_LIFE_S: Final = 60.0  # what the specification says where the server does not
+_LIFE_S: Final = 60.0  # the specification's default
 _LIFE_S_MAX: Final = 24 * 3600.0
 _USED_SHARE: Final = 0.8
-_PASSWORD_LIFE_S: Final = 300.0  # after which the file of credentials is looked at again
+_PASSWORD_LIFE_S: Final = 300.0  # then the credentials file is read again
 _KEPT_MAX: Final = 512
 _CLIENT: Final = "cloudless-agent"
-_Key: TypeAlias = tuple[str, str, PullSecrets | None]  # host, repository, who asks
+_Key: TypeAlias = tuple[str, str, PullSecrets | None]  # host, repository, the caller's secrets
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +69,7 @@ class Login:
         return shown.secrets if shown is not None else ()
 
     def forget(self, host: Host, reference: Reference) -> None:
-        """The next request shows nothing, and is asked anew."""
+        """Drops the cached header, so that the next request is anonymous and is challenged again."""
         self._shown.pop((host.url, reference.repository, reference.secrets), None)
 
     def close(self) -> None:
@@ -78,8 +78,8 @@ class Login:
         self._redacted.clear()
 
     async def answer(self, host: Host, reference: Reference, challenges: Sequence[Challenge], *, refused: str) -> None:
-        """Gets what the registry asked for; `refused` is the header that it did not take. Afterwards `header` has
-        another one. Raises FailedPrecondition(RegistryUnauthorized), Unavailable, and as `Credentials.find`."""
+        """Answers the registry's challenge; `refused` is the header that it rejected. Afterwards `header` returns a new
+        one. Raises FailedPrecondition(RegistryUnauthorized), Unavailable, and the errors of `Credentials.find`."""
         repository = reference.repository
         key = (host.url, repository, reference.secrets)
         lock = self._locks.get(key)
@@ -109,7 +109,7 @@ class Login:
             self._redact(key, credential, refused, shown.header)
 
     def _redact(self, key: _Key, credential: Credential | None, *headers: str) -> None:
-        """A registry may echo what it was sent, and its words reach statuses and the log."""
+        """A registry may echo what it was sent, and its messages end up in statuses and the log."""
         values = [header.partition(" ")[2] for header in headers]
         if credential is not None:
             values += _secrets(credential)
@@ -153,7 +153,7 @@ class Login:
 
 
 def _read_token(data: bytes) -> tuple[str, float]:
-    """The token and how many seconds it lives; empty: there is none."""
+    """The token and its lifetime in seconds; an empty token if there is none."""
     try:
         document = json.loads(data)
     except (ValueError, RecursionError):
@@ -169,7 +169,7 @@ def _read_token(data: bytes) -> tuple[str, float]:
 
 
 def _scheme(realm: str) -> str:
-    """Empty: it is no address."""
+    """The realm's URL scheme; empty if it is not a valid URL."""
     try:
         return origin(realm).scheme
     except ValueError:

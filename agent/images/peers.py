@@ -37,19 +37,19 @@ BUSY: Final = "NeighboursBusy"
 _BROKEN: Final = "NeighbourBroken"
 ANSWER_TIMEOUT_S: Final = 30.0  # the coordinator asks several nodes meanwhile
 SILENCE_TIMEOUT_S: Final = 30.0
-# How long is waited, in all, for nodes that have the blob and serve others.
+# The total wait for nodes that have the blob but are busy serving others.
 BUSY_S: Final = 60.0
 _BUSY_PAUSE_S: Final = 1.0
 _BUSY_PAUSE_S_MAX: Final = 8.0
 _AVOIDED_S: Final = 600.0
 _AVOIDED_MAX: Final = 256
 _FAILED_MAX: Final = 32  # nodes that may fail one transfer
-UNKNOWN: Final = ""  # who sent what an earlier attempt left
+UNKNOWN: Final = ""  # the sender of data left by an earlier attempt
 
 
 class Neighbours:
-    """Event loop only. `dial` opens a stream beside the session, and raises Unavailable where there is none; it is
-    filled in once there are sessions."""
+    """Event loop only. `dial` opens a stream on the session's connection, and raises Unavailable if there is none. It
+    is set once the session exists."""
 
     def __init__(
         self, *, jitter: Callable[[], float] = random.random, now_s: Callable[[], float] = time.monotonic
@@ -58,19 +58,20 @@ class Neighbours:
         self.dial: Callable[[], Stream] | None = None
         self.jitter = jitter
         self.now_s = now_s
-        self._avoided: OrderedDict[str, dict[str, float]] = OrderedDict()  # by digest: nodes, until when
+        # by digest: the nodes to avoid, and until when
+        self._avoided: OrderedDict[str, dict[str, float]] = OrderedDict()
 
     @property
     def reachable(self) -> bool:
-        """Whether asking makes sense at all."""
+        """Whether other nodes can be asked at all."""
         return self.dial is not None
 
     def transfer(self, reference: Reference, *, digest: str, size: int | None, progress: Progress) -> Transfer:
-        """One blob's way here. `size` None: not known, and not more than a document has."""
+        """Starts the transfer of one blob. `size` None: unknown, but at most the size limit of a document."""
         return Transfer(self, reference, digest=digest, size=size, progress=progress)
 
     async def document(self, reference: Reference, digest: str, progress: Progress) -> bytes | None:
-        """A small blob, checked; None: no other node gives it."""
+        """A small blob, verified; None if no other node provides it."""
         transfer = self.transfer(reference, digest=digest, size=None, progress=progress)
         while True:
             data = bytearray()
@@ -96,7 +97,7 @@ class Neighbours:
 
 
 class Transfer:
-    """One blob on its way here, from one node after the other until all of it is there."""
+    """The transfer of one blob, from one node after another until it is complete."""
 
     def __init__(
         self, neighbours: Neighbours, reference: Reference, *, digest: str, size: int | None, progress: Progress
@@ -106,13 +107,14 @@ class Transfer:
         self._digest = digest
         self._size = size
         self._progress = progress
-        self._senders: list[str] = []  # of the bytes from the first one on
-        self._failed: set[str] = set()  # that were cut, or too slow
-        self._altered_by = ""  # to be told
+        self._senders: list[str] = []  # the senders of the bytes so far, in order
+        self._failed: set[str] = set()  # nodes that disconnected or were too slow
+        self._altered_by = ""  # a node that sent wrong data, to be reported
 
     async def pieces(self, offset: int) -> AsyncGenerator[bytes, None]:
-        """The bytes from there on, 1 MiB at most each. Raises FailedPrecondition: `NoNeighbour`, or `DigestMismatch`
-        for a document without end; `refuse` then, and where the digest turns out to be wrong."""
+        """The bytes from `offset`, in chunks of at most 1 MiB. Raises FailedPrecondition: `NoNeighbour`, or
+        `DigestMismatch` for an oversized document. Call `refuse` after the latter, and if the digest turns out
+        wrong."""
         if offset == 0:
             self._senders.clear()
         elif not self._senders:
@@ -138,7 +140,7 @@ class Transfer:
                                 yield full
                                 pace.excuse(self._neighbours.now_s() - before_s)
                             if len(data) > room:
-                                break  # what came up to here may have the digest
+                                break  # the data so far may still match the digest
                 complete = self._size is None or position + len(frame) == self._size
                 if not complete:
                     self._fail("it sent an incomplete blob")
@@ -154,12 +156,12 @@ class Transfer:
 
     @property
     def senders(self) -> frozenset[str]:
-        """Nodes that what is here came from."""
+        """The nodes that the received data came from."""
         return frozenset(self._senders) - {UNKNOWN}
 
     def refuse(self) -> None:
-        """What came does not have the digest, and was thrown away: who sent it, or began to, is not asked again. Where
-        an earlier attempt began it, nobody is to blame."""
+        """Records that the data did not match the digest and was discarded. Its first sender is not asked again, unless
+        the data began in an earlier attempt."""
         senders, self._senders = self._senders, []
         if not senders or senders[0] == UNKNOWN:
             return
@@ -214,7 +216,7 @@ class Transfer:
         )
 
     async def _received(self, stream: Stream, pace: Pace) -> AsyncGenerator[bytes, None]:
-        """The data up to its end. Raises Unavailable where it is cut, or too slow."""
+        """Yields the data to its end. Raises Unavailable if the stream breaks or is too slow."""
         async with _acknowledging(stream) as took:
             while True:
                 try:
@@ -241,7 +243,7 @@ class Transfer:
 
     @contextlib.contextmanager
     def _sending(self) -> Iterator[str]:
-        """Says in the progress from whom bytes come."""
+        """Shows the current sender in the progress."""
         node = self._senders[-1]
         self._progress.senders.append(node)
         try:
@@ -252,8 +254,8 @@ class Transfer:
 
 @contextlib.asynccontextmanager
 async def _acknowledging(stream: Stream) -> AsyncIterator[Callable[[int], None]]:
-    """Tells the sender, beside the reading, how much was taken in. Never in turn with it: who writes to a call that has
-    ended learns so only once all that came is read."""
+    """Acknowledges received data in a separate task. It must not alternate with reading, because a write to an ended
+    call fails only after all received data has been read."""
     receipts, due, total = Receipts(), asyncio.Event(), 0
 
     def took(count: int) -> None:
@@ -263,7 +265,7 @@ async def _acknowledging(stream: Stream) -> AsyncIterator[Callable[[int], None]]
             due.set()
 
     async def tell() -> None:
-        with contextlib.suppress(CloudlessError):  # that it ended is what reading tells
+        with contextlib.suppress(CloudlessError):  # the reader reports the end of the stream
             while True:
                 await due.wait()
                 due.clear()

@@ -17,7 +17,7 @@ _SENDERS_SHOWN: Final = 3
 
 @dataclass(slots=True)
 class Progress:
-    """One pull's own account. `layers` counts those that are complete or were there before."""
+    """The progress of one pull. `layers` counts those that are complete or were already present."""
 
     step: str = "Contacting the registry"
     layers_total: int = 0
@@ -26,21 +26,21 @@ class Progress:
     bytes_total: int = 0
     bytes_done: int = 0
     pulled: Counter[str] = field(default_factory=Counter)  # bytes that came over the network, by kind of source
-    senders: list[str] = field(default_factory=list)  # nodes that send a part just now
-    from_nodes: set[str] = field(default_factory=set)  # that layers came from
+    senders: list[str] = field(default_factory=list)  # the nodes that are currently sending
+    from_nodes: set[str] = field(default_factory=set)  # the nodes that supplied layers
     listeners: list[Callable[[Progress], None]] = field(default_factory=list)
-    was_full: bool = False  # the disk, at the attempt before: nothing large comes unless there is room for all of it
+    was_full: bool = False  # the previous attempt filled the disk: check for space before fetching layers
 
     def begin(self, sizes: list[int]) -> None:
         self.layers_total, self.bytes_total = len(sizes), sum(sizes)
         self.step = ""
 
     def received(self, count: int) -> None:
-        """Of a layer; negative where bytes have to be fetched again."""
+        """Counts layer bytes; negative if bytes must be fetched again."""
         self.bytes_done += count
 
     def fetched(self, count: int, source: str = REGISTRY) -> None:
-        """Of a layer, over the network."""
+        """Counts layer bytes that came over the network."""
         self.bytes_done += count
         self.pulled[source] += count
 

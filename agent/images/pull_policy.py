@@ -35,26 +35,26 @@ FROM_CACHE = Counter(
 )
 
 MISSING: Final = "ImageMissing"
-# How long a registry may take to say what a name means, where the image is here already.
+# The timeout for resolving a name at a registry when the image is already cached.
 _ASK_TIMEOUT_S: Final = 5.0
-# One that was away is not asked again for so long about what is here: what is restarted is not to wait each time.
+# An unreachable registry is not asked about cached images for this long, so that restarts do not wait each time.
 _AWAY_S: Final = 30.0
 _AWAY_MAX: Final = 256
 
 
 class Store(Protocol):
-    """What is on the node."""
+    """The node's local images."""
 
     async def present(self, reference: str) -> bool:
-        """Whether all of it is there, unpacked."""
+        """Whether the image is complete and unpacked."""
         ...
 
     async def target(self, reference: str) -> str:
-        """The digest that the name stands for here: an index's where it has one."""
+        """The digest that the name points to locally: the index's, if there is one."""
         ...
 
     async def made_of(self, reference: str) -> str:
-        """Of what a container is made of: of the manifest for this platform."""
+        """The digest of the manifest for this platform."""
         ...
 
 
@@ -71,7 +71,7 @@ class Keeper:
         now_s: Callable[[], float] = time.monotonic,
     ) -> None:
         """`now_s` is monotonic."""
-        self._away: dict[str, tuple[float, Unavailable]] = {}  # registries: until when they are not asked, and why
+        self._away: dict[str, tuple[float, Unavailable]] = {}  # by registry: skipped until when, and why
         self._now_s = now_s
         self._store = store
         self._registry = registry
@@ -87,11 +87,12 @@ class Keeper:
         demands: Sequence[SignatureDemand] = (),
         ran: str = "",
     ) -> str:
-        """Afterwards the image (or module) is on the node, and signed as is demanded. Returns what people should know
-        about it; empty: nothing. Raises CloudlessError; another attempt may succeed.
+        """Ensures that the image (or module) is on the node and signed as required. Returns a note for users, or an
+        empty string. Raises CloudlessError; a retry may succeed.
 
-        `secrets` are the workload's, by which registries know it. `ran` is the digest that this container ran with
-        before: that goes on, whatever is demanded since."""
+        `secrets` are the workload's pull secrets. `ran` is the digest that this container last ran, which is exempt
+        from later signature requirements.
+        """
         policy, name = pull_policy(container), container.image or container.module
         demands = [demand for demand in demands if demand.reference == name]
         note = await self._bring(name, policy, demands, tell, secrets)
@@ -101,7 +102,7 @@ class Keeper:
         return note
 
     async def verify(self, name: str, target: str, demands: Sequence[SignatureDemand]) -> None:
-        """Whether `target`, which the name stands for, is signed as is demanded, by what is here. Raises
+        """Verifies with cached signatures only that `target`, the name's digest, is signed as required. Raises
         FailedPrecondition."""
         await self._trust.verify(name, target, demands, ask=False)
 
@@ -127,11 +128,11 @@ class Keeper:
             if present and await self._is_current(reference, name):
                 return ""
             if demands and (digest := await self._registry.digest(reference)):
-                await self._trust.verify(name, digest, demands, secrets=secrets)  # before anything of it comes
+                await self._trust.verify(name, digest, demands, secrets=secrets)  # before downloading anything
             image = await self._pulls.get(reference, tell=tell)
         except CloudlessError as error:
             if present and error.reason in (NOT_FOUND, UNAUTHORIZED):
-                # As for an archive that was imported as `web`. The message is what people see of a replica that waits.
+                # For example, an archive imported as `web`. Users see only the message of a waiting replica.
                 way = "this node has a cached image with that name: to start it, set imagePullPolicy to IfNotPresent"
                 raise type(error)(f"{error.message}; {way}", reason=error.reason, remedy=error.remedy) from None
             if not present or error.reason not in (UNAVAILABLE, SECRETS_AWAY):
@@ -142,8 +143,9 @@ class Keeper:
         return f"layers of its image came from node {', '.join(image.from_nodes)}" if image.from_nodes else ""
 
     async def pull(self, text: str, *, tell: Tell, every_s: float = NEXT_WORD_S) -> Image:
-        """Pulls what the name means now, whatever is there. Raises InvalidArgument(BadReference), FailedPrecondition;
-        an Unavailable means this node, never the registry: who asks from afar would ask again at once."""
+        """Resolves the name and pulls it, even if it is cached. Raises InvalidArgument(BadReference),
+        FailedPrecondition. Unavailable always refers to this node, never the registry, as a remote caller would retry
+        it immediately."""
         try:
             return await self._pulls.get(references.parse(text), tell=tell, every_s=every_s, patient=False)
         except Unavailable as error:
@@ -152,7 +154,7 @@ class Keeper:
             raise FailedPrecondition(error.message, reason=error.reason, remedy=error.remedy) from None
 
     async def _is_current(self, reference: Reference, text: str) -> bool:
-        """Whether what is here is what the registry means by the name. Raises Unavailable."""
+        """Whether the cached image is the one that the registry resolves the name to. Raises Unavailable."""
         here = await self._store.target(text)
         if reference.digest:
             return here == reference.digest

@@ -50,7 +50,7 @@ _PAUSE_S_MAX: Final = 30.0
 _FAILURES_KEPT: Final = 512
 _FORGOTTEN_S: Final = 600.0
 _LOOK_S: Final = 1.0
-# What is said of a pull: not at all while it is short, then seldom, because each word travels to the coordinator.
+# Progress is not reported for a short pull, and rarely afterwards, because each report goes to the coordinator.
 FIRST_WORD_S: Final = 1.0
 NEXT_WORD_S: Final = 5.0
 LAST_WORD_S: Final = 30.0
@@ -64,10 +64,10 @@ class _Flight:
     task: asyncio.Task[Image]
     progress: Progress
     waiting: int = 0
-    refusal: CloudlessError | None = None  # why it was ended while others waited
+    refusal: CloudlessError | None = None  # why it was aborted while others waited
 
     def error(self) -> BaseException | None:
-        """Of one that has ended; None: the image is there."""
+        """The error of a finished pull; None if it succeeded."""
         if not self.task.cancelled():
             return self.task.exception()
         return self.refusal or Internal("the pull was cancelled", reason="PullCancelled")
@@ -82,7 +82,8 @@ class _Failed:
 
 @dataclass(slots=True)
 class _Words:
-    """When something is said next: soon, then after `every_s`, then more and more seldom up to `most_s`."""
+    """The schedule of progress reports: one soon, the next after `every_s`, then at growing intervals up to
+    `most_s`."""
 
     every_s: float
     most_s: float
@@ -110,11 +111,12 @@ class Pulls:
         return frozenset(self._flights)
 
     async def close(self) -> None:
-        """Ends every pull; what was fetched stays for the next one."""
+        """Cancels every pull. Fetched data is kept for the next one."""
         await self.refuse(None)
 
     async def refuse(self, why: CloudlessError | None) -> bool:
-        """As `close`; who waits is told this, and the next attempt has its pause. Returns whether there were any."""
+        """Like `close`, but waiters get this error and the next attempt backs off. Returns whether any pull was
+        running."""
         flights = list(self._flights.values())
         for flight in flights:
             flight.refusal = why
@@ -125,8 +127,8 @@ class Pulls:
     async def get(
         self, reference: Reference, *, tell: Tell, every_s: float = NEXT_WORD_S, patient: bool = True
     ) -> Image:
-        """Pulls the image, or waits for the pull that is under way. `tell` hears from time to time how far it is.
-        Raises CloudlessError. `patient`: a pause after a failure is waited for."""
+        """Pulls the image, or joins the running pull. `tell` periodically receives the progress. Raises CloudlessError.
+        `patient`: wait for the backoff after a failure."""
         words = _Words(every_s, most_s=LAST_WORD_S if patient else every_s)
         if patient:
             await self._pause(reference, tell)
@@ -150,12 +152,12 @@ class Pulls:
             flight.waiting -= 1
             if not flight.waiting and not flight.task.done():
                 if self._flights.get(reference) is flight:
-                    del self._flights[reference]  # who comes now begins anew
+                    del self._flights[reference]  # a new caller starts a new pull
                 flight.task.cancel()
                 await asyncio.wait([flight.task])
 
     async def _pause(self, reference: Reference, tell: Tell) -> None:
-        """Waits for the end of the pause, or until somebody else pulls the image or has it."""
+        """Waits until the backoff ends, or another caller pulls the image."""
         told: _Failed | None = None
         while (failed := self._failed.get(reference)) is not None and reference not in self._flights:
             left_s = failed.until_s - self._now_s()

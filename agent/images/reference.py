@@ -37,8 +37,8 @@ class PullSecrets:
 
 @dataclass(frozen=True, slots=True)
 class Reference:
-    """`registry` as people write it (`docker.io`, `ghcr.io`, `registry.lan:5000`). With a digest, the tag says nothing
-    and is for people. `secrets`: of who asks; None: the node asks for itself."""
+    """`registry` is as users write it (`docker.io`, `ghcr.io`, `registry.lan:5000`). With a digest, the tag is only
+    informational. `secrets`: the caller's pull secrets; None: the node pulls for itself."""
 
     registry: str
     repository: str
@@ -63,7 +63,7 @@ class Reference:
 
 
 def names_registry(text: str) -> bool:
-    """Whether the name begins with a registry, and so says where it can be had."""
+    """Whether the name begins with a registry."""
     head, slash, _ = text.partition("@")[0].partition("/")
     return bool(slash) and ("." in head or ":" in head or head == "localhost" or head != head.lower())
 

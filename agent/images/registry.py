@@ -43,10 +43,10 @@ FRAME_BYTES: Final = 2**20
 NOT_FOUND: Final = "ImageNotFound"
 MISMATCH: Final = "DigestMismatch"
 BAD_MANIFEST: Final = "BadManifest"
-# Reasons of failures after which another host may do better.
+# The failure reasons after which another host is tried.
 ELSEWHERE: Final = (
     *(NOT_FOUND, MISMATCH, UNAUTHORIZED, UNAVAILABLE, BAD_MANIFEST, SIGNATURE_MISSING, SIGNATURE_INVALID),
-    *(SECRET_MISSING, SECRETS_AWAY),  # the next one may want none
+    *(SECRET_MISSING, SECRETS_AWAY),  # the next host may need no credentials
 )
 ACCEPT: Final = ", ".join((*MANIFESTS, *INDEXES))
 _ATTEMPTS: Final = 4
@@ -84,7 +84,7 @@ class Registry:
     ) -> None:
         self._config = config
         self._now_s = now_s
-        self._avoided: dict[str, tuple[float, CloudlessError]] = {}  # hosts, by URL: until when, and why
+        self._avoided: dict[str, tuple[float, CloudlessError]] = {}  # by host URL: avoided until when, and why
         # The same for a long Retry-After. Rate limits are per account, so other secrets are not affected.
         self._paused: dict[tuple[str, PullSecrets | None], tuple[float, CloudlessError]] = {}
         has_file, has_authority = config.credentials_file.name != "", config.ca_file.name != ""
@@ -101,24 +101,23 @@ class Registry:
         await self._transport.close()
 
     def hosts(self, reference: Reference) -> tuple[Host, ...]:
-        """Those to ask, in order, the registry itself last; mirrors that were out of reach lately are left out."""
+        """The hosts to try, in order, with the registry itself last. Recently unreachable mirrors are omitted."""
         *mirrors, own = hosts_of(reference, self._config)
         return (*(host for host in mirrors if self.away(host) is None), own)
 
     def away(self, host: Host) -> CloudlessError | None:
-        """Why a host that was out of reach lately was so; None: it was not."""
+        """The error of a recently unreachable host; None for any other."""
         until_s, why = self._avoided.get(host.url, (0.0, None))
         return why if self._now_s() < until_s else None
 
     def note_away(self, host: Host, error: CloudlessError) -> None:
-        """For a minute, others are asked before it."""
+        """Prefers other hosts to this one for a minute."""
         if len(self._avoided) >= _AVOIDED_MAX:
             self._avoided.clear()
         self._avoided[host.url] = self._now_s() + _AVOIDED_S, error.copy()
 
     def pass_over(self, host: Host, reference: Reference, error: CloudlessError) -> bool:
-        """Whether another host may do better than this one, which failed so; a mirror that is out of reach is left
-        alone for a minute."""
+        """Whether to try another host after this error. An unreachable mirror is avoided for a minute."""
         if not host.mirrors or error.reason not in ELSEWHERE:
             return False
         if error.reason == UNAVAILABLE:
@@ -127,7 +126,8 @@ class Registry:
         return True
 
     async def digest(self, reference: Reference) -> str:
-        """What the name means now, without its document; empty: the registry does not say. One attempt a host."""
+        """Resolves the name to a digest without fetching its document; empty if the registry gives none. One attempt
+        per host."""
         if reference.digest:
             return reference.digest
 
@@ -139,7 +139,7 @@ class Registry:
 
     async def manifest(self, reference: Reference, wanted: str = "", *, hasty: bool = False) -> Document:
         """The manifest or index that `wanted` (a digest; empty: the reference's own tag or digest) names. `hasty`: each
-        host is asked once, and a registry that was away lately not at all. Raises FailedPrecondition (ImageNotFound,
+        host is tried once, and a recently unreachable registry not at all. Raises FailedPrecondition (ImageNotFound,
         RegistryUnauthorized, DigestMismatch, BadManifest), Unavailable."""
         wanted = wanted or reference.wanted
 
@@ -172,9 +172,9 @@ class Registry:
     async def blob(
         self, reference: Reference, host: Host, *, digest: str, size: int, offset: int = 0, hasty: bool = False
     ) -> AsyncGenerator[bytes, None]:
-        """The bytes from `offset`, in frames of 1 MiB or fewer; not checked against the digest. A connection that
-        is cut is made again where it was; `_ATTEMPTS` in a row that bring nothing end it. `hasty`: so do fewer, and a
-        host that is slow beyond reason. Raises as `manifest`."""
+        """The bytes from `offset`, in frames of at most 1 MiB, not verified against the digest. A broken connection
+        resumes at its position, until `_ATTEMPTS` consecutive attempts bring no data. `hasty`: give up after fewer, and
+        on a very slow host. Raises as `manifest` does."""
         position, failures, slow = offset, 0, False
         attempts = _MIRROR_ATTEMPTS if hasty or host.mirrors else _ATTEMPTS
         pace = Pace(self._now_s()) if hasty else None
@@ -183,7 +183,7 @@ class Registry:
             frame = bytearray()
             try:
                 async with self._get(host, reference, f"blobs/{digest}", start=position) as response:
-                    skip = 0 if response.status_code == _PARTIAL else position  # it does not know ranges
+                    skip = 0 if response.status_code == _PARTIAL else position  # the host ignored the range
                     async for piece in _pieces(host, response):
                         if skip:
                             skipped = min(skip, len(piece))
@@ -232,8 +232,8 @@ class Registry:
         attempts: int = _ATTEMPTS,
         hasty: bool = False,
     ) -> T:
-        """The answer of the first host that has one. A mirror is asked once; the registry itself again and again, if
-        there is no haste. Where all fail, the registry's own word counts."""
+        """The first successful answer. A mirror is tried once; the registry itself is retried unless `hasty`. If all
+        fail, the registry's error is raised."""
         hosts = self.hosts(reference)
         for host in hosts[:-1]:
             try:
@@ -252,7 +252,7 @@ class Registry:
             except Unavailable as error:
                 failures += 1
                 self.note_away(hosts[-1], error)
-                if hasty or failures >= attempts or error.remedy:  # somebody has to do something first
+                if hasty or failures >= attempts or error.remedy:  # with a remedy, a user must act first
                     raise
                 RETRIES.labels("manifest").inc()
                 await self._wait(failures, error)
@@ -285,7 +285,7 @@ class Registry:
     async def _get(
         self, host: Host, reference: Reference, what: str, *, method: str = "GET", accept: str = "", start: int = 0
     ) -> AsyncIterator[Any]:
-        """The answer 200 (or 206 to a range), logged in where that is asked for. Any other is raised."""
+        """A response with status 200 (or 206 for a range), authenticated if required. Any other status is raised."""
         if reference.registry == BUILT_REGISTRY:
             remedy = "start a node that has it, or run `cloudlessctl apply` again to send it"
             what = "the image was built by `cloudlessctl apply` and is in no registry"
@@ -297,7 +297,7 @@ class Registry:
         if start:
             wanted["Range"] = f"bytes={start}-"
         with self._observing_pauses(host, reference):
-            for attempt in range(3):  # anonymous, with a token that ended meanwhile, with a fresh one
+            for attempt in range(3):  # anonymous, with an expired token, with a fresh one
                 shown, secrets = self._login.header(host, reference), self._login.secrets(host, reference)
                 headers = {**wanted, "Authorization": shown} if shown else wanted
                 async with self._transport.request(host, method, url, headers=headers) as response:
@@ -315,7 +315,7 @@ class Registry:
 
 
 def _said(response: Any) -> str:
-    """The digest that an answer says it has; empty: none, or what must not be taken for one."""
+    """The digest in a response's header; empty if it is missing or invalid."""
     try:
         return check_digest(response.headers.get("docker-content-digest"))
     except BadDocument:

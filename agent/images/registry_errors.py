@@ -25,7 +25,7 @@ _URL_SECRETS: Final = re.compile(r"(https?://)(?:[^\s/]*@)?([^\s?#]*)\S*")  # a 
 
 
 class Busy(Unavailable):
-    """A failure that may pass. `retry_after_s`: the pause that the server asks for; 0: none."""
+    """A transient failure. `retry_after_s`: the pause that the server asks for; 0: none."""
 
     retry_after_s = 0.0
 

@@ -11,7 +11,7 @@ from cloudless.core.rules.image import BUILT_REGISTRY
 
 @dataclass(frozen=True, slots=True)
 class Host:
-    """`verify`: TLS certificates are checked. `account`: the name that credentials have for it."""
+    """`verify`: TLS certificates are checked. `account`: the name under which its credentials are looked up."""
 
     address: str  # host or host:port
     account: str
@@ -25,7 +25,7 @@ class Host:
 
 
 def hosts_of(reference: Reference, config: RegistriesConfig) -> tuple[Host, ...]:
-    """Those to ask, in order: the mirrors of the registry (or of `*`, all registries), then the registry itself."""
+    """The hosts to try, in order: the mirrors of the registry (or of `*`, all registries), then the registry itself."""
     insecure = dict(_insecure(entry) for entry in config.insecure)
     for_all = "" if reference.registry == BUILT_REGISTRY else config.mirrors.get("*", "")
     named = config.mirrors.get(reference.registry, for_all)
@@ -39,7 +39,7 @@ def _host(address: str, account: str, insecure: dict[str, str], *, mirrors: str 
 
 
 def _insecure(entry: str) -> tuple[str, str]:
-    """`http://host` is plain HTTP; `host` and `https://host` are TLS that nobody checks."""
+    """`http://host` is plain HTTP; `host` and `https://host` are TLS without certificate verification."""
     if entry.startswith("http://"):
         return entry.removeprefix("http://"), "http"
     return entry.removeprefix("https://"), "https"

@@ -26,14 +26,14 @@ from cloudless.errors import InvalidArgument
 PAYLOAD: Final = "application/vnd.dev.cosign.simplesigning.v1+json"
 ANNOTATION: Final = "dev.cosignproject.cosign/signature"
 TYPES: Final = ("cosign container image signature", "atomic container signature")
-SIGNATURES_MAX: Final = 32  # of one image; what comes behind is not looked at
+SIGNATURES_MAX: Final = 32  # per image; later ones are ignored
 PAYLOAD_BYTES_MAX: Final = 32 * 2**10
 SIGNATURE_BYTES_MAX: Final = 2**10  # 8,192 bits of RSA
 
 
 @dataclass(frozen=True, slots=True)
 class Signed:
-    """A document and what is said to be its signature."""
+    """A document and its unverified signature."""
 
     payload: bytes
     signature: bytes
@@ -53,8 +53,8 @@ def tag_of(digest: str) -> str:
 
 
 def parse_layers(document: Mapping[str, Any]) -> list[tuple[str, int, bytes]]:
-    """Digest and size of each document that a manifest of signatures lists, with its signature. Layers that are
-    something else are passed over. Raises BadDocument."""
+    """Digest and size of each document that a manifest of signatures lists, with its signature. Other layers are
+    skipped. Raises BadDocument."""
     layers = document.get("layers")
     if not isinstance(layers, list):
         raise BadDocument("a signature manifest has no list of layers")
@@ -87,13 +87,13 @@ def parse_payload(data: bytes) -> Claim:
 
 
 def why_not(signatures: Iterable[Signed], keys: Sequence[str], reference: Reference, digest: str) -> str:
-    """Why none of the signatures says that the owner of one of the keys stands for this image; empty: one does."""
+    """Why no signature by one of the keys covers this image; empty if one does."""
     why, known = "it has no signature", False
     for signed in signatures:
         if not any(is_by(key, signed.payload, signed.signature) for key in keys):
             why = why if known else "it is not signed by any of the trusted keys"
             continue
-        # only now is the document read: it is the word of somebody who counts
+        # Parse the document only now that a trusted key is known to have signed it.
         known, why = True, _other(signed.payload, reference, digest)
         if not why:
             return ""
@@ -101,7 +101,7 @@ def why_not(signatures: Iterable[Signed], keys: Sequence[str], reference: Refere
 
 
 def _other(payload: bytes, reference: Reference, digest: str) -> str:
-    """What else than this image the document is about; empty: it is about this one."""
+    """Why the document does not refer to this image; empty if it does."""
     try:
         claim = parse_payload(payload)
         named = references.parse(claim.reference)
@@ -111,7 +111,7 @@ def _other(payload: bytes, reference: Reference, digest: str) -> str:
         return "its signature names no image"
     if claim.digest != digest:
         return f"its signature is for another image, {claim.digest}"
-    # A name without a tag stands for the repository, as cosign writes it; one that has a tag for that tag alone.
+    # A name without a tag covers the whole repository, as cosign writes it. One with a tag covers only that tag.
     tagged = ":" in claim.reference.rpartition("/")[2]
     if (named.registry, named.repository) != (reference.registry, reference.repository) or (
         tagged and reference.tag and named.tag != reference.tag
@@ -121,7 +121,7 @@ def _other(payload: bytes, reference: Reference, digest: str) -> str:
 
 
 def encode(signatures: Sequence[Signed]) -> bytes:
-    """As they are kept beside an image."""
+    """Encodes signatures for storage with an image."""
     listed = [
         {"payload": base64.b64encode(s.payload).decode(), "signature": base64.b64encode(s.signature).decode()}
         for s in signatures[:SIGNATURES_MAX]

@@ -16,7 +16,7 @@ class Pace:
         self._bytes = 0
 
     def keeps(self, count: int, now_s: float) -> bool:
-        """So many bytes came: whether the sender is fast enough."""
+        """Records `count` received bytes, and returns whether the sender is fast enough."""
         self._bytes += count
         if now_s - self._since_s < WINDOW_S:
             return True
@@ -25,5 +25,5 @@ class Pace:
         return enough
 
     def excuse(self, seconds: float) -> None:
-        """So long the receiver was busy: that is not the sender's fault."""
+        """Excludes time in which the receiver was busy."""
         self._since_s += seconds

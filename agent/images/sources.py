@@ -20,7 +20,7 @@ from cloudless.errors import CloudlessError, Unavailable
 
 T = TypeVar("T")
 _OTHER_NODES: Final = None
-# Failures of a registry for which others stand in: it is away or slow, or what it sends is not what was named.
+# Registry failures after which other sources are tried: it is unreachable or slow, or sent the wrong data.
 _NO_ANSWER: Final = (UNAVAILABLE, MISMATCH)
 
 
@@ -32,8 +32,8 @@ class Sources:
         self._neighbours = neighbours
 
     async def manifest(self, reference: Reference, digest: str, progress: Progress) -> Document:
-        """The manifest or index of that digest; of what the reference's tag means, where it is empty. Raises as
-        `Registry.manifest`."""
+        """The manifest or index with this digest; if `digest` is empty, the one for the reference's tag. Raises as
+        `Registry.manifest` does."""
         return await self._either(
             reference,
             digest,
@@ -63,7 +63,7 @@ class Sources:
         made_of: Callable[[bytes], T],
         progress: Progress,
     ) -> T:
-        """`ask` takes whether there is haste."""
+        """The argument of `ask` is `hasty`."""
         if not self._neighbours.reachable:
             return await ask(False)
         if not digest:
@@ -92,7 +92,8 @@ class Sources:
 
 
 class Route:
-    """The way of one layer: `pieces` of the present source; after a failure, `goes_on` to the next one."""
+    """The sources of one layer. `pieces` reads from the current source; after a failure, `goes_on` moves to the
+    next."""
 
     def __init__(
         self,
@@ -109,7 +110,7 @@ class Route:
         self._digest = digest
         self._size = size
         self._progress = progress
-        self._refused: CloudlessError | None = None  # the registry's own word
+        self._refused: CloudlessError | None = None  # the registry's own error
         self._asked_nodes = False
         self._transfer = neighbours.transfer(reference, digest=digest, size=size, progress=progress)
         *mirrors, own = registry.hosts(reference)
@@ -128,7 +129,7 @@ class Route:
         return MIRROR if host.mirrors else REGISTRY
 
     def pieces(self, offset: int) -> AsyncGenerator[bytes, None]:
-        """The bytes from there on, 1 MiB at most each."""
+        """The bytes from `offset`, in chunks of at most 1 MiB."""
         host = self._steps[0]
         if host is _OTHER_NODES:
             return self._transfer.pieces(offset)
@@ -138,11 +139,11 @@ class Route:
         )
 
     def goes_on(self, error: CloudlessError, *, continued: bool) -> bool:
-        """Whether there is another source after this failure. `continued`: it went on where an earlier attempt ended,
-        which may be what was wrong; that is gone now."""
+        """Whether there is a source to try after this failure. `continued`: the attempt resumed earlier data, which may
+        have been the corrupt part and is now discarded."""
         host = self._steps[0]
         if error.reason not in (*ELSEWHERE, NO_NEIGHBOUR):
-            self._refused = None  # it is none of the source's
+            self._refused = None  # the failure is not the source's
             return False
         if host is _OTHER_NODES:
             self._asked_nodes = True
@@ -162,16 +163,16 @@ class Route:
         return bool(self._steps) and error.reason in _NO_ANSWER
 
     def arrived(self) -> None:
-        """All of it is here, and has its digest."""
+        """Records that the layer is complete and verified."""
         self._progress.from_nodes |= self._transfer.senders
 
     def verdict(self, error: CloudlessError) -> CloudlessError:
-        """What is told of a layer that nobody gives: the registry's own word, where it has one."""
+        """The error for a layer that no source provides: the registry's, if there is one."""
         if self._refused is None:
             return error
         return _alone(self._refused) if self._asked_nodes else self._refused
 
 
 def _alone(error: CloudlessError) -> CloudlessError:
-    """The registry's word, where other nodes were asked as well."""
+    """The registry's error, extended to say that other nodes were asked too."""
     return type(error)(f"{error.message}; no other node can provide it", reason=error.reason, remedy=error.remedy)

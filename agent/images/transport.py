@@ -27,7 +27,7 @@ _PORTS: Final = {"http": 80, "https": 443}
 
 
 class Origin(NamedTuple):
-    """Whom an address leads to, however it is spelled."""
+    """The normalized origin of a URL."""
 
     scheme: str
     host: str
@@ -35,14 +35,14 @@ class Origin(NamedTuple):
 
 
 def origin(url: str) -> Origin:
-    """Raises ValueError where it is no address."""
+    """Raises ValueError for an invalid URL."""
     parts = urlsplit(url)
     port = _PORTS.get(parts.scheme, 0) if parts.port is None else parts.port
     return Origin(parts.scheme, parts.hostname or "", port)
 
 
 class Transport:
-    """Event loop only. `ca_file`: authorities beside the device's own."""
+    """Event loop only. `ca_file`: CAs in addition to the device's own."""
 
     def __init__(self, ca_file: Path | None = None) -> None:
         self._ca_file = ca_file
@@ -110,13 +110,14 @@ class Transport:
                 client = self._clients[verify, proxy] = httpx.AsyncClient(
                     verify=context,
                     proxy=proxy or None,
-                    trust_env=False,  # of NO_PROXY it knows no networks
+                    trust_env=False,  # httpx does not support networks in NO_PROXY
                     timeout=httpx.Timeout(SILENCE_TIMEOUT_S, connect=CONNECT_TIMEOUT_S),
                     limits=httpx.Limits(max_connections=_CONNECTIONS_MAX, keepalive_expiry=30),
                     # A session would give every workload the rights of the one that logged in.
                     cookies=CookieJar(DefaultCookiePolicy(allowed_domains=())),
                 )
-            except (ImportError, ValueError, httpx.InvalidURL):  # which name a package, or the address with a password
+            # their messages name a package, or the URL with its password
+            except (ImportError, ValueError, httpx.InvalidURL):
                 raise FailedPrecondition(
                     "the agent's environment names a proxy that cannot be used",
                     reason="BadSetting",
@@ -160,7 +161,7 @@ def _proxy_for(url: str) -> str:
 
 
 def _is_within(host: str | None, networks: str) -> bool:
-    """Whether it is an address in one of the networks (`10.0.0.0/8,fd00::/8`); what else is listed is passed over."""
+    """Whether the host is an address in one of the networks (`10.0.0.0/8,fd00::/8`). Other entries are ignored."""
     for entry in networks.split(","):
         with contextlib.suppress(ValueError):
             if ip_address(host or "") in ip_network(entry.strip(), strict=False):
@@ -174,7 +175,7 @@ def quoted(address: str) -> str:
 
 
 def unreachable(host: Host, error: BaseException) -> Unavailable:
-    """A failure of the network, or of TLS, as it is told to people."""
+    """Converts a network or TLS failure to an error for users."""
     text = str(error) or type(error).__name__
     remedy = ""
     if "certificate has expired" in text or "certificate is not yet valid" in text:

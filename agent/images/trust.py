@@ -31,16 +31,16 @@ VERIFIED = Counter(
 
 _FETCHED_MAX: Final = 64
 _BUNDLE: Final = "application/vnd.dev.sigstore.bundle"
-_PAYLOAD_BYTES_MAX: Final = 2**20  # of an answer; what its descriptor may say is less
+_PAYLOAD_BYTES_MAX: Final = 2**20  # of a response; the limit for its descriptor's size is lower
 
 
 class Kept(Protocol):
-    """The signatures that are beside the images of a node."""
+    """The signatures stored with a node's images."""
 
     async def signatures(self, digest: str) -> Sequence[Signed]: ...
 
     async def keep(self, digest: str, signatures: Sequence[Signed]) -> None:
-        """Until the image goes. Of one that is not here, nothing is kept."""
+        """Stores signatures until the image is removed. No effect if the image is not present."""
         ...
 
 
@@ -61,9 +61,9 @@ class Trust:
         ask: bool = True,
         secrets: PullSecrets | None = None,
     ) -> None:
-        """Returns where the image (or module) `name`, which is `digest`, is signed as all demands about it want it.
-        With `ask` its registry is asked for what is not here, by who has these secrets. Raises
-        FailedPrecondition(SignatureMissing, SignatureInvalid), and what registries raise."""
+        """Verifies that the image (or module) `name` with this `digest` meets all signature demands for it. With `ask`,
+        missing signatures are fetched from its registry with these secrets. Raises FailedPrecondition(SignatureMissing,
+        SignatureInvalid), and registry errors."""
         demands = [demand for demand in demands if demand.reference == name]
         if not demands:
             return
@@ -78,7 +78,8 @@ class Trust:
                 refusal = None
             if refusal is None:
                 good = [each for each in known if _counts(each, demands)]
-                others = await self._kept.signatures(digest)  # also what another workload's policy asked for meanwhile
+                # keep those that another workload's policy needed meanwhile
+                others = await self._kept.signatures(digest)
                 await self._kept.keep(digest, list(dict.fromkeys((*good, *others))))
         if refusal is not None:
             VERIFIED.labels("refused").inc()
@@ -88,7 +89,7 @@ class Trust:
     async def _fetch(
         self, reference: Reference, digest: str, demands: Sequence[SignatureDemand], kept: tuple[Signed, ...]
     ) -> tuple[Signed, ...]:
-        """With what is kept, enough for all demands. A mirror whose signatures are not is passed over."""
+        """Fetches signatures that, with the cached ones, meet all demands. A mirror with too few is skipped."""
 
         async def ask(host: Host) -> tuple[Signed, ...]:
             try:
@@ -136,21 +137,21 @@ class Trust:
         return found
 
     async def _has_bundle(self, host: Host, reference: Reference, digest: str) -> bool:
-        """Whether it is signed in the way that cosign 3 has by default, which says nothing of the image's name. Asked
-        only to tell people what is wrong."""
+        """Whether it is signed in cosign 3's default format, which does not cover the image's name. Used only to
+        improve the error message."""
         for what in (f"referrers/{digest}", f"manifests/{digest.replace(':', '-')}"):
             try:
                 data = await self._registry.read(host, reference, what, accept=INDEX, limit=DOCUMENT_BYTES_MAX)
                 listed = parse_document(data).get("manifests")
             except (CloudlessError, BadDocument):
-                continue  # a registry without that part of the API has the tag
+                continue  # a registry without the referrers API uses the tag
             if isinstance(listed, list):
                 return any(isinstance(e, dict) and str(e.get("artifactType")).startswith(_BUNDLE) for e in listed)
         return False
 
 
 def _counts(signed: Signed, demands: Sequence[SignatureDemand]) -> bool:
-    """Whether it is by a key that is asked for: others are not worth keeping."""
+    """Whether it is by a demanded key. Other signatures are not cached."""
     return any(is_by(key, signed.payload, signed.signature) for demand in demands for key in demand.keys)
 
 
@@ -162,7 +163,7 @@ def _refusal(
     *,
     bundled: bool = False,
 ) -> FailedPrecondition | None:
-    """What is told of the first demand that is not met. `bundled`: it is signed in another format."""
+    """The error for the first unmet demand. `bundled`: the image is signed in another format."""
     for demand in demands:
         why, flags = why_not(signatures, demand.keys, reference, digest), ""
         if why and bundled:
