@@ -25,12 +25,12 @@ DEVICE: Final = "/dev/net/tun"
 _TUNSETIFF, _IFF_TUN, _IFF_NO_PI, _IFF_VNET_HDR = 0x400454CA, 0x0001, 0x1000, 0x4000
 _TUNSETOFFLOAD, _TUN_F_CSUM, _TUN_F_TSO4, _TUN_F_TSO6 = 0x400454D0, 0x01, 0x02, 0x04
 _OFFLOAD_BYTES: Final = 10  # struct virtio_net_hdr
-# Above every metric in use: where agents share a machine, the kernel's own way between their bridges wins.
+# Above every metric in use, so that agents on one machine use the kernel's direct route between their bridges.
 _METRIC: Final = 1 << 20
 
 
 def why_not() -> str:
-    """Why this device can have none; empty: it can."""
+    """Why this device cannot have a TUN device; empty if it can."""
     try:
         os.close(os.open(DEVICE, os.O_RDWR | os.O_CLOEXEC))
     except OSError as error:
@@ -39,8 +39,8 @@ def why_not() -> str:
 
 
 class Tun:
-    """`offload`: the kernel gives TCP packets that are still to be cut, and checksums that are to be finished, as
-    `FastPath` takes them. Raises FailedPrecondition(reason="TunUnavailable")."""
+    """`offload`: the kernel delivers unsegmented TCP packets with partial checksums, as `FastPath` expects. Raises
+    FailedPrecondition(reason="TunUnavailable")."""
 
     def __init__(self, name: str, *, mtu: int, offload: bool = False) -> None:
         self.name = name
@@ -54,7 +54,7 @@ class Tun:
             kind = _IFF_TUN | _IFF_NO_PI | (_IFF_VNET_HDR if offload else 0)
             fcntl.ioctl(self._file, _TUNSETIFF, struct.pack("16sH22x", name.encode(), kind))
             if offload:
-                with contextlib.suppress(OSError):  # then all packets come finished
+                with contextlib.suppress(OSError):  # without offload, all packets arrive complete
                     fcntl.ioctl(self._file, _TUNSETOFFLOAD, _TUN_F_CSUM | _TUN_F_TSO4 | _TUN_F_TSO6)
             with Netlink() as kernel:
                 link = kernel.link(name)
@@ -64,7 +64,8 @@ class Tun:
                 kernel.set_mtu(link.index, mtu)
                 kernel.set_group(link.index, LINK_GROUP)
                 kernel.set_up(link.index)
-            # Node ports on 127.0.0.1 lead to other nodes too. The mesh delivers only packets for this node's subnets.
+            # Node ports on 127.0.0.1 forward to other nodes too. The mesh delivers only packets for this node's
+            # subnets.
             with contextlib.suppress(OSError):
                 Path(f"/proc/sys/net/ipv4/conf/{name}/route_localnet").write_text("1")
         except OSError as error:
@@ -80,10 +81,10 @@ class Tun:
     def route(
         self, networks: Iterable[IPv4Network], *, source: IPv4Address | None, ipv6: Embedding | None = None
     ) -> None:
-        """Has the kernel send what is for these networks here, and for no others. `source`: the address that this host
-        itself sends from, if it has it; `ipv6`: None where it has none. Raises OSError."""
+        """Routes exactly these networks to this device. `source`: the host's preferred source address, if it has it.
+        `ipv6` is None if the node has no IPv6. Raises OSError."""
         networks = tuple(networks)
-        metric = _METRIC + self._index  # of its own: equal routes would replace each other
+        metric = _METRIC + self._index  # unique, as equal routes would replace each other
         with Netlink() as kernel:
             for version, family in zip((4, 6), families(ipv6), strict=False):
                 own = None if source is None else ip_address(family.address(source))
@@ -105,7 +106,7 @@ class Tun:
             return set(networks) <= set(kernel.routes(self._index))
 
     def read(self, most: int) -> Iterator[bytes]:
-        """Up to so many packets that are there now. Raises OSError(EBADFD) where somebody has deleted the device."""
+        """Up to `most` pending packets. Raises OSError(EBADFD) if the device was deleted."""
         for _ in range(most):
             try:
                 yield os.read(self._file, self._mtu)
@@ -113,7 +114,7 @@ class Tun:
                 return
 
     def write(self, packet: bytes) -> None:
-        """Gives the kernel a packet; what it does not take is lost."""
+        """Injects a packet into the kernel. It is dropped if the write fails."""
         with contextlib.suppress(OSError):
             os.write(self._file, self._head + packet)
 

@@ -33,9 +33,9 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger(__name__)
 _SMALL: Final = 16  # nodes
-_WAYS_MAX: Final = 64  # that are tried, those that failed first
+_WAYS_MAX: Final = 64  # the most paths tested, failed ones first
 _AT_ONCE: Final = 16
-_TRIES: Final = 3  # of a packet of the full size: a single one may be lost on any line
+_TRIES: Final = 3  # for a full-size packet, as any link may lose a single one
 _IPV4: Final = (socket.AF_INET, socket.IPPROTO_IP, 14)  # IP_MTU
 _IPV6: Final = (socket.AF_INET6, socket.IPPROTO_IPV6, 24)  # IPV6_MTU
 _FORWARD: Final = Path("/proc/sys/net/ipv4/ip_forward")
@@ -44,7 +44,7 @@ _FORWARD: Final = Path("/proc/sys/net/ipv4/ip_forward")
 async def of_node(
     config: MeshConfig, membership: Membership, *, links: Collection[str], why_not: str, away: Collection[str]
 ) -> Facts:
-    """What is known without a mesh. `links`: those of this agent; `why_not` and `away`: as in `Facts`."""
+    """The facts that need no mesh. `links`: this agent's links. `why_not` and `away`: as in `Facts`."""
     port = config.listen.rpartition(":")[2]
     forwards, nftables, foreign, (blocked, closed) = await asyncio.to_thread(
         lambda: (_forwards(), _why_no_nftables(), foreign_routes(System.here(), own=links), other_firewalls(links))
@@ -67,7 +67,7 @@ async def of_node(
 
 
 async def of_mesh(facts: Facts, mesh: Mesh) -> Facts:
-    """The same with what the mesh sees. Takes some seconds where there is somebody whom it cannot reach."""
+    """Adds the mesh's observations to `facts`. Takes several seconds if a peer is unreachable."""
     _, found = await asyncio.gather(mesh.outside.ask(), ways(mesh, mtu=facts.mtu, away=facts.away))
     return replace(
         facts,
@@ -79,8 +79,8 @@ async def of_mesh(facts: Facts, mesh: Mesh) -> Facts:
 
 
 async def ways(mesh: Mesh, *, mtu: int, away: Collection[str]) -> tuple[Way, ...]:
-    """To the nodes that there is a session with, and to those that could not be reached, which are tried anew. In a
-    small fabric to all, but those that are `away`."""
+    """Tests the paths to peers with a session, and retries unreachable ones. In a small fabric, tests all peers that
+    are not `away`."""
     small = len(mesh.neighbours) <= _SMALL
     known = [
         (not found.unreachable, name)
@@ -119,7 +119,7 @@ async def _returns(mesh: Mesh, neighbour: Neighbour, *, tries: int, size_bytes: 
 
 
 def line_bytes(endpoint: Endpoint) -> int:
-    """How much goes there at once, as far as the kernel knows; 0: it does not. Nothing is sent."""
+    """The kernel's path MTU to an endpoint; 0 if unknown. Nothing is sent."""
     host, port = endpoint
     family, level, option = _IPV6 if ":" in host else _IPV4
     with contextlib.suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
@@ -129,7 +129,7 @@ def line_bytes(endpoint: Endpoint) -> int:
 
 
 def _forwards() -> bool:
-    """Whether the kernel passes packets on."""
+    """Whether IP forwarding is enabled."""
     try:
         return _FORWARD.read_text().strip() != "0"
     except OSError:
@@ -159,7 +159,7 @@ def other_firewalls(links: Collection[str]) -> tuple[tuple[Blockage, ...], tuple
 
 
 def _why_no_nftables() -> str:
-    """Empty: they can be used."""
+    """Why nftables is unusable; empty if it works."""
     name = f"cloudless_{nft.probe_name()}"
     try:
         nft.run(f"add table ip {name}\ndelete table ip {name}\n")
@@ -169,8 +169,8 @@ def _why_no_nftables() -> str:
 
 
 def foreign_routes(system: System, *, own: Collection[str]) -> tuple[tuple[IPv4Network, str], ...]:
-    """The networks that others than agents lead somewhere, each with its link. `own`: this agent's links. A bridge that
-    has a device of the overlay beside it is that of another agent."""
+    """The routes that no agent created, as (network, link). `own`: this agent's links. A bridge with a matching overlay
+    device belongs to another agent."""
     found = routes(system)
     links = {link for link, _, _ in found}
     agents = {name for link in links if mesh_link(link) in links for name in (link, mesh_link(link))}

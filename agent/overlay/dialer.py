@@ -23,8 +23,8 @@ log = structlog.get_logger(__name__)
 
 
 class Dialler:
-    """Event loop only. `refuse`, `own`, `changed` and `call` are those of the mesh. `configuration` is that of sessions
-    that begin from now on."""
+    """Event loop only. `refuse`, `own`, `changed` and `call` are those of the mesh. `configuration` applies to new
+    sessions."""
 
     def __init__(
         self,
@@ -47,14 +47,15 @@ class Dialler:
         self._changed = changed
 
     def dial(self, neighbour: Neighbour, now: float, *, only_directly: bool = False) -> None:
-        """Tries the peer's addresses one after the other, each beside those before it; then relays."""
+        """Dials the peer's addresses with staggered, overlapping attempts, and then the relays."""
         if neighbour.trying is not None:
             return
         if now < neighbour.retry_at:
             self._give_back(neighbour)
             return
         self._begin_round(neighbour, now, relays_at=math.inf if only_directly else now + paths.RELAY_S)
-        # Where nobody is let in at the peer, it has to come here; both at once also opens the way through many a NAT.
+        # A peer that accepts no inbound traffic must dial this node. Dialling from both sides also punches through many
+        # NATs.
         delay_s = paths.CALL_S if neighbour.attempts else 0
         neighbour.calling = asyncio.get_running_loop().call_later(delay_s, self._ask_to_meet, neighbour)
 
@@ -63,29 +64,29 @@ class Dialler:
         self.call(neighbour.peer.node_id)
 
     def meet(self, neighbour: Neighbour) -> None:
-        """The peer has asked this node to begin a session with it. It tries the relays itself."""
+        """Dials a peer that has asked for a session. The peer tries the relays itself."""
         self._outside.join()
         if neighbour.trying is None:
             self._begin_round(neighbour, time.monotonic(), relays_at=math.inf)
 
     def answered(self, neighbour: Neighbour, session: Session) -> None:
-        """The peer has answered on this attempt: the others are not needed, unless they are direct and it is not."""
+        """The peer answered this attempt. Cancels the others, except direct ones if this one is relayed."""
         self._stop_attempts(
             neighbour, [o for o in neighbour.attempts if o != session and not o.is_better_than(session)]
         )
 
     def reached(self, neighbour: Neighbour, session: Session) -> None:
-        """There is a session with the peer."""
+        """Called when a session with the peer is established."""
         if session in neighbour.attempts:
             neighbour.attempts.remove(session)
             if not session.path.alias:
                 neighbour.worked = session.path.endpoint
             self.answered(neighbour, session)
-        # What this side has begun goes on where the other side was as quick: if both gave way, none would be left.
+        # After simultaneous dials, this side's session continues: if both sides yielded, none would be left.
         self._stop_round(neighbour)
 
     def failed(self, neighbour: Neighbour) -> None:
-        """An attempt came to nothing. Where it was the only one, the next way has its turn."""
+        """Called when an attempt fails. If it was the only one, the next path is tried."""
         if neighbour.trying is None or neighbour.attempts:
             return
         if neighbour.to_try or not self._expects_relay(neighbour):
@@ -94,13 +95,13 @@ class Dialler:
             self._try_next(neighbour)
 
     def stop(self, neighbour: Neighbour) -> None:
-        """Nothing leads to the peer any more, and what waits for it is given back."""
+        """Cancels all attempts to reach the peer, and rejects its queued packets."""
         self._stop_round(neighbour)
         self._stop_attempts(neighbour, neighbour.attempts)
         self._give_back(neighbour)
 
     def look(self, neighbour: Neighbour, now: float) -> None:
-        """Ends attempts that had their time, and tries whether a direct way is there by now."""
+        """Ends timed-out attempts, and retries a direct path when that is due."""
         if neighbour.trying is not None:
             return
         self._stop_attempts(neighbour, [old for old in neighbour.attempts if old.since < now - paths.DIAL_S])
@@ -138,7 +139,7 @@ class Dialler:
         delay_s = neighbour.give_up_at - now
         if neighbour.to_try:
             delay_s = paths.NEXT_PATH_S
-        elif self._expects_relay(neighbour):  # it is being joined
+        elif self._expects_relay(neighbour):  # registration with a relay is in progress
             delay_s = min(delay_s, max(neighbour.relays_at - now, paths.NEXT_PATH_S))
         neighbour.trying = asyncio.get_running_loop().call_later(delay_s, self._try_next, neighbour)
 

@@ -68,7 +68,7 @@ class _State(ctypes.Structure):
 
 @cache
 def _library() -> Any:
-    """Its functions. Raises OSError, with why there can be no fast path."""
+    """Loads the library. Raises OSError with the reason if the fast path is unavailable."""
     found = find_spec(MODULE)
     if found is None or found.origin is None:
         raise OSError("it was not built: there was no C compiler when the agent was installed")
@@ -83,7 +83,7 @@ def _library() -> Any:
 
 
 def why_slow() -> str:
-    """Why this device can have no fast path; empty: it can."""
+    """Why the fast path is unavailable on this device; empty if it is available."""
     try:
         _library()
     except OSError as error:
@@ -92,8 +92,8 @@ def why_slow() -> str:
 
 
 class FastPath:
-    """Event loop only. `tun` is a file that gives and takes packets with a `struct virtio_net_hdr` before each. `ipv6`:
-    None where this node has none. Raises OSError."""
+    """Event loop only. Packets on `tun` are prefixed with a `struct virtio_net_hdr`. `ipv6`: None where this node has
+    none. Raises OSError."""
 
     def __init__(self, tun: int, udp: UdpSocket, ipv6: Embedding | None = None) -> None:
         self._library = _library()
@@ -122,29 +122,29 @@ class FastPath:
             raise MemoryError
 
     def carry(self) -> Iterable[bytes]:
-        """Sends packets of this node's replicas on, and gives those that Python has to see to: mostly none. Raises
-        OSError(EBADFD) where somebody has deleted the device."""
+        """Forwards local replicas' packets, and returns those that Python must handle, usually none. Raises
+        OSError(EBADFD) if the device was deleted."""
         length = self._library.carry(self._path, self._buffer)
         if length == _GONE:
             raise OSError(errno.EBADFD, "the device is gone")
         return self._left(length) if length else ()
 
     def _left(self, length: int) -> Iterator[bytes]:
-        while length and length != _GONE:  # the next call says it
+        while length and length != _GONE:  # the next call reports `_GONE`
             yield bytes(self._view[:length])
             length = self._library.carry(self._path, self._buffer)
 
     def receive(self) -> Iterator[tuple[bytes, Endpoint]]:
-        """Delivers packets to this node's replicas, and gives the datagrams that Python has to see to."""
+        """Delivers packets to local replicas, and yields the datagrams that Python must handle."""
         while length := self._library.receive(self._path, self._buffer, self._source):
             yield bytes(self._view[:length]), _endpoint(self._source.raw)
 
     def admits(self, datagram: bytes) -> bool:
-        """Whether what a relay has handed on is to be looked at. Else it came before, or is forged."""
+        """Whether a relayed datagram should be processed; False for a replayed or forged one."""
         return bool(self._library.admits(self._path, datagram, len(datagram)))
 
     def add(self, session: Session) -> None:
-        """Has the session's packets carried here from now on, if its cipher is the one that is known here."""
+        """Moves the session's packets to the fast path, if that supports its cipher."""
         secrets = quic.secrets(session.connection)
         if secrets is None or secrets[2] or session.peer_id not in self._nodes:
             return
@@ -166,7 +166,7 @@ class FastPath:
             session.channel = None
 
     def due(self) -> Iterator[Session]:
-        """The sessions that packets came on, which are to be acknowledged."""
+        """The sessions that have received packets to acknowledge."""
         while handle := self._library.due(self._path):
             yield self._sessions[handle]
 
@@ -191,16 +191,16 @@ class Channel:
         del self._state
 
     def name(self, name: bytes, *, retired: bool = False) -> None:
-        """Peers call the session by this id, or do not any more."""
+        """Registers or retires a connection id of the session."""
         if len(name) == CONNECTION_ID_BYTES:
             self._library.name(self._path, name, None if retired else self.handle)
 
     def choose(self, chosen: bool) -> None:
-        """Whether packets for the peer go on this session."""
+        """Sets whether this session carries the packets for its peer."""
         self._library.choose(self.handle, chosen)
 
     def pull(self, now: float) -> None:
-        """Tells aioquic and the session what has happened here."""
+        """Updates aioquic and the session with the fast path's state."""
         state, session = self._state, self._session
         count = self._library.taken(self.handle, self._ranges)
         taken = [(self._ranges[2 * at], self._ranges[2 * at + 1]) for at in range(count)]
@@ -212,7 +212,7 @@ class Channel:
         session.asked_at = session.asked_at or state.asked_at or None
 
     def push(self) -> None:
-        """Takes over what aioquic and the session have changed."""
+        """Updates the fast path with the changes of aioquic and the session."""
         connection, path = self._session.connection, self._session.path
         self._state.next_number = quic.next_number(connection)
         secrets = quic.secrets(connection)
@@ -227,7 +227,7 @@ class Channel:
             self._library.at(self.handle, address, len(address), at[1], len(at[1]))
 
     def carried(self) -> tuple[int, int, int]:
-        """Packets of replicas that were sent, their bytes, and bytes received, since it was asked for the last time."""
+        """Replica packets sent, bytes sent and bytes received since the previous call."""
         state = self._state
         counted = state.sent_packets, state.sent_bytes, state.received_bytes
         state.sent_packets = state.sent_bytes = state.received_bytes = 0
@@ -235,7 +235,7 @@ class Channel:
 
 
 def _sockaddr(endpoint: Endpoint, *, v6: bool) -> bytes:
-    """Empty where a socket of this family does not reach it."""
+    """The endpoint as a sockaddr; empty if a socket of this family cannot reach it."""
     host, port = endpoint
     if not v6:
         if ":" in host:

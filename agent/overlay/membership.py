@@ -27,14 +27,14 @@ from cloudless.identity.files import make_private_directory, write_private
 log = structlog.get_logger(__name__)
 
 FILE: Final = "network-map"
-_SETTLE_DELAY_S: Final = 1.0  # what happens together is written together
+_SETTLE_DELAY_S: Final = 1.0  # batches changes that come together
 _RETRY_DELAY_S: Final = 30.0
 _RELAYS_MAX: Final = 4
 
 
 class Membership:
-    """Event loop only. `addresses` gives the device's own IP addresses; `watch` tells of changes of the peers.
-    `relays`: this node hands on datagrams between others."""
+    """Event loop only. `addresses` returns the device's IP addresses; `watch` reports peer changes. `relays`: this node
+    relays datagrams between other nodes."""
 
     def __init__(
         self,
@@ -48,7 +48,7 @@ class Membership:
     ) -> None:
         self.node_id = node_id
         self.peers: dict[str, Peer] = {}  # without this node
-        self.port = 0  # UDP, at which the mesh listens; 0: it does not
+        self.port = 0  # the mesh's UDP port; 0: it is not listening
         self._outside: tuple[str, ...] = ()
         self._relays = relays
         self._directory = directory
@@ -64,22 +64,22 @@ class Membership:
         self._dirty = asyncio.Event()
 
     def watch(self, watcher: Callable[[], None]) -> None:
-        """Calls `watcher` after each change of who is in the network, or where."""
+        """Calls `watcher` after each change of the members or their endpoints."""
         self._watchers.append(watcher)
 
     def keep_clear(self, needed: Callable[[], Sequence[IPv4Network]]) -> None:
-        """Has no peer get what is sent to the networks that `needed` gives: this device needs its own way there. The
-        fabric's network of replicas is the administrators' choice, and is not looked at."""
+        """Never routes the networks that `needed` returns to a peer, as this device needs its own routes to them. The
+        fabric's replica network is chosen by the administrators, and is exempt."""
         self._needed = needed
         self.moved()
 
     def moved(self) -> None:
-        """This device is in another network than before."""
+        """Call when this device has moved to another network."""
         if self._map:
             self._take()
 
     def tell_with(self, tell: Callable[[], None]) -> None:
-        """Has `tell` called when `endpoints` says something new."""
+        """Calls `tell` whenever `endpoints` changes."""
         self._tell_endpoints = tell
         self.subnets.watch(tell)
 
@@ -88,18 +88,18 @@ class Membership:
         return [Peer(self.node_id, subnets=tuple(map(str, self.subnets.own))), *self.peers.values()]
 
     def listen(self, port: int) -> None:
-        """Where the mesh listens; 0: it does not."""
+        """Sets the mesh's port; 0: it is not listening."""
         if port != self.port:
             self.port = port
             self._tell_endpoints()
 
     def learn_outside(self, endpoints: Sequence[Endpoint]) -> None:
-        """Where the mesh can be reached behind a NAT."""
+        """Sets the mesh's external endpoints behind a NAT."""
         self._outside = tuple(endpoint(*each) for each in endpoints)
         self._tell_endpoints()
 
     def endpoints(self) -> NodeEndpoints:
-        """What the coordinators are to know of this node."""
+        """This node's overlay details, as reported to the coordinators."""
         return NodeEndpoints(
             subnet=self.subnets.configured,
             held=sorted(map(str, self.subnets.used)),
@@ -111,13 +111,13 @@ class Membership:
         )
 
     def relays(self) -> list[str]:
-        """Where nodes relay that this one may use (host:port). One that relays itself uses none: who sends it what is
-        relayed could not be told from who wants it relayed."""
+        """The host:port of the relay nodes that this node may use. A relay uses none itself, as it could not tell
+        datagrams relayed to it from those that it should relay."""
         offering = [] if self._relays else [peer for _, peer in sorted(self.peers.items()) if peer.relays]
         return [endpoint(*each) for peer in offering[:_RELAYS_MAX] for each in peer.endpoints]
 
     def learn(self, message: NetworkMap) -> None:
-        """What a coordinator says."""
+        """Applies a network map from a coordinator."""
         if message.full:
             self._map.clear()
         self._map.update((peer.node_id, peer) for peer in message.peers)
@@ -128,7 +128,7 @@ class Membership:
         self._take()
 
     def load(self) -> None:
-        """What was known when the agent ended. Called once, before anything is learnt."""
+        """Loads the saved map. Call once, before `learn`."""
         try:
             message = NetworkMap.FromString(unframe((self._directory / FILE).read_bytes(), fabric=self._fabric))
         except FileNotFoundError:
@@ -140,7 +140,7 @@ class Membership:
         self._dirty.clear()
 
     async def run(self) -> None:
-        """Writes the map when it changed; ends by cancellation."""
+        """Saves the map when it changes. Runs until cancelled."""
         while True:
             await self._dirty.wait()
             await asyncio.sleep(_SETTLE_DELAY_S)
@@ -156,7 +156,7 @@ class Membership:
                 await asyncio.sleep(_RETRY_DELAY_S)
 
     def _is_inside(self, address: IPv4Address | IPv6Address) -> bool:
-        """Whether the address is one of the overlay itself, which leads nowhere from outside."""
+        """Whether the address is inside the overlay, and so unusable as an endpoint."""
         if address.version == 6:
             return self.subnets.ipv6 is not None and address in self.subnets.ipv6.network
         return any(address in network for network in (*self.subnets.own, *self.subnets.fabric))
@@ -183,7 +183,7 @@ class Membership:
                 watcher()
 
     def _leave_out(self, peers: dict[str, Peer]) -> None:
-        """Takes from the peers the subnets that are in this device's way."""
+        """Removes the peers' subnets that conflict with networks that this device needs."""
         beyond = beside(peers.values(), self._replicas)
         needed = self._needed() if beyond else ()
         before, self._in_the_way = self._in_the_way, {}

@@ -51,19 +51,22 @@ __all__ = ["BATCH", "FastPath", "Mesh", "NodeRelay", "Outside", "why_slow"]
 
 log = structlog.get_logger(__name__)
 
-BATCH: Final = 64  # packets a wake-up
-QUEUE_PACKETS: Final = 1024  # that wait for the network, by session
-_ARRIVING_MAX: Final = 256  # sessions that strangers have begun and that are not established
+BATCH: Final = 64  # packets per wake-up
+QUEUE_PACKETS: Final = 1024  # the send queue of each session
+_ARRIVING_MAX: Final = 256  # pending inbound handshakes
 _LOOK_S: Final = 1.0
 _ECHOES: Final = 5
-_GREETING: Final = b"mesh1"  # then which life of the agent it is: 8 random bytes
+_GREETING: Final = b"mesh1"  # followed by 8 random bytes that identify this run of the agent
 
 
 class Mesh:
-    """`deliver` takes packets for this node's replicas; `refuse` those of its own that there is no way for; `own` gives
-    the device's addresses; `changed` is called when a peer becomes reachable or stops to be, `call` asks a peer
-    through the coordinators to `meet` this node; `outside` finds ways past NATs. With `fast`, only what that leaves
-    is done here. `ipv6`: None where this node has none. `relay`: None where it relays nothing for others."""
+    """`deliver` receives packets for local replicas, and `refuse` local packets that have no path. `own` returns the
+    device's addresses. `changed` is called when a peer's reachability changes. `call` asks a peer, through the
+    coordinators, to `meet` this node. `outside` does NAT traversal.
+
+    With `fast`, this class handles only what the fast path leaves. `ipv6` is None if this node has no IPv6, and `relay`
+    is None if it does not relay.
+    """
 
     def __init__(
         self,
@@ -97,18 +100,19 @@ class Mesh:
         self._arriving: set[Session] = set()
         self._echoes = Echoes()
         self._figures = Figures()
-        self._received = 0  # bytes for replicas here, of the present batch
+        self._received = 0  # bytes delivered to local replicas in the current batch
         self._greeting = _GREETING + os.urandom(8)
         self.renew(credentials)
 
     def renew(self, credentials: Credentials) -> None:
-        """Sessions that begin from now on show this certificate; the others go on."""
+        """New sessions present this certificate; existing ones continue."""
         self._dialler.configuration = quic.configuration(credentials, is_client=True, mtu=self.mtu)
         self.outside.renew(credentials)
         self._accepting = quic.configuration(credentials, is_client=False, mtu=self.mtu)
 
     def update(self, peers: Iterable[Peer]) -> None:
-        """Who is in the network now, this node included. Who is not any more, or has another key, is cut at once."""
+        """Sets the member list, including this node. Peers that left or changed their key are disconnected
+        immediately."""
         for neighbour, why in self._roster.update(peers):
             self._forget(neighbour, why)
         if self._fast is not None:
@@ -120,7 +124,7 @@ class Mesh:
         return self._roster.neighbours
 
     def close(self) -> None:
-        """Tells every peer that this node goes."""
+        """Closes every session, and notifies the peers."""
         for neighbour in self._roster.neighbours.values():
             self._forget(neighbour, "the agent is shutting down")
         for session in set(self._wire.sessions.values()):
@@ -135,17 +139,17 @@ class Mesh:
             self._dialler.meet(neighbour)
 
     def unreachable(self) -> dict[str, str]:
-        """The peers that could not be reached when they were last tried, and why."""
+        """The peers that were unreachable at the last attempt, with the reason."""
         return {name: found.unreachable for name, found in self._roster.neighbours.items() if found.unreachable}
 
     def sessions(self) -> dict[str, Path]:
-        """The peers that there is a session with, and where they are."""
+        """The path to each peer that has a session."""
         return {
             name: found.current.path for name, found in self._roster.neighbours.items() if found.current is not None
         }
 
     async def run(self) -> None:
-        """Looks after the sessions; ends by cancellation."""
+        """Maintains the sessions until cancelled."""
         while True:
             await asyncio.sleep(_LOOK_S)
             self.look()
@@ -193,9 +197,9 @@ class Mesh:
     # Datagrams from the network
 
     def read(self) -> None:
-        """Takes what has come on the socket."""
+        """Processes the datagrams waiting on the socket."""
         now = time.monotonic()
-        touched: dict[Session, bool] = {}  # True: there is more to send than that it arrived, which has time
+        touched: dict[Session, bool] = {}  # True: it has more to send than an acknowledgement, which can wait
         source = self._fast.receive() if self._fast is not None else self._wire.socket.receive(BATCH)
         for datagram, endpoint in source:
             path = Path(*endpoint)
@@ -214,12 +218,12 @@ class Mesh:
                 session.channel.pull(now)
             try:
                 session.connection.receive_datagram(datagram, quic.PEER, now)
-            except Exception as error:  # a parser of strangers' bytes: what it stumbles over costs that datagram only
+            except Exception as error:  # untrusted input: any parser error drops only this datagram
                 metrics.DROPPED.labels("malformed").inc()
                 log.debug("mesh.datagram_refused", address=endpoint[0], cause=f"{type(error).__name__}: {error}")
                 continue
             newest = quic.newest_packet(session.connection)
-            if newest > session.newest:  # authentic, and later than all before: the peer is there now
+            if newest > session.newest:  # authentic and the newest so far: it shows the peer's current address
                 session.newest, session.asked_at = newest, None
                 if path != session.path:
                     log.info("mesh.path_changed", peer=session.peer_id, was=str(session.path), now=str(path))
@@ -243,7 +247,7 @@ class Mesh:
                 self._wire.arm(session)
 
     def _arrive(self, datagram: bytes, name: bytes, path: Path, now: float) -> Session | None:
-        """A session that somebody begins; None for what is nothing of the kind."""
+        """Accepts an inbound session; None if the datagram does not start one."""
         if not name:
             return None
         if not packets.may_begin(datagram):
@@ -260,15 +264,16 @@ class Mesh:
         return session
 
     def _answer_forgotten(self, path: Path, now: float) -> None:
-        """Somebody goes on with a session that this agent had before it ended: they shall have a new one soon."""
+        """A peer is still using a session from before this agent restarted: dials it, so that it gets a new one
+        soon."""
         for neighbour in self._roster.at(path):
             if neighbour.current is None:
                 self._dialler.dial(neighbour, now)
 
-    # What happens on a session
+    # Session events
 
     def _handle_events(self, session: Session, now: float) -> bool:
-        """Whether anything else happened than that packets came."""
+        """Handles the session's events, and returns whether any was not a received packet."""
         rare = False
         while (event := session.connection.next_event()) is not None:
             if isinstance(event, DatagramFrameReceived):
@@ -294,13 +299,13 @@ class Mesh:
             self._deliver(packet)
 
     def _say(self, session: Session, message: bytes) -> None:
-        if len(message) <= self.mtu:  # a larger one would stay in the queue, before all others
+        if len(message) <= self.mtu:  # a larger one would block the queue
             self._put(session, message)
             self._wire.transmit(session)
 
     async def reach(self, node_id: str, *, anew: bool = True) -> Neighbour:
-        """A peer, once it is known whether there is a session with it. Where there is none, one is tried: at once if
-        `anew`, else only when its time has come again. Raises NotFound."""
+        """Returns a peer once it has a session or dialling has failed. Without a session, dials immediately if `anew`,
+        else only if its backoff has elapsed. Raises NotFound."""
         neighbour = self._roster.neighbours.get(node_id)
         if neighbour is None:
             raise NotFound(f"node {node_id} is not in the overlay network", reason="NotInOverlay")
@@ -314,15 +319,15 @@ class Mesh:
         return neighbour
 
     async def round_trip_s(self, neighbour: Neighbour, *, size_bytes: int = BYTES_MIN) -> float | None:
-        """How long a message takes to the peer and back; None: nothing came back. Of `size_bytes`, at most the mesh's
-        MTU, as carried; what it takes beside them is as for a packet."""
+        """The round-trip time to the peer; None if there is no reply. `size_bytes`, at most the mesh's MTU, is the
+        payload size; the overhead is the same as for a packet."""
         if (session := neighbour.current) is None:
             return None
         return await self._echoes.round_trip_s(partial(self._say, session), size_bytes=size_bytes)
 
     async def path(self, node_id: str) -> NetworkPath:
-        """How a peer is reached, and how long the way there and back takes; begins a session where there is none.
-        Raises NotFound, Unavailable(reason="NoPath")."""
+        """The path to a peer and its round-trip time. Opens a session if there is none. Raises NotFound,
+        Unavailable(reason="NoPath")."""
         neighbour = await self.reach(node_id)
         trips: list[float | None] = []
         while neighbour.current is not None and len(trips) < _ECHOES:
@@ -353,7 +358,7 @@ class Mesh:
                     self._end(session, "it was removed, or its key changed", code=QuicErrorCode.CONNECTION_REFUSED)
                 elif event.data.startswith(_GREETING):
                     session.life = event.data
-                    if not session.expected:  # the side that was dialled has the last word: the other waits for it
+                    if not session.expected:  # the accepting side greets last, and the dialler waits for that
                         self._greet(session)
                     self._establish(session, now)
             case ConnectionIdIssued():
@@ -370,7 +375,7 @@ class Mesh:
         session.connection.send_stream_data(stream, self._greeting, end_stream=True)
 
     def _leave(self, session: Session) -> None:
-        """The session carries nothing any more."""
+        """Stops using the session for traffic."""
         neighbour = self._roster.of(session)
         if neighbour is None:
             return
@@ -399,10 +404,10 @@ class Mesh:
         if came_back:
             self._changed()
 
-    # Looking after sessions
+    # Session maintenance
 
     def look(self) -> None:
-        """Pings, replaces and ends sessions as their condition asks for."""
+        """Pings, replaces and ends sessions as their condition requires."""
         now = time.monotonic()
         self._figures.note(self._roster.neighbours.values(), now=now)
         for neighbour in list(self._roster.neighbours.values()):
@@ -429,7 +434,8 @@ class Mesh:
             metrics.RECEIVED.inc(received)
 
     def moved(self) -> None:
-        """This device may have another address: peers learn it from the next packet, so they get one now."""
+        """Call when this device's address may have changed. Sends each peer a packet, from which it learns the
+        address."""
         self.outside.moved()
         for neighbour in self._roster.neighbours.values():
             neighbour.retry_at = neighbour.direct_at = 0.0
@@ -441,7 +447,7 @@ class Mesh:
         self._wire.transmit(session)
 
     def _end(self, session: Session, why: str, *, code: int = QuicErrorCode.NO_ERROR) -> None:
-        """Tells the peer, and uses the session no more."""
+        """Closes the session, and notifies the peer."""
         self._wire.end(session, why, code=code)
         neighbour = self._roster.neighbours.get(session.peer_id)
         if neighbour is not None:
@@ -459,7 +465,7 @@ class Mesh:
 
     def _forget(self, neighbour: Neighbour, why: str) -> None:
         peer_id = neighbour.peer.node_id
-        # Also those that it has only shown its certificate on: that it was good then does not count any more.
+        # Includes handshakes in progress: the earlier check of their certificate no longer holds.
         for session in [*neighbour.sessions, *(each for each in self._arriving if each.peer_id == peer_id)]:
             log.info("mesh.peer_cut", peer=peer_id, cause=why)
             self._end(session, why)

@@ -30,24 +30,24 @@ from cloudless.identity.keys import load_key_pem
 
 log = structlog.get_logger(__name__)
 
-_TRIES_S: Final = (0.25, 0.5, 1.0)  # RFC 8489, 6.2.1, and given up sooner: there is a next time
+_TRIES_S: Final = (0.25, 0.5, 1.0)  # as in RFC 8489, 6.2.1, but with fewer retries, as discovery is periodic
 _RARELY_S: Final = 300.0
 
 
 class _Server:
     def __init__(self, *, relays: bool, tells: bool) -> None:
         self.relays = relays
-        self.tells = tells  # it is asked what it sees; the others are there where a relay is needed
+        self.tells = tells  # used for STUN; other servers are used only as relays
         self.cookie = bytes(relay.COOKIE_BYTES)
         self.rtt_s = math.inf
         self.admitted_at = -math.inf
-        self.seen: Endpoint | None = None  # where this node was when it asked last; None: there was no answer
+        self.seen: Endpoint | None = None  # this node's address in the last response; None: there was no response
 
 
 class Outside:
-    """Event loop only. `coordinators` and `more` give servers, as host:port; of them, only the coordinators relay, and
-    `relays` gives others that do. `opened`: where the router lets others in.
-    `own` gives the device's addresses; `learnt` is called with the node's addresses outside when they changed."""
+    """Event loop only. `coordinators` and `more` return STUN servers as host:port; of these, only the coordinators
+    relay. `relays` returns additional relays. `opened` returns the router's port mapping, and `own` the device's
+    addresses. `learnt` is called when the node's external addresses change."""
 
     def __init__(
         self,
@@ -72,7 +72,7 @@ class Outside:
         self._own = own
         self._learnt = learnt
         self._servers: dict[Endpoint, _Server] = {}
-        self._found_from: tuple[tuple[str, ...], ...] = ((), ())  # the addresses that `_servers` was made of
+        self._found_from: tuple[tuple[str, ...], ...] = ((), ())  # the addresses that `_servers` was resolved from
         self._must_join = False
         self._asked: dict[bytes, asyncio.Future[stun.Message]] = {}
         self._joining: dict[Endpoint, asyncio.Task[Endpoint | None]] = {}
@@ -83,14 +83,14 @@ class Outside:
         self._key = load_key_pem(credentials.key_pem)
 
     def moved(self) -> None:
-        """The device may have another address, from which no relay knows it."""
+        """Call when the device's address may have changed, which invalidates its relay registrations."""
         self._moved.set()
         if any(server.admitted_at > -math.inf for server in self._servers.values()):
             self.join()
 
     async def run(self) -> None:
-        """Asks for the address now and then: as often as a NAT needs it to keep the way open, if there is one. Ends by
-        cancellation."""
+        """Discovers the external address periodically; behind a NAT, often enough to keep the mapping open. Runs until
+        cancelled."""
         try:
             while True:
                 self._moved.clear()
@@ -116,15 +116,15 @@ class Outside:
         seen, own, port = [each for each in answers if each is not None], self._own(), self._udp.port
         self.nat = paths.nat(seen, own=own, port=port)
         metrics.note_nat(self.nat)
-        if seen:  # else all is as it was
+        if seen:  # without any response, keep the previous addresses
             outside, opened = paths.outside(seen, own=own, port=port), self._opened()
-            # Behind another router, or the provider's, what was opened is not where others are.
+            # Behind a second NAT, such as the provider's, the router's mapping is not reachable from outside.
             if opened is not None and opened not in outside and opened[0] in {host for host, _ in seen}:
                 outside = (opened, *outside)
             self._learn(outside)
 
     def servers(self) -> list[tuple[str, bool, bool]]:
-        """Of each: where it is, whether it is a coordinator, and whether it answered last."""
+        """For each STUN server: its address, whether it is a coordinator, and whether it answered the last request."""
         told = ((at, server) for at, server in self._servers.items() if server.tells)
         return [(in_words(*at), server.relays, server.seen is not None) for at, server in told]
 
@@ -138,12 +138,12 @@ class Outside:
 
     @property
     def has_relays(self) -> bool:
-        """Whether there may be one that can be used in a moment."""
+        """Whether a relay may be usable shortly."""
         return self._must_join or any(server.relays for server in self._servers.values())
 
     def join(self) -> None:
-        """Has the relays know this node, so that it can be reached through them and can use them. Returns at once. They
-        may have forgotten it, or know it at an address that it has no more: so this is done anew each time."""
+        """Registers with the relays in the background, so that this node can use them and be reached through them. It
+        registers again on each call, as a registration may have expired or be for an old address."""
         if self._addresses_of_servers() != self._found_from:  # the next regular discovery may be minutes away
             self._must_join = True
             self._moved.set()
@@ -157,7 +157,7 @@ class Outside:
         del self._joining[endpoint]
 
     def relayed(self, node_id: str) -> list[Path]:
-        """The ways to a peer through relays that know this node, the quickest first."""
+        """The paths to a peer through the relays that this node is registered with, fastest first."""
         since = time.monotonic() - relay.LIFETIME_S
         known = [(server.rtt_s, endpoint) for endpoint, server in self._servers.items() if server.admitted_at > since]
         return [Path(*endpoint, relay.alias(node_id)) for _, endpoint in sorted(known)]
@@ -165,8 +165,8 @@ class Outside:
     # Datagrams
 
     def take(self, datagram: bytes, source: Endpoint) -> tuple[bytes, Path] | None:
-        """What a relay hands on, and the way back to its sender. None: it was an answer, which is taken, or nothing
-        that is known here."""
+        """Unwraps a relayed datagram, and returns it with the path back to its sender. Returns None for a STUN
+        response, which is consumed, and for unknown data."""
         if (inner := relay.unwrap(datagram)) is not None:
             server = self._servers.get(source)
             return (inner[1], Path(*source, inner[0])) if server is not None and server.relays else None
@@ -191,8 +191,8 @@ class Outside:
         self._servers, self._found_from = found, given
 
     async def _ask(self, endpoint: Endpoint, server: _Server, *, prove: bool = False) -> Endpoint | None:
-        """Asks a server what it sees; None: it does not answer. With `prove`, it is shown who asks, which takes a
-        second question where the cookie of the last answer is too old."""
+        """Asks a server for this node's external address; None if it does not answer. With `prove`, also proves this
+        node's identity, which takes a second request if the last cookie is too old."""
         seen = None
         for _ in range(2 if prove else 1):
             attributes = {stun.COOKIE: server.cookie} if server.relays else {}

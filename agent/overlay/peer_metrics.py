@@ -11,7 +11,7 @@ from cloudless.agent.overlay import metrics, quic
 from cloudless.agent.overlay.peer_state import Neighbour
 from cloudless.core.overlay.paths import Kind
 
-_RTT_S: Final = 10.0  # from one look at the round trips to the next
+_RTT_S: Final = 10.0  # the interval of round-trip samples
 
 
 class Figures:

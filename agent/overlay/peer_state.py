@@ -33,12 +33,12 @@ class Session:
     ) -> None:
         self.connection = connection
         self.channel: Channel | None = None  # its part in the fast path
-        self.path = path  # where datagrams go: where the newest authentic one came from
-        self.begun_by = begun_by  # node id; of one that came, empty until its certificate was seen
-        self.expected = expected  # node id that has to answer; empty: any member may have begun it
+        self.path = path  # the source of the newest authentic datagram
+        self.begun_by = begun_by  # node id; for an inbound session, empty until its certificate is verified
+        self.expected = expected  # the node id that must answer; empty for an inbound session
         self.peer_id = ""  # the node that the certificate names, once it was checked
         self.key_sha256 = ""  # of that certificate
-        self.life = b""  # which life of the peer's agent it is with
+        self.life = b""  # identifies the run of the peer's agent
         self.established = False  # both sides have accepted each other
         self.since = self.carried_at = self.sent_at = now
         self.asked_at: float | None = None
@@ -57,7 +57,7 @@ class Session:
 
 
 class Neighbour:
-    """A peer, and the ways to it."""
+    """A peer, and the paths to it."""
 
     def __init__(self, peer: Peer) -> None:
         self.peer = peer
@@ -66,16 +66,16 @@ class Neighbour:
         self.attempts: list[Session] = []
         self.to_try: list[Path] = []
         self.trying: asyncio.TimerHandle | None = None  # the next step of the present round of attempts
-        self.relays_at = self.give_up_at = 0.0  # when that round comes to the relays, and to its end
+        self.relays_at = self.give_up_at = 0.0  # when that round tries the relays, and when it ends
         self.calling: asyncio.TimerHandle | None = None  # when the peer is asked to begin a session itself
         self.worked: Endpoint | None = None
-        self.decided = asyncio.Event()  # a round of attempts ended, well or not
+        self.decided = asyncio.Event()  # a round of attempts has ended, successfully or not
         self.failures = 0
         self.retry_at = 0.0
-        self.direct_at = 0.0  # when a direct way is tried again, while it is reached through a relay
+        self.direct_at = 0.0  # for a relayed peer: when to retry a direct path
         self.backlog: deque[bytes] = deque(maxlen=_BACKLOG_PACKETS)
-        self.unreachable = ""  # why it could not be reached when it was last tried; empty: it could, or never was
-        self.refusal = ""  # what an attempt of the present round was refused with
+        self.unreachable = ""  # why the last attempt failed; empty if it succeeded or none was made
+        self.refusal = ""  # the error with which an attempt of the current round was refused
 
     @property
     def kind(self) -> Kind | None:
@@ -103,8 +103,8 @@ class Neighbour:
         return found
 
     def add(self, session: Session, *, now: float) -> list[Session]:
-        """Takes a session that is established; returns those that it takes the place of: an earlier one of the same
-        side, unless that is direct and this one is not, and all with an agent that has ended since."""
+        """Adds an established session, and returns those that it replaces: an earlier one started by the same side
+        (unless that is direct and this one is not), and all with an earlier run of the peer's agent."""
         replaced = [
             other
             for other in self.sessions

@@ -17,17 +17,17 @@ from cloudless.identity.spiffe import NODE, SpiffeId
 
 
 class Roster:
-    """The nodes of the network as `who`, one of them, knows them."""
+    """The overlay's members, as the node `who` knows them."""
 
     def __init__(self, who: SpiffeId) -> None:
         self.who = who
         self.neighbours: dict[str, Neighbour] = {}
         self.owners: Mapping[int, str] = {}
-        self._by_address: dict[str | bytes, list[str]] = {}  # by the alias that relays use as well
+        self._by_address: dict[str | bytes, list[str]] = {}  # by address, and by relay alias
 
     def update(self, peers: Iterable[Peer]) -> list[tuple[Neighbour, str]]:
-        """Takes who is in the network now, this node included. Returns who is not any more, or has another key, and
-        what of it is true."""
+        """Sets the member list, including this node. Returns the peers that left or changed their key, each with the
+        reason."""
         peers = list(peers)
         self.owners = owners(peers)
         known = {peer.node_id: peer for peer in peers if peer.node_id != self.who.name}
@@ -52,26 +52,26 @@ class Roster:
         return gone
 
     def owner(self, address: bytes) -> str:
-        """Whose this IPv4 address (4 bytes) is; empty: nobody's."""
+        """The node that owns this IPv4 address (4 bytes); empty if none does."""
         return owner(self.owners, address)
 
     def of(self, session: Session) -> Neighbour | None:
-        """Whose session it is, or is to be."""
+        """The session's actual or expected peer."""
         return self.neighbours.get(session.peer_id or session.expected)
 
     def admits(self, session: Session) -> bool:
-        """Whether who was identified on it is still in the network, with the same key."""
+        """Whether the session's authenticated peer is still a member, with the same key."""
         neighbour = self.neighbours.get(session.peer_id)
         return neighbour is not None and neighbour.peer.key_sha256 == session.key_sha256
 
     def at(self, path: Path) -> Iterator[Neighbour]:
-        """Who says to be there."""
+        """The peers that advertise this path."""
         for node_id in self._by_address.get(path.alias or path.host, ()):
             if path.alias or path.endpoint in self.neighbours[node_id].peer.endpoints:
                 yield self.neighbours[node_id]
 
     def identify(self, session: Session, certificates: Sequence[x509.Certificate]) -> str:
-        """Notes whose certificate it is, which TLS has verified; or returns why it is not accepted."""
+        """Identifies the peer from its certificate, which TLS has verified. Returns the reason if it is rejected."""
         if not certificates:
             return "it presented no certificate"
         try:

@@ -10,7 +10,7 @@ from typing import Final
 
 from cloudless.core.overlay import packets
 
-BYTES_MIN: Final = 9  # a byte that says what it is, and a token
+BYTES_MIN: Final = 9  # a type byte and a token
 _TOKEN_BYTES: Final = BYTES_MIN - 1
 _TIMEOUT_S: Final = 1.0
 
@@ -22,7 +22,7 @@ class Echoes:
         self._asked: dict[bytes, asyncio.Future[float]] = {}  # by token: when the answer came
 
     async def round_trip_s(self, send: Callable[[bytes], None], *, size_bytes: int = BYTES_MIN) -> float | None:
-        """How long a message of this size that `send` sends takes there and back; None: nothing came back."""
+        """The round-trip time of a message of this size, sent with `send`; None if there is no reply."""
         token = os.urandom(_TOKEN_BYTES)
         asked: asyncio.Future[float] = asyncio.get_running_loop().create_future()
         self._asked[token] = asked
@@ -37,7 +37,7 @@ class Echoes:
             del self._asked[token]
 
     def take(self, message: bytes, answer: Callable[[bytes], None]) -> bool:
-        """Answers a peer that measures, or takes its answer; False: the message is neither."""
+        """Answers an echo request, or records an echo reply. False if the message is neither."""
         kind, token = message[:1], message[1:BYTES_MIN]
         if len(token) != _TOKEN_BYTES or kind not in (packets.ECHO, packets.ECHOED):
             return False

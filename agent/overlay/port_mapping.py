@@ -23,32 +23,32 @@ log = structlog.get_logger(__name__)
 
 _TRIES_S: Final = (0.25, 0.5, 1.0, 2.0)
 _LIFETIME_S: Final = 7200
-_AGAIN_S: Final = 600.0  # a router that was restarted has forgotten it, and one that could not may be able now
-_UPNP_AGAIN_S: Final = 3600.0  # where it opened nothing: asking takes half a second of CPU
+_AGAIN_S: Final = 600.0  # a restarted router loses the mapping, and one that refused may accept now
+_UPNP_AGAIN_S: Final = 3600.0  # after a failure, as each attempt takes half a second of CPU
 _UPNP_TIMEOUT_S: Final = 20.0
-_GIVING_BACK_S: Final = 5.0  # an agent that ends waits no longer for it: the router forgets by itself
+_GIVING_BACK_S: Final = 5.0  # the limit for releasing the mapping at shutdown; it expires anyway
 
 
 class Opening:
-    """Event loop only. `port` is the one to be reached; `router` gives the address of the next router, empty where
-    there is none; `changed` is called when `endpoint` has."""
+    """Maintains a port mapping for `port`. Event loop only. `router` returns the default router's address, or an empty
+    string. `changed` is called when `endpoint` changes."""
 
     def __init__(self, port: int, router: Callable[[], str], changed: Callable[[], None]) -> None:
-        self.endpoint: Endpoint | None = None  # outside; None: the router does not let anybody in
+        self.endpoint: Endpoint | None = None  # the external endpoint; None: there is no mapping
         self._port = port
         self._router = router
         self._changed = changed
         self._moved = asyncio.Event()
-        self._by_upnp = False  # what is open was opened so
+        self._by_upnp = False  # the current mapping was made with UPnP
         self._upnp_after_s = 0.0
 
     def moved(self) -> None:
-        """There may be another router."""
+        """Call when the router may have changed."""
         self._upnp_after_s = 0.0
         self._moved.set()
 
     async def run(self) -> None:
-        """Keeps it open; ends by cancellation, and closes it then."""
+        """Keeps the mapping until cancelled, then releases it."""
         try:
             while True:
                 self._moved.clear()
@@ -96,13 +96,13 @@ class Opening:
                 address = natpmp.read_address(await _answer(asking, natpmp.ASKS_ADDRESS))
                 wanted = natpmp.asks_port(self._port, lifetime_s=_LIFETIME_S)
                 return address, natpmp.read_port(await _answer(asking, wanted), self._port).port
-        except (OSError, TimeoutError, ValueError) as error:  # most routers: it is off, or they have never heard of it
+        except (OSError, TimeoutError, ValueError) as error:  # most routers have NAT-PMP disabled, or lack it
             log.debug("mesh.not_opened", router=router, cause=str(error) or "no answer")
             return None
 
 
 async def _upnp(router: str, port: int, lifetime_s: int, *, patience_s: float = _UPNP_TIMEOUT_S) -> str:
-    """What `cloudless.agent.overlay.upnp` prints. Raises OSError with what it says."""
+    """Runs `cloudless.agent.overlay.upnp`, and returns its output. Raises OSError with its error message."""
     words = ("-m", "cloudless.agent.overlay.upnp", router, str(port), str(lifetime_s))
     pipe = asyncio.subprocess.PIPE
     asking = await asyncio.create_subprocess_exec(sys.executable, *words, stdout=pipe, stderr=pipe)
@@ -122,7 +122,7 @@ async def _upnp(router: str, port: int, lifetime_s: int, *, patience_s: float = 
 def _talking(router: str) -> socket.socket:
     made = socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
     try:
-        made.connect((router, natpmp.PORT))  # nobody else can answer
+        made.connect((router, natpmp.PORT))  # accept responses only from the router
     except OSError:
         made.close()
         raise

@@ -18,7 +18,7 @@ from cloudless.identity import proof
 
 
 class NodeRelay:
-    """Event loop only. `peers` gives the nodes of the network as they are now; `bytes_per_s` is relayed at most."""
+    """Event loop only. `peers` returns the current members; `bytes_per_s` is the rate limit."""
 
     def __init__(self, udp: UdpSocket, peers: Callable[[], Mapping[str, Peer]], *, bytes_per_s: int) -> None:
         def is_key(node_id: str, key: bytes) -> bool:
@@ -35,7 +35,7 @@ class NodeRelay:
         )
 
     def take(self, datagram: bytes, source: Endpoint) -> None:
-        """Hands it on, answers it, or does nothing: as it deserves."""
+        """Relays, answers or drops a datagram."""
         out = self._relay.take(datagram, source, now=time.monotonic())
         if out is not None:
             metrics.RELAYED.inc(len(out[0]) if out[0].startswith(RELAYED) else 0)

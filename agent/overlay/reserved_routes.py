@@ -13,8 +13,8 @@ from cloudless.agent.network.dns.upstream import nameservers
 
 
 def networks(system: System, coordinators: Iterable[str]) -> tuple[IPv4Network, ...]:
-    """The networks behind the device's links, but those of agents; its router, its name servers, and `coordinators`
-    (host:port) that are given by address."""
+    """The networks on the device's links, other than agents' links, plus its router, its name servers, and those
+    `coordinators` (host:port) that are given by address."""
     found = [
         network
         for link, network, directly in routes(system)

@@ -42,15 +42,15 @@ log = structlog.get_logger(__name__)
 
 REACH, FAST_PATH = FEATURES = "overlay", "overlay.fast-path"
 _RETRY_DELAY_S: Final = 30.0
-_ROUTES_S: Final = 30.0  # how often it is seen whether somebody has removed them
-_TELL_DELAY_S: Final = 10.0  # a peer that is away for a moment is no news
+_ROUTES_S: Final = 30.0  # how often to check that the routes still exist
+_TELL_DELAY_S: Final = 10.0  # a briefly unreachable peer is not reported
 _NAMED_MAX: Final = 5
 
 
 class Overlay:
-    """Event loop only. `credentials` gives the present ones, `own` this device's addresses; `changed` is called when
-    `features` say something new, `call` asks a node through the coordinators to `meet` this one, `coordinators` gives
-    where they listen."""
+    """Event loop only. `credentials` returns the current credentials, `own` this device's addresses, and `coordinators`
+    the coordinators' addresses. `changed` is called when `features` changes. `call` asks a node, through the
+    coordinators, to `meet` this one."""
 
     def __init__(
         self,
@@ -74,14 +74,14 @@ class Overlay:
         self._coordinators = coordinators
         self._mesh: Mesh | None = None
         self._opening: Opening | None = None
-        self._fast: list[Feature] = []  # whether packets go through it; empty: there were none yet
+        self._fast: list[Feature] = []  # the fast path feature; empty until the mesh has started
         self._why_not = device.why_not() if config.listen else "disabled: mesh.listen is empty"
         self._members_changed = asyncio.Event()
         self._reach_changed = asyncio.Event()
 
     @property
     def available(self) -> bool:
-        """Whether this node is in the network between nodes."""
+        """Whether this node is part of the overlay."""
         return not self._why_not
 
     @property
@@ -99,7 +99,7 @@ class Overlay:
         return Feature(REACH, True, "; ".join(named + more))
 
     def renewed(self) -> None:
-        """The credentials are new: sessions that begin from now on use them."""
+        """Call when the credentials change. New sessions use the new ones."""
         if self._mesh is not None:
             self._mesh.renew(self._credentials())
 
@@ -113,7 +113,7 @@ class Overlay:
         return await self.present().path(node_id)
 
     def present(self) -> Mesh:
-        """The mesh, as long as there is one. Raises FailedPrecondition(reason="OverlayUnavailable")."""
+        """The current mesh. Raises FailedPrecondition(reason="OverlayUnavailable") if there is none."""
         if self._mesh is None:
             why = self._why_not or "the overlay has no other nodes yet"
             raise FailedPrecondition(f"this node is not in the overlay network: {why}", reason="OverlayUnavailable")
@@ -130,8 +130,8 @@ class Overlay:
         return sorted(str(IPv4Network(peer.subnets[0])[1]) for peer in peers if peer.subnets)
 
     async def facts(self, away: Collection[str]) -> Facts:
-        """What a diagnosis needs to know. It takes some seconds where there are nodes that cannot be reached. `away`:
-        nodes that the coordinators do not hear."""
+        """Collects the facts for a diagnosis, which takes several seconds if a node is unreachable. `away`: nodes that
+        the coordinators cannot reach."""
         from cloudless.agent.overlay import diagnostics
 
         links = (self._bridge, self._name)
@@ -139,7 +139,7 @@ class Overlay:
         return facts if self._mesh is None else await diagnostics.of_mesh(facts, self._mesh)
 
     def moved(self) -> None:
-        """This device has other addresses than before."""
+        """Call when this device's addresses have changed."""
         self._membership.moved()
         if self._mesh is not None:
             self._mesh.moved()
@@ -147,7 +147,7 @@ class Overlay:
             self._opening.moved()
 
     async def run(self) -> None:
-        """Takes part for as long as this device can; ends by cancellation."""
+        """Runs the overlay while this device supports it, until cancelled."""
         if self._why_not:
             log.warning("mesh.unavailable", cause=self._why_not)
             return
@@ -180,7 +180,7 @@ class Overlay:
             socket.close()
 
     def _bind(self) -> UdpSocket:
-        """The configured port; where another program, or another agent, has it, any other: peers are told which."""
+        """Binds the configured port, or a free one if that is in use. Peers are told the actual port."""
         host, _, port = self._config.listen.rpartition(":")
         host = host.strip("[]")
         try:
@@ -245,7 +245,7 @@ class Overlay:
             except OSError as error:
                 if error.errno != errno.EBADFD:
                     raise
-                loop.remove_reader(tun.fileno())  # it would be said to be ready for ever
+                loop.remove_reader(tun.fileno())  # it would stay readable forever
                 if not gone.done():
                     gone.set_exception(OSError(errno.ENODEV, f"the device {self._name} was deleted"))
 
@@ -278,7 +278,7 @@ class Overlay:
             raise failure
 
     async def _follow(self, mesh: Mesh, tun: Tun) -> None:
-        """Keeps mesh and routes to what the coordinators say."""
+        """Keeps the mesh and the routes in sync with the membership."""
         routed: tuple[tuple[IPv4Network, ...], ...] = ()
         subnets = self._membership.subnets
         while True:

@@ -22,11 +22,11 @@ _SERVICES: Final = (
 )
 _SEARCH_S: Final = 2
 _REQUEST_S: Final = 4
-_ONLY_FOR_EVER: Final = 725  # the router knows no leases
+_ONLY_FOR_EVER: Final = 725  # the router supports only permanent leases
 
 
 async def ask(router: str, port: int, lifetime_s: int) -> str:
-    """Where the port is outside, as host:port; empty where it was given back. Raises OSError with what went wrong."""
+    """The mapping's external host:port; empty if it was released. Raises OSError with the cause of a failure."""
     from async_upnp_client.aiohttp import AiohttpRequester
     from async_upnp_client.client_factory import UpnpFactory
     from async_upnp_client.exceptions import UpnpActionError, UpnpError
@@ -61,7 +61,7 @@ async def ask(router: str, port: int, lifetime_s: int) -> str:
 
 
 async def _find(router: str) -> str:
-    """Where the router describes itself. What others on this network say is no answer."""
+    """The URL of the router's device description. Responses from other hosts are ignored."""
     from async_upnp_client.search import async_search
 
     found: list[str] = []

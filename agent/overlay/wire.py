@@ -18,11 +18,11 @@ _SENDS_MAX: Final = 64
 
 
 class Wire:
-    """Event loop only. `on_events` handles what happened on a connection when its timer went off."""
+    """Event loop only. `on_events` handles a connection's events after its timer fires."""
 
     def __init__(self, socket: UdpSocket, on_events: Callable[[Session, float], object]) -> None:
         self.socket = socket
-        self.sessions: dict[bytes, Session] = {}  # by each id that peers may call it by
+        self.sessions: dict[bytes, Session] = {}  # by each of its connection ids
         self._on_events = on_events
 
     def register(self, session: Session, *names: bytes) -> None:
@@ -44,7 +44,7 @@ class Wire:
         self.transmit(session)
 
     def forget(self, session: Session) -> None:
-        """Nothing arrives for the session any more, and its timer is off. Repeatable."""
+        """Unregisters the session's connection ids, and cancels its timer. Idempotent."""
         for name in session.ids:
             self.sessions.pop(name, None)
         session.ids.clear()
@@ -74,7 +74,7 @@ class Wire:
         self.arm(session)
 
     def arm(self, session: Session) -> None:
-        """Has the connection's own timer go off in time. One that is set for earlier stays."""
+        """Arms the connection's timer. One that is set for an earlier time is kept."""
         at = session.connection.get_timer()
         if at is None or (session.timer is not None and session.timer_at <= at):
             return
