@@ -47,7 +47,8 @@ _TIME_ERROR: Final = 5  # adjtimex(2): the clock is not synchronised
 
 
 def main(argv: Sequence[str]) -> int:
-    """Examines, prints and returns the exit code; exits with 2 on wrong usage, as argparse does."""
+    """Runs the checks, prints them and returns the exit code. Exits with status 2 on a usage error, as argparse
+    does."""
     parser = argparse.ArgumentParser(PROGRAM, description=_ABOUT, allow_abbrev=False)
     parser.add_argument("--config", metavar="FILE", help="Same as the agent's flag.")
     parser.add_argument("--data-dir", metavar="DIR", help="Same as the agent's flag.")
@@ -81,7 +82,7 @@ def examine(config: AgentConfig) -> Iterator[Finding]:
 
 
 def _agent(config: AgentConfig) -> Finding:
-    """Whether one runs: it holds the lock of its data folder."""
+    """Whether an agent is running, which is shown by the lock of its data directory."""
     remedy = "run `systemctl start cloudless-agent`; to see why it stopped, run `journalctl -u cloudless-agent`"
     try:
         with open(config.data_dir / "lock") as lock:
@@ -116,8 +117,8 @@ def _port(config: AgentConfig) -> Iterator[Finding]:
 
 
 def _clock() -> Finding:
-    """What the kernel knows of its clock; coordinators compare it with theirs (`cloudlessctl doctor`)."""
-    state = ctypes.CDLL(None).adjtimex(ctypes.create_string_buffer(512))  # struct timex with no mode: only asks
+    """The kernel's clock synchronization status. Coordinators check the actual skew (`cloudlessctl doctor`)."""
+    state = ctypes.CDLL(None).adjtimex(ctypes.create_string_buffer(512))  # a struct timex without modes only queries
     if state == _TIME_ERROR:
         text = "not synchronised; an offset of a few minutes makes certificate validation fail"
         return Finding(WARNING, "clock", text, "timedatectl set-ntp true")
@@ -127,7 +128,7 @@ def _clock() -> Finding:
 
 
 def _fabric(config: AgentConfig) -> Iterator[Finding]:
-    """Who this device is in the fabric, and whether the coordinators answer it."""
+    """This device's identity in the fabric, and whether the coordinators answer it."""
     try:
         known = stored.load(enrollment.identity_directory(config))
     except NotFound:
@@ -178,7 +179,7 @@ async def _ask_all(addresses: Sequence[str], known: Credentials) -> dict[str, Cl
 
 async def _ask(address: str, known: Credentials) -> CloudlessError | None:
     async with open_channel(address, known) as channel:
-        # The health service, whose question and answer are not looked at: no package is needed for it.
+        # Call the health service with raw bytes, so that its package is not needed.
         check = channel.unary_unary(
             "/grpc.health.v1.Health/Check", request_serializer=bytes, response_deserializer=bytes
         )
@@ -190,7 +191,7 @@ async def _ask(address: str, known: Credentials) -> CloudlessError | None:
 
 
 def _abilities(config: AgentConfig) -> Iterator[Finding]:
-    """What of the kernel and the programs that workloads need is missing."""
+    """The kernel features and programs that workloads need and that are missing."""
     system = System.here(config.power_supply_dir)
     found: list[Feature | RuntimeInfo] = [*device_features(system)]
     if "containerd" in config.runtime.names:
@@ -231,11 +232,11 @@ def _containerd_features(config: AgentConfig) -> Sequence[Feature]:
             resolves=False,
             ipv6=not why_no_ipv6(),
         )
-    return [each for each in found if each.name != "containerd.egress-names"]  # only an agent that runs knows
+    return [each for each in found if each.name != "containerd.egress-names"]  # only a running agent knows this
 
 
 def _disk(config: AgentConfig) -> Finding:
-    """Whether the agent would evict for want of room."""
+    """Whether the agent would evict replicas for lack of disk space."""
     folders = [config.data_dir, *map(Path, config.pressure.folders)]
     room = volumes(folders, System.here())
     limits = Limits(disk_bytes=config.pressure.disk_bytes, inodes_percent=config.pressure.inodes_percent)

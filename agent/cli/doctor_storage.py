@@ -19,7 +19,7 @@ _CHECK = "objects"
 
 
 def storage_findings(config: AgentConfig) -> Iterator[Finding]:
-    """Nothing on a device that has had no part in the object store, and could have one."""
+    """Yields nothing on a device that supports the object store but has never taken part in it."""
     if why_not := support.missing():
         text = f"this device can neither hold nor serve objects: {why_not}"
         yield Finding(WARNING, _CHECK, text, "reinstall the agent on x86-64 or arm64 Linux, if it should")

@@ -67,7 +67,7 @@ def main(argv: Sequence[str]) -> int:
 
 
 def _as_it_runs(config: AgentConfig) -> AgentConfig:
-    """With the owner's settings that the running agent has, whatever flags or environment gave it."""
+    """The config with the running agent's owner settings, which may come from its flags or environment."""
     said = _state(config).get("settings")
     if not isinstance(said, dict):
         return config
@@ -78,7 +78,7 @@ def _as_it_runs(config: AgentConfig) -> AgentConfig:
 
 
 def _parser() -> argparse.ArgumentParser:
-    # On each command too, without a default there: what stands before the command must not be overwritten.
+    # Also accepted after each command, without a default, which would overwrite a value given before the command.
     places = (("--config", "FILE"), ("--data-dir", "DIR"), ("--owner-file", "FILE"))
     common = argparse.ArgumentParser(add_help=False)
     for name, metavar in places:
@@ -298,7 +298,7 @@ def _hours(config: AgentConfig, terms: Terms) -> str:
 
 
 def _noticed(config: AgentConfig, condition: Callable[[dict[str, Any]], bool]) -> str:
-    """Waits a moment until the agent has taken notice."""
+    """Waits briefly for the agent to pick up the change."""
     deadline = time.monotonic() + _TOLD_TIMEOUT_S
     while state := _state(config):
         if condition(state):
@@ -310,7 +310,7 @@ def _noticed(config: AgentConfig, condition: Callable[[dict[str, Any]], bool]) -
 
 
 def _state(config: AgentConfig) -> dict[str, Any]:
-    """What the running agent last said; empty: none runs."""
+    """The running agent's last state; empty if none is running."""
     with contextlib.suppress(OSError, ValueError, KeyError, TypeError):
         state = dict(json.loads((config.data_dir / STATE_FILE).read_text("utf-8")))
         if _alive(int(state["pid"])):

@@ -15,8 +15,8 @@ from cloudless.core.spec import ResourceAmounts
 
 
 def _own_groups(system: System, controller: str) -> list[str]:
-    """Folders of the cgroups that this process is in for a controller, the innermost first: a limit anywhere
-    above holds as well."""
+    """The directories of this process's cgroups for a controller, innermost first. A limit on any ancestor also
+    applies."""
     mounts = [line.split(" ") for line in system.read("/proc/mounts").splitlines()]
     for line in system.read("/proc/self/cgroup").splitlines():
         _, names, path = line.split(":", 2)
@@ -76,8 +76,8 @@ def pids_max(system: System) -> int:
 
 
 def storage_free(system: System, data_dir: Path) -> int:
-    """Bytes that were free for the agent's user on the file system of its data folder when it was first asked: what
-    is offered must not shrink as workloads fill what was given to them. Remembered in the folder, per file system."""
+    """The bytes that were free for the agent's user on the data directory's file system at the first call. The offered
+    capacity must not shrink as workloads fill it, so the value is saved in the directory, per file system."""
     place = nearest_existing(data_dir)
     stat = system.statvfs(place)
     device, free = place.stat().st_dev, int(stat.f_bavail * stat.f_frsize)
@@ -86,7 +86,7 @@ def storage_free(system: System, data_dir: Path) -> int:
         known = json.loads(memory.read_text())
         if known["device"] == device:
             return min(int(known["bytes"]), int(stat.f_blocks * stat.f_frsize))
-    with contextlib.suppress(OSError):  # a folder that cannot be written is the journal's trouble, not ours
+    with contextlib.suppress(OSError):  # the journal reports an unwritable directory
         data_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
         temporary = memory.with_suffix(".tmp")
         temporary.write_text(json.dumps({"device": device, "bytes": free}))
@@ -99,8 +99,8 @@ def storage_used(stat: os.statvfs_result) -> int:
 
 
 def offered(system: System, owner: OwnerConfig, data_dir: Path) -> ResourceAmounts:
-    """Capacity after the owner's limits. An owner can offer less than the device has, never more. `storage_bytes`
-    is what was free at first; `egress_bps` the speed of the link to the default route, 0 where it does not tell."""
+    """Capacity after the owner's limits. An owner can offer less than the device has, never more. `storage_bytes` is
+    what was free at first; `egress_bps` the speed of the link to the default route, 0 if unknown."""
     share = min(1.0, max(0.0, owner.share))
     cpu, memory = cpu_millis(system), memory_limit(system)[0]
     return ResourceAmounts(

@@ -8,26 +8,26 @@ from cloudless.agent.device import network, power
 from cloudless.agent.device.system import System
 from cloudless.aio.clock import Clock
 
-_INTERVAL_MS = 5_000  # embedded controllers take milliseconds to tell the battery's state
+_INTERVAL_MS = 5_000  # embedded controllers take milliseconds to report the battery's state
 _PROGRAMS_INTERVAL_S = 30.0
-_UNANSWERED_MAX = 4  # in a row; then what was told is too old to go by
+_UNANSWERED_MAX = 4  # consecutive failures after which the last reading is too old to use
 
 
 class Conditions:
-    """Event loop only. `power` and `metered` are as of the last `refresh`. `metered`: what `detect` found for the
-    link of that moment; it holds until the default route moves or the system says otherwise."""
+    """Event loop only. `power` and `metered` are as of the last `refresh`. `metered` starts as the result of `detect`,
+    and holds until the default route changes or the system reports otherwise."""
 
     def __init__(self, system: System, clock: Clock, *, metered: bool = False) -> None:
         self._system = system
         self._clock = clock
         self._interface = network.default_interface(system)
-        self._asked: power.Power | None = None  # what a program of the system told
+        self._asked: power.Power | None = None  # as reported by a system program
         self.power = power.read(system)
         self.metered = metered
         self._read_at_ms = clock.monotonic_ms()
 
     def refresh(self) -> None:
-        """Reads again what is older than 5 s; a few milliseconds at most."""
+        """Refreshes readings older than 5 s. Takes at most a few milliseconds."""
         now_ms = self._clock.monotonic_ms()
         if now_ms - self._read_at_ms < _INTERVAL_MS:
             return
@@ -39,8 +39,8 @@ class Conditions:
             self.metered = network.is_cellular(self._system, interface)
 
     async def ask_programs(self) -> None:
-        """Asks, now and then until cancelled, the programs that know more than files do: Termux for the battery where
-        files show none (Android), NetworkManager for the link. Returns at once where there are none."""
+        """Polls system programs until cancelled: Termux for the battery if sysfs shows none (Android), and
+        NetworkManager for the link. Returns immediately if neither is present."""
         battery = power.termux_program(self._system)
         link = network.networkmanager_program()
         unanswered = 0

@@ -17,7 +17,7 @@ from cloudless.errors import InvalidArgument
 
 
 def gpus(system: System) -> int:
-    """Render nodes, or the own devices of NVIDIA's, Qualcomm's and ARM's drivers where those make none."""
+    """Counts DRM render nodes, or the vendor devices of NVIDIA, Qualcomm and ARM drivers that create none."""
     render = [name for name in system.names("/dev/dri") if name.startswith("renderD")]
     nvidia = [name for name in system.names("/dev") if re.fullmatch(r"nvidia\d+", name)]
     mobile = [name for name in system.names("/dev") if re.fullmatch(r"kgsl-3d\d+|mali\d+", name)]
@@ -50,8 +50,8 @@ def detect(
     system: System | None = None,
     clock: Clock | None = None,
 ) -> DeviceInfo:
-    """What this device is, now. `runtimes`: what each runtime's `describe` returned. Blocks for up to 0.4 s (the
-    first time; 0.15 s less later; up to 5 s where Android is asked for its battery): call it in a thread. Raises
+    """The device's current description. `runtimes`: what each runtime's `describe` returned. Blocks for up to 0.4 s
+    (the first time; 0.15 s less later; up to 5 s where Android is asked for its battery): call it in a thread. Raises
     InvalidArgument for an unknown device class."""
     system = system or System.here(config.power_supply_dir)
     clock = clock or SystemClock()

@@ -82,7 +82,8 @@ def device_features(system: System) -> tuple[Feature, ...]:
 
 
 def combined(*groups: tuple[Feature, ...]) -> tuple[Feature, ...]:
-    """One feature for each name, sorted. What one group has and another lacks counts as lacking, with its reason."""
+    """One feature for each name, sorted. A feature that is unavailable in any group is unavailable, with that
+    reason."""
     found: dict[str, Feature] = {}
     for group in groups:
         for feature in group:

@@ -25,8 +25,7 @@ def classify(iops: float) -> str:
 
 
 def measure(directory: Path, *, budget_s: float = _BUDGET_S) -> float:
-    """Writes a second. A single write may take longer than the budget; no second one is begun then. Raises
-    OSError."""
+    """Writes per second. If one write exceeds the budget, no second one is started. Raises OSError."""
     path = directory / f".iops-{os.getpid()}"
     flags = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
     block = mmap.mmap(-1, _BLOCK)  # page-aligned, as O_DIRECT wants it
@@ -39,7 +38,7 @@ def measure(directory: Path, *, budget_s: float = _BUDGET_S) -> float:
             if not direct:
                 raise
             direct = False
-            path.unlink(missing_ok=True)  # some file systems make it before they refuse
+            path.unlink(missing_ok=True)  # some file systems create the file before they reject O_DIRECT
             descriptor = os.open(path, flags, 0o600)
         try:
             started = time.perf_counter()

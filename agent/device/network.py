@@ -31,8 +31,8 @@ def default_interface(system: System) -> str:
 
 
 def addresses(system: System, *, bridge: str = "") -> tuple[str, ...]:
-    """Own addresses that others may reach: no loopback, no link-local ones, none of the link `bridge`, which leads to
-    the replicas alone. IPv4 first, and first of those the ones on the default router's network."""
+    """The device's addresses that others may reach. Excludes loopback, link-local addresses, and those of `bridge`,
+    which only replicas use. IPv4 comes first, starting with the addresses on the default router's network."""
     inside = _networks(system, bridge)
     found: list[ipaddress.IPv4Address | ipaddress.IPv6Address] = []
     leaf = ""
@@ -57,19 +57,19 @@ def addresses(system: System, *, bridge: str = "") -> tuple[str, ...]:
 
 
 def routes(system: System) -> list[tuple[str, ipaddress.IPv4Network, bool]]:
-    """The IPv4 routes of the main table: link, network, and whether that lies directly behind the link."""
+    """The IPv4 routes of the main table: link, network, and whether it is directly connected."""
     found = []
     for line in system.read("/proc/net/route").splitlines()[1:]:
         fields = line.split()
         if len(fields) > 7:
-            # the kernel prints the bytes of an address as a number of the machine's own order
+            # The kernel prints an address as a number in host byte order.
             start, mask = (socket.inet_ntoa(struct.pack("=I", int(fields[at], 16))) for at in (1, 7))
             found.append((fields[0], ipaddress.IPv4Network((start, mask)), fields[2] == "00000000"))
     return found
 
 
 def router(system: System) -> str:
-    """Where the IPv4 default route with the least metric leads; empty: there is none."""
+    """The gateway of the IPv4 default route with the lowest metric; empty if there is none."""
     best = (1 << 32, "")
     for line in system.read("/proc/net/route").splitlines()[1:]:
         fields = line.split()
@@ -79,13 +79,13 @@ def router(system: System) -> str:
 
 
 def _networks(system: System, link: str) -> list[ipaddress.IPv4Network]:
-    """Those directly behind a link: the kernel's table of addresses names no links."""
+    """The networks directly connected to a link. The kernel's address table does not name links."""
     return [network for behind, network, directly in routes(system) if directly and behind == link]
 
 
 def source_address(hosts: Sequence[str]) -> str:
-    """The address from which this device would speak to the first of `hosts` (host:port) that is an address and that it
-    has a way to; empty: there is none. Nothing is sent."""
+    """The source address that this device would use for the first of `hosts` (host:port) that is a routable IP address;
+    empty if there is none. Nothing is sent."""
     for host in hosts:
         name, _, port = host.rpartition(":")
         name = name.strip("[]")
@@ -112,7 +112,8 @@ def networkmanager_program() -> str:
 
 
 def networkmanager_says_metered(interface: str) -> bool:
-    """NetworkManager's word, which knows phones' hotspots and what the owner ticked. False without it."""
+    """Whether NetworkManager considers the link metered, which covers phone hotspots and the owner's setting. False
+    without NetworkManager."""
     program = networkmanager_program()
     if not program or not interface:
         return False

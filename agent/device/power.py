@@ -37,7 +37,7 @@ def _supplies(system: System, *kinds: str) -> list[str]:
 
 
 def batteries(system: System) -> list[str]:
-    """Batteries that feed the device itself and are in it."""
+    """The batteries that are present and power the device itself."""
     return [path for path in _supplies(system, "Battery") if system.read(f"{path}/present") != "0"]
 
 
@@ -54,7 +54,7 @@ def _percent(system: System, path: str) -> int | None:
 
 def read(system: System) -> Power:
     """A device without any power supply in sysfs has no battery: it runs from the mains (boards, servers, VMs). Android
-    hides its supplies from programs: there that says nothing."""
+    hides its supplies from programs, so there their absence means nothing."""
     cells = batteries(system) or _supplies(system, "UPS")
     known = [percent for path in cells if (percent := _percent(system, path)) is not None]
     level = max(0, min(100, sum(known) // len(known))) if known else NO_BATTERY

@@ -14,7 +14,7 @@ from cloudless.core.model import NodeUsage
 
 
 class UsageSampler:
-    """`conditions`: those that others read as well; else its own, with `metered` as `detect` found the link."""
+    """`conditions`: the shared instance. Without it, the sampler creates its own, with `metered` from `detect`."""
 
     def __init__(
         self,
@@ -51,7 +51,7 @@ class UsageSampler:
         return max(0, (busy - last_busy) * 1000 * cpus // elapsed) if elapsed > 0 else 0
 
     def memory(self) -> tuple[int, int]:
-        """(bytes in use and not to be had back at once, without page cache; bytes that there are for this agent)."""
+        """(unreclaimable bytes in use, without page cache; total bytes available to this agent)."""
         if self._memory_group:
             current = self._system.number(f"{self._memory_group}/memory.current")
             if current is None:
@@ -66,8 +66,8 @@ class UsageSampler:
         return used, self._memory_total
 
     def memory_stall_percent(self) -> float:
-        """Share of the last 10 s in which all tasks waited for memory (PSI: Documentation/accounting/psi.rst); 0 where
-        the kernel does not tell."""
+        """Share of the last 10 s in which all tasks waited for memory (PSI: Documentation/accounting/psi.rst); 0 if the
+        kernel has no PSI."""
         place = f"{self._memory_group}/memory.pressure" if self._memory_group else "/proc/pressure/memory"
         for line in self._system.read(place).splitlines():
             kind, _, figures = line.partition(" avg10=")
@@ -77,8 +77,8 @@ class UsageSampler:
         return 0.0
 
     def sample(self, *, rtt_us: int = 0) -> NodeUsage:
-        """Use since the sample before (CPU) and now (the rest); takes well under a millisecond. Power and link are
-        read at most every 5 s. `rtt_us` is passed through: the last heartbeat's round trip."""
+        """CPU usage since the previous sample, and current values for the rest. Takes well under a millisecond. Power
+        and link are read at most every 5 s. `rtt_us` is passed through: the last heartbeat's round trip."""
         self._conditions.refresh()
         stat = self._system.statvfs(nearest_existing(self._data_dir))
         return NodeUsage(

@@ -27,7 +27,7 @@ _ARCHITECTURES = {
 @dataclass(frozen=True)
 class System:
     root: Path
-    machine: str  # as uname says
+    machine: str  # from uname
     os: str
     kernel: str
     hostname: str
@@ -38,7 +38,7 @@ class System:
 
     @classmethod
     def here(cls, supplies: Path | None = None) -> System:
-        """This device. `supplies`: where its batteries and mains are shown, if elsewhere."""
+        """This device. `supplies`: a non-default directory of its power supplies."""
         uname = platform.uname()
         return cls(
             root=Path("/"),
@@ -54,7 +54,7 @@ class System:
 
     @property
     def arch(self) -> str:
-        """amd64, arm64, arm; another machine's own word elsewhere."""
+        """amd64, arm64 or arm; for other machines, uname's name."""
         return _ARCHITECTURES.get(self.machine.lower(), self.machine.lower())
 
     def path(self, path: str) -> Path:
@@ -79,7 +79,7 @@ class System:
             return None
 
     def names(self, path: str) -> list[str]:
-        """What a folder holds, sorted; nothing where there is none."""
+        """A directory's entries, sorted; empty if it does not exist."""
         try:
             return sorted(os.listdir(self.path(path)))
         except OSError:

@@ -57,12 +57,12 @@ def node_name(config: AgentConfig) -> str:
 async def obtain(
     config: AgentConfig, clock: Clock, *, jitter: Callable[[], float]
 ) -> tuple[Credentials, tuple[str, ...]]:
-    """The stored credentials, or those of an enrolment with the join token; and the addresses learnt with them.
+    """The stored credentials, or new ones from enrolling with the join token, and the addresses that came with them.
 
-    A node that has credentials and knows no address at all repeats its enrolment while it has a token: for the same
-    key the coordinator gives the same answer, at no further use of the token. While no coordinator answers it goes
-    on trying. Raises TokenRefused and Unauthenticated with the coordinator's
-    reason, FailedPrecondition with reason `NotEnrolled` (there is no token either), InvalidArgument, Corrupt.
+    A node with credentials but no known address enrolls again if it has a token: for the same key, the coordinator
+    repeats its answer without using up the token. Retries while no coordinator answers. Raises TokenRefused and
+    Unauthenticated with the coordinator's reason, FailedPrecondition (`NotEnrolled`) if there is no token either,
+    InvalidArgument and Corrupt.
     """
     directory = identity_directory(config)
     try:
@@ -83,8 +83,8 @@ async def obtain(
             remedy="use another data_dir, or the old name",
         )
     if clock.now_ms() >= known.expires_at_ms and has_token(config):
-        # Out for longer than the certificate lived. The token may be the old one: then it stays as it was. Nor does the
-        # node's work wait for a coordinator: `renewal.Reentry` goes on trying.
+        # The certificate expired while the node was offline. The token may be the old one, in which case nothing
+        # changes. Do not wait for a coordinator either: `renewal.Reentry` keeps retrying.
         try:
             return await _enroll(config, jitter=jitter, patient=False, known=known)
         except CloudlessError as error:
@@ -117,12 +117,12 @@ def load_addresses(directory: Path, name: str = ADDRESSES_FILE) -> tuple[str, ..
 
 
 def has_token(config: AgentConfig) -> bool:
-    """Whether there is a file where the join token should be."""
+    """Whether the join token file exists."""
     return config.join_token_file != Path() and config.join_token_file.exists()
 
 
 def say_not_renewed(error: CloudlessError) -> None:
-    """Of a token that did not let a device back in whose certificate has expired."""
+    """Logs that the join token did not readmit a device with an expired certificate."""
     log.warning("enrollment.not_renewed", reason=error.reason, cause=error.message, remedy=error.remedy or None)
 
 
@@ -139,9 +139,9 @@ def read_token(config: AgentConfig) -> str:
 async def _enroll(
     config: AgentConfig, *, jitter: Callable[[], float], patient: bool = True, known: Credentials | None = None
 ) -> tuple[Credentials, tuple[str, ...]]:
-    """`patient`: goes on trying while no coordinator answers; else that is raised. `known`: the expired
-    credentials, whose trust bundle identifies the journal."""
-    # Needed once in a node's life, and heavy.
+    """`patient`: retry while no coordinator answers, instead of raising. `known`: the expired credentials, whose trust
+    bundle identifies the journal."""
+    # Imported late: these are large, and needed only for enrollment.
     from cloudless.identity.enrollment import enroll
     from cloudless.identity.keys import ensure_private_key
 
@@ -149,7 +149,7 @@ async def _enroll(
     name = node_name(config)
     directory = identity_directory(config)
     make_private_directory(directory)
-    # Kept before the call: an answer that was lost is given again for the same key.
+    # Saved before the call, so that a lost answer can be repeated for the same key.
     key = ensure_private_key(directory / _KEY_FILE)
     delay_s = _RETRY_DELAY_S_MIN
     while True:
@@ -165,7 +165,7 @@ async def _enroll(
         except CloudlessError as error:
             log.error("enrollment.refused", reason=error.reason, cause=error.message)
             raise
-        # First: credentials without an address would leave a node that can reach nobody, and a spent token.
+        # Saved first: credentials without an address would leave the node with a spent token and no way to connect.
         write_private(directory / ADDRESSES_FILE, json.dumps(done.coordinators).encode())
         write_private(directory / ENTRANCES_FILE, json.dumps(done.entrances).encode())
         credentials = done.credentials

@@ -31,17 +31,20 @@ if TYPE_CHECKING:
 Renewing = Awaitable[tuple[bytes, int, tuple[str, ...]]]
 
 _LOOK_INTERVAL_S: Final = 60.0
-_BREAK_MS: Final = 10 * 60_000  # so long without a coordinator, or asleep: then only the wall clock goes on
+_BREAK_MS: Final = 10 * 60_000  # a gap this long, without a coordinator or in suspend, ends a period of uptime
 _PARTS: Final = 8
 
 
 async def keep_young(
     renewer: Renewer, clock: Clock, *, connected: Callable[[], bool], jitter: Callable[[], float]
 ) -> None:
-    """Runs for ever. Two thirds of a certificate's life are never over while a device is on that is switched off each
-    night, or whose coordinator is, and in the morning it would have expired. So until both have been on for a whole
-    life at a stretch, the certificate is renewed after each eighth of that. `jitter`: a random number from 0 to 1, so
-    that devices that started together do not ask together."""
+    """Renews the certificate early, until cancelled.
+
+    A device or coordinator that is switched off each night may be off when two thirds of the certificate's lifetime
+    have passed, and find it expired in the morning. So until both have been up for a whole lifetime without a break,
+    the certificate is renewed after each eighth of its lifetime. `jitter` returns a random number from 0 to 1, so that
+    devices that started together do not renew together.
+    """
     steady_since_ms = heard_at_ms = clock.monotonic_ms()
     ahead_ms = clock.now_ms() - steady_since_ms
     asked_at_ms = steady_since_ms - int(_life_ms(renewer) / _PARTS * (1 - jitter() / 3))
@@ -65,15 +68,15 @@ def _life_ms(renewer: Renewer) -> int:
 
 
 class Reentry:
-    """The way back in for a device whose certificate has expired: with the join token, where there is one that was not
-    refused yet; else somebody has to approve."""
+    """Readmits a device whose certificate has expired: with the join token, if it has one that was not refused yet, and
+    otherwise by an administrator's approval."""
 
     def __init__(self, config: AgentConfig) -> None:
         self._config = config
-        self._refused = ""  # a token
+        self._refused = ""  # the token that was refused
 
     async def ask(self, credentials: Credentials, csr_der: bytes) -> tuple[bytes, int]:
-        """A new certificate chain (PEM) and its end (wall clock ms). Raises as `readmit` does."""
+        """A new certificate chain (PEM) and its expiry (wall clock ms). Raises as `readmit` does."""
         from cloudless.identity.enrollment import enroll, readmit
         from cloudless.identity.keys import load_key_pem
 
@@ -100,8 +103,8 @@ async def renewed(
     ask: Callable[[bytes], Renewing],
     reentry: Reentry,
 ) -> tuple[bytes, int]:
-    """A new certificate chain (PEM) and its end: by `ask` on the session, or, where the old certificate has expired and
-    opens none, by `reentry`. Raises what the coordinator refused with."""
+    """A new certificate chain (PEM) and its expiry. Uses `ask` on the session, or `reentry` if the old certificate has
+    expired and cannot open one. Raises the coordinator's error."""
     try:
         chain_pem, expires_at_ms, entrances = await ask(csr_der)
     except (Unauthenticated, Unavailable):
@@ -110,6 +113,6 @@ async def renewed(
         return await reentry.ask(credentials, csr_der)
     directory = identity_directory(config)
     if entrances and entrances != load_addresses(directory, ENTRANCES_FILE):
-        with contextlib.suppress(OSError):  # a full disk costs no certificate; they come with the next one, too
+        with contextlib.suppress(OSError):  # a full disk must not lose the certificate; the next renewal repeats these
             await asyncio.to_thread(write_private, directory / ENTRANCES_FILE, json.dumps(entrances).encode())
     return chain_pem, expires_at_ms

@@ -1,4 +1,4 @@
-"""Keeps a node's proxy up with its route table and the service catalogue, restarts it, and reports."""
+"""Keeps a node's proxy in sync with its route table and the service catalogue, restarts it, and reports."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _RETRY_DELAY_S_MIN: Final = 0.5
 _RETRY_DELAY_S_MAX: Final = 10.0
 _PAUSE_S_MAX: Final = 0.3
 _REJECTIONS_MAX: Final = 1000  # of a report
-_STEERED_FILE: Final = "steered"  # in memory: the revision of the catalogue that the proxy's endpoints are of
+_STEERED_FILE: Final = "steered"  # in memory: the catalog revision of the proxy's endpoints
 _network: Final = functools.cache(IPv4Network)
 
 

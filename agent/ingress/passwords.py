@@ -25,8 +25,8 @@ _ROUNDS_DEFAULT: Final = 5_000
 
 @dataclass(frozen=True, slots=True)
 class Users:
-    """(name, hash) of those whom crypt(3) checks, and of those with Apache's own formats. `problem`: why some are left
-    out. Without any user, nobody is let in."""
+    """The (name, hash) pairs that crypt(3) checks, and those in Apache's own formats. `problem`: why some were omitted.
+    Without any user, all requests are denied."""
 
     crypt: tuple[tuple[str, str], ...] = field(default=(), repr=False)
     apache: tuple[tuple[str, str], ...] = field(default=(), repr=False)

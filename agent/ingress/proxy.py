@@ -69,7 +69,7 @@ class Proxy:
         self._switching = asyncio.Lock()
 
     def memory(self) -> Path:
-        """The directory for what must not reach the disk. Raises FailedPrecondition, OSError."""
+        """The in-memory directory for files that must not reach the disk. Raises FailedPrecondition, OSError."""
         if problem := memory.problem():
             raise FailedPrecondition(f"cannot keep keys off the disk: {problem}", reason="ProxyFailed")
         self._directory.mkdir(mode=0o700, exist_ok=True)
@@ -86,8 +86,9 @@ class Proxy:
         return True
 
     async def load(self, routing: Routing, endpoints: Mapping[str, Endpoints], *, anew: bool = False) -> None:
-        """Returns when the proxy serves these routes, but for those that HAProxy refuses. A process that has them
-        already is kept, unless `anew`. Raises FailedPrecondition and OSError; what was served before still is."""
+        """Returns when the proxy serves these routes, except those that HAProxy refuses. A process that has them
+        already is kept, unless `anew`. Raises FailedPrecondition and OSError; the previous routes are then still
+        served."""
         await self.exited()
         self._loading = True
         try:
@@ -117,7 +118,7 @@ class Proxy:
             raise _error(failure)
 
     async def steer(self, endpoints: Mapping[str, Endpoints]) -> bool:
-        """Gives the served routes these endpoints, by id. False: that takes a `load` anew. Raises OSError."""
+        """Gives the served routes these endpoints, by id. False: a `load` with `anew` is needed. Raises OSError."""
         async with self._switching:
             if self.generation is None:
                 return True

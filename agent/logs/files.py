@@ -39,7 +39,7 @@ def base_of(path: Path) -> Path:
 
 
 def read_base(path: Path) -> int | None:
-    """How many bytes of the log came before this file's first; None where nobody has said."""
+    """The offset of this file's first byte in the whole log; None if it was not recorded."""
     try:
         return int(base_of(path).read_text())
     except (OSError, ValueError):
@@ -54,7 +54,7 @@ def write_base(path: Path, base: int) -> None:
 
 @dataclass(frozen=True, slots=True)
 class LogIndex:
-    """When a log had which size. Sizes and times only grow."""
+    """The log's size over time. Sizes and times never decrease."""
 
     sizes: tuple[int, ...] = ()
     times_ms: tuple[int, ...] = ()
@@ -80,7 +80,7 @@ class LogIndex:
         return cls(tuple(sizes), tuple(times))
 
     def time_ms(self, offset: int) -> int:
-        """When the byte at `offset` was there at the latest; 0 when nothing is known."""
+        """The latest time at which the byte at `offset` can have been written; 0 if unknown."""
         at = bisect_right(self.sizes, offset)
         return self.times_ms[at] if at < len(self.times_ms) else 0
 
@@ -134,6 +134,6 @@ def line_start(file: int, offset: int, *, end: int) -> int:
 
 
 def stamp(line: bytes, time_ms: int) -> bytes:
-    """The line behind its time in RFC 3339, as `docker logs --timestamps` writes it."""
+    """The line prefixed with its time in RFC 3339, as `docker logs --timestamps` writes it."""
     when = datetime.fromtimestamp(time_ms / 1000, UTC)
     return when.strftime("%Y-%m-%dT%H:%M:%S.").encode() + b"%03dZ " % (time_ms % 1000) + line

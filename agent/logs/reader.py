@@ -14,14 +14,14 @@ from cloudless.agent.logs import files, run_index
 from cloudless.agent.logs.watcher import LogWatcher, WatchedLog
 
 _CHUNK_BYTES: Final = 64 * 1024
-# How long a follower waits at most before it asks again whether the container is still there.
+# The longest that a follower waits before checking that the container still exists.
 _FOLLOW_CHECK_S: Final = 1.0
 _UNWATCHED_CHECK_S: Final = 0.25
 
 
 @dataclass(slots=True)
 class _Segment:
-    """A stretch of one open file that is still to be read."""
+    """The unread range of one open file."""
 
     file: int
     position: int
@@ -34,11 +34,11 @@ class _Segment:
 
 
 class LogReader:
-    """`tail_lines` -1: all; `since_ms` 0: from the start; `previous`: only what the run before the last one printed,
-    of which there is no more to follow; `from_position` (of an earlier reader): what follows it, whatever else is asked
-    for. Use as an async context manager, read `chunks` once.
+    """`tail_lines` -1: all lines. `since_ms` 0: from the start. `previous`: only the previous run's output, which
+    cannot be followed. `from_position`: resume at an earlier reader's position, overriding the other options.
 
-    Raises FileNotFoundError from `chunks` never: a log that was not written yet is empty.
+    Use as an async context manager, and iterate `chunks` once. `chunks` never raises FileNotFoundError: a log that does
+    not exist yet is empty.
     """
 
     def __init__(
@@ -59,9 +59,9 @@ class LogReader:
         self._timestamps = timestamps
         self._previous = previous
         self._from_position = from_position
-        self.position = 0  # behind what was read and handed out, from 1; 0: there is no log yet
-        self.missed_bytes = 0  # that followed `from_position` and are not kept any more
-        self._segments: list[_Segment] = []  # the last one is the log itself; before it, what was rotated away
+        self.position = 0  # after the last byte returned, counted from 1; 0: there is no log yet
+        self.missed_bytes = 0  # bytes after `from_position` that are no longer retained
+        self._segments: list[_Segment] = []  # rotated files first, the current log last
         self._log: WatchedLog | None = None
         self._rotations = 0
         self._pending = b""  # the beginning of a line whose rest is not read yet
@@ -76,9 +76,9 @@ class LogReader:
         self._segments.clear()
 
     async def chunks(self, *, follow: bool, finished: Callable[[], bool]) -> AsyncGenerator[bytes, None]:
-        """Whole lines, some at a time, in order; the last line may lack its newline. With `follow` it goes on until
-        `finished` and all was read. A slow consumer slows the reading, never the container. Raises FailedPrecondition
-        where there is no previous run."""
+        """Yields batches of whole lines, in order; the last line may lack its newline. With `follow`, continues until
+        `finished` and everything is read. A slow consumer slows the reader, never the container. Raises
+        FailedPrecondition if there is no previous run."""
         follow = follow and not self._previous
         await self.open()
         while True:
@@ -106,7 +106,7 @@ class LogReader:
         return self._log
 
     async def open(self) -> None:
-        """Finds where to begin, if it has not yet and there is a log; `chunks` does so, too."""
+        """Finds the start position, if the log exists and this was not done yet. `chunks` also calls it."""
         if self._segments:
             return
         async with self._watcher.rotating:
@@ -132,7 +132,7 @@ class LogReader:
             for segment in found:
                 segment.close()
             return []
-        if self._previous:  # without a file it says that there is none
+        if self._previous:  # without a file, this reports that there is no previous run
             try:
                 ranges = run_index.previous(paths, [segment.end for segment in found])
             except BaseException:
@@ -157,7 +157,7 @@ class LogReader:
             found[0].base = found[1].base - os.fstat(found[0].file).st_size if base is None else base
 
     def _go_on(self, found: list[_Segment]) -> None:
-        """From where another reader ended. A log that is shorter than that is another one."""
+        """Resumes at `from_position`. A log shorter than that is a different log."""
         if not found:
             return
         wanted = self._from_position - 1
@@ -169,12 +169,12 @@ class LogReader:
         self._from_position = 0
 
     def _note_position(self) -> None:
-        """Of the first file that is not read to its end: the others have nothing more to give."""
+        """Sets `position` from the first file that is not fully read."""
         segment = next((s for s in self._segments if s.position < s.end), self._segments[-1])
         self.position = segment.base + segment.position - len(self._pending) + 1
 
     def _skip(self, found: list[_Segment]) -> None:
-        """Moves the beginnings up to what was asked for."""
+        """Advances the segments' start positions to the requested tail or time."""
         wanted = self._tail_lines
         for place in range(len(found) - 1, -1, -1):
             segment = found[place]
@@ -194,7 +194,7 @@ class LogReader:
                     wanted = 0
 
     async def _extend(self) -> None:
-        """Takes in what was written, and moves on from a file that was rotated away."""
+        """Extends the segments with new output, and follows a rotation."""
         if not self._segments:
             return
         async with self._watcher.rotating:
@@ -205,7 +205,7 @@ class LogReader:
 
     def _extend_files(self, rotated_times: int) -> None:
         current = self._segments[-1]
-        if rotated_times:  # what we had not read of it is in the copy; after two rotations a part is lost
+        if rotated_times:  # the unread rest is in the copy; after two rotations, part of it is lost
             with contextlib.suppress(OSError):
                 copy = os.open(files.rotated(self._path), os.O_RDONLY | os.O_CLOEXEC)
                 status = os.fstat(copy)
@@ -218,14 +218,14 @@ class LogReader:
             current.position = 0
             current.base = files.read_base(self._path) or 0
         status = os.fstat(current.file)
-        if status.st_size < current.position:  # truncated by somebody else
+        if status.st_size < current.position:  # truncated by another program
             current.position = 0
         current.end = status.st_size
         if self._timestamps:
             current.index = files.LogIndex((1 << 62,), (status.st_mtime_ns // 1_000_000,))
 
     async def _drain(self) -> AsyncIterator[bytes]:
-        """Everything up to the present ends."""
+        """Reads everything up to the segments' current ends."""
         while self._segments:
             segment = self._segments[0]
             while segment.position < segment.end:
@@ -240,8 +240,7 @@ class LogReader:
             self._segments.pop(0).close()
 
     def _read_batch(self, segment: _Segment) -> bytes | None:
-        """One block's whole lines, ready to send; what follows them is kept. None: the file is shorter than it
-        was."""
+        """One block's whole lines, ready to send; a trailing partial line is buffered. None if the file has shrunk."""
         size = min(_CHUNK_BYTES, segment.end - segment.position)
         start = segment.position
         block = os.pread(segment.file, size, start)

@@ -19,11 +19,11 @@ class LogBook:
         self.kept = kept
 
     async def starting(self, replica_id: str, container: str, attempt: int) -> None:
-        """Before an attempt is started. Repeatable."""
+        """Call before an attempt starts. Idempotent."""
         await asyncio.to_thread(run_index.mark, self._runtime.log_path(replica_id, container), attempt)
 
     async def removing(self, replica_id: str, assignment: Assignment | None) -> None:
-        """Before a sandbox is removed, whatever of it is still there. Repeatable."""
+        """Call before a sandbox is removed, even a partly removed one. Idempotent."""
         if assignment is None:
             return
         containers = (*assignment.spec.containers, *assignment.spec.init_containers)  # the first is the default
@@ -41,11 +41,11 @@ class LogBook:
         )
 
     async def find(self, replica_id: str) -> Kept | None:
-        """What is kept of a replica that is gone."""
+        """The retained logs of a removed replica."""
         return await asyncio.to_thread(self.kept.find, replica_id)
 
     async def prune(self, *, interval_s: float = 600.0) -> None:
-        """Runs for ever: what is too old goes, also where nothing new comes."""
+        """Deletes expired logs periodically, even if no new ones are added. Runs until cancelled."""
         while True:
             await asyncio.to_thread(self.kept.prune, now_ms=retention.now_ms())
             await asyncio.sleep(interval_s)

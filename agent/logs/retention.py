@@ -25,7 +25,7 @@ log = structlog.get_logger(__name__)
 FOLDER: Final = "kept-logs"  # below the agent's data folder
 _ABOUT: Final = "about"
 _MS_PER_HOUR: Final = 3_600_000
-_BLOCK_BYTES: Final = 4096  # a file or folder takes whole ones: most of what short jobs leave is that
+_BLOCK_BYTES: Final = 4096  # files take whole blocks, which dominate the size of short jobs' logs
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,14 +46,14 @@ class KeptLogs:
         self._bytes_max = bytes_max
         self._keep_ms = hours * _MS_PER_HOUR
         self._lock = threading.Lock()
-        # Bytes by replica, the oldest first, so that each one that goes does not have thousands of others looked at.
-        # None: there was no first look yet.
+        # Bytes by replica, oldest first, so that removing one replica does not rescan thousands of others. None until
+        # the first scan.
         self._sizes: dict[str, int] | None = None
         self._taken_bytes = 0
 
     def keep(self, replica_id: str, *, namespace: str, workload: str, logs: Mapping[str, Path], now_ms: int) -> None:
-        """By a second name for each file, so that nothing is copied and what is still written counts. Repeatable. A
-        log that cannot be kept is let go."""
+        """Retains the files as hard links, so that nothing is copied and late output is included. Idempotent. A log
+        that cannot be retained is skipped."""
         if not self._bytes_max or not self._keep_ms:
             return
         own = self._folder / replica_id
@@ -85,24 +85,24 @@ class KeptLogs:
         return self._folder / replica_id / f"{container}.log"
 
     def prune(self, *, now_ms: int) -> None:
-        """Lets go what is too old, and the oldest of what is too much. Looks at everything."""
+        """Scans all logs, and deletes the expired ones and the oldest of those beyond the size limit."""
         try:
             names = os.listdir(self._folder)
         except OSError:
             return
         found = sorted((about.kept_at_ms if (about := _about(self._folder / name)) else 0, name) for name in names)
-        # What claims to be from the future had another clock: it goes by its size alone.
+        # A future timestamp comes from a wrong clock; only the size limit applies to such a log.
         gone = [name for kept_at_ms, name in found if now_ms - kept_at_ms >= self._keep_ms]
         sizes = {name: _size(self._folder / name) for _, name in found[len(gone) :]}
         with self._lock:
-            # One that was kept meanwhile is found by the next look.
+            # The next scan finds logs that were added meanwhile.
             self._sizes, self._taken_bytes = {}, 0
             for name, size in sizes.items():
                 gone += self._add(name, size)
         self._remove(gone)
 
     def _add(self, name: str, size: int) -> list[str]:
-        """Takes note of it; what has to go for it. Under the lock."""
+        """Records a replica's size, and returns the replicas to delete to make room. Call with the lock held."""
         assert self._sizes is not None
         self._taken_bytes += size - self._sizes.pop(name, 0)
         self._sizes[name] = size
@@ -128,7 +128,7 @@ def _files(path: Path) -> Sequence[Path]:
 
 
 def _size(folder: Path) -> int:
-    """What it takes of the disk, about."""
+    """Its approximate disk usage."""
     try:
         with os.scandir(folder) as found:
             sizes = [entry.stat(follow_symlinks=False).st_size for entry in found]

@@ -16,7 +16,7 @@ from typing import Final
 from cloudless.errors import FailedPrecondition
 
 _ENTRY: Final = struct.Struct("<qq")
-_ENTRIES_MAX: Final = 10_000  # of a file that is read; a container that restarts more often has rotated long before
+_ENTRIES_MAX: Final = 10_000  # read from one file; a container with more restarts has long since rotated its log
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,8 +30,8 @@ def runs_of(log: Path) -> Path:
 
 
 def mark(log: Path, attempt: int) -> None:
-    """To be called before an attempt is started; marking the last one again changes nothing. Where nothing can be
-    written, nothing is: a container is not kept from starting for it."""
+    """Call before an attempt starts; marking the last attempt again has no effect. Write errors are ignored, so that
+    they do not prevent the start."""
     with contextlib.suppress(OSError):
         known = read(log)
         if known and known[-1].attempt >= attempt:
@@ -63,7 +63,7 @@ def read(log: Path) -> list[Run]:
 
 
 def rotate(log: Path, rotated: Path) -> None:
-    """The log's content is in `rotated` now, and it begins anew."""
+    """Call after the log's content has moved to `rotated`, and the log is empty again."""
     try:
         os.replace(runs_of(log), runs_of(rotated))
     except FileNotFoundError:
@@ -71,9 +71,9 @@ def rotate(log: Path, rotated: Path) -> None:
 
 
 def previous(files: list[Path], sizes: list[int]) -> list[tuple[int, int]]:
-    """What of each file (the oldest first, of one log) the run before the last one printed: (start, end). Raises
-    FailedPrecondition (`NoPreviousRun`; `PreviousRunForgotten` where it is not kept any more)."""
-    begun: list[tuple[int, int]] = []  # absolute place, attempt
+    """The previous run's (start, end) range in each file of one log, oldest file first. Raises FailedPrecondition
+    (`NoPreviousRun`; `PreviousRunForgotten` if it is no longer retained)."""
+    begun: list[tuple[int, int]] = []  # absolute offset, attempt
     base = 0
     for file, size in zip(files, sizes, strict=True):
         begun += [(base + min(run.offset, size), run.attempt) for run in read(file)]

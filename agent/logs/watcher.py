@@ -35,14 +35,14 @@ _IN_NONBLOCK_CLOEXEC: Final = 0o2004000
 
 @dataclass(slots=True)
 class WatchedLog:
-    """What is known of one log. Readers keep it: it holds good when the log is no longer watched."""
+    """The state of one log. Readers may keep it after the log is no longer watched."""
 
     path: Path
     size: int = 0  # of the last index entry
-    index_bytes: int = 0  # of the index itself, which outgrows a log of few bytes at a time
+    index_bytes: int = 0  # the index's size, which can outgrow a log that is written a few bytes at a time
     inode: int = 0  # of the file that inotify watches
     watch: int = -1
-    rotations: int = 0  # since it is watched
+    rotations: int = 0  # since watching began
     changed: asyncio.Event = field(default_factory=asyncio.Event)  # of the next change; replaced when set
 
     def tell(self) -> None:
@@ -59,7 +59,7 @@ class LogWatcher:
         self._by_watch: dict[int, WatchedLog] = {}
         self._inotify: _Inotify | None = None
         self._wake = asyncio.Event()
-        self.rotating = asyncio.Lock()  # held while a log changes its place; readers that compare places take it
+        self.rotating = asyncio.Lock()  # held during a rotation, and by readers while they compare offsets
 
     def watch(self, paths: Iterable[Path]) -> None:
         """Watches exactly these from now on; a file need not exist yet."""
@@ -73,7 +73,7 @@ class LogWatcher:
         self._wake.set()
 
     def find(self, path: Path) -> WatchedLog | None:
-        """The log, when it is watched. To follow it: take `changed`, read, then wait for what was taken."""
+        """The log, if it is watched. To follow it: get `changed`, read, then wait on that event."""
         return self._watched.get(path)
 
     async def run(self) -> None:
@@ -90,7 +90,7 @@ class LogWatcher:
                 else:
                     pending = bool(self._watched)
                 with contextlib.suppress(TimeoutError):
-                    # A log that does not exist yet cannot be watched: looked for until it does.
+                    # A log that does not exist yet cannot be watched, so poll until it does.
                     async with asyncio.timeout(_POLL_INTERVAL_S if pending else None):
                         await self._wake.wait()
                 if self._inotify is not None:
@@ -106,7 +106,7 @@ class LogWatcher:
             self._by_watch.clear()
 
     async def look(self) -> None:
-        """Notes what changed since the last look. Called by `run`; by itself it needs no inotify."""
+        """Processes the changes since the last call. `run` calls it; it also works without inotify."""
         held_now = self._due()
         if not held_now:
             return
@@ -151,11 +151,11 @@ class LogWatcher:
                     held.size = _last_size(index)
                 if status.st_size == held.size:
                     continue
-                if status.st_size < held.size:  # truncated by somebody else
+                if status.st_size < held.size:  # truncated by another program
                     index.unlink(missing_ok=True)
                     held.rotations += 1
                 held.size = status.st_size
-                grown.append(held)  # also when there is no room for the entry: rotating it makes some
+                grown.append(held)  # even if the entry cannot be written: a rotation frees space
                 if held.size:
                     with open(index, "ab") as file:
                         file.write(INDEX_ENTRY.pack(held.size, status.st_mtime_ns // 1_000_000))
@@ -177,8 +177,8 @@ def _last_size(index: Path) -> int:
 
 
 def _rotate(held: WatchedLog) -> None:
-    """In a thread: copies the log aside and truncates it. On a full disk the log is truncated all the same, and
-    said so: its writer must not stop the node."""
+    """In a thread: copies the log aside and truncates it. On a full disk the log is still truncated, and that is
+    reported: its writer must not stop the node."""
     path, target = held.path, rotated(held.path)
     temporary = path.with_name(path.name + ".rotating")
     try:

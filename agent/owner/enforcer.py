@@ -20,13 +20,13 @@ from cloudless.core.rules.security import reaches_out
 from cloudless.core.spec import ResourceAmounts, WorkloadType, running_containers
 from cloudless.core.syntax.quantity import format_bytes, format_cpu
 
-# Why a replica is refused; that it is the owner's will and no fault of the replica is what others go by.
+# The reason of a rejected replica. It tells other components that the owner's terms, not the replica, are the cause.
 OWNER_TERMS: Final = "OwnerTerms"
 _OVER: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED, ReplicaPhase.STOPPING)
 
 
 class Holder(Protocol):
-    """What the rules need of the supervisor."""
+    """The supervisor, as used by the rules."""
 
     reports: ReportBook
 
@@ -37,7 +37,7 @@ class Holder(Protocol):
 
 
 class OwnerRules:
-    """Event loop only. Call `apply` once before the supervisor runs and whenever the watch tells of a change."""
+    """Event loop only. Call `apply` once before the supervisor runs and whenever the watch reports a change."""
 
     def __init__(self, watch: OwnerWatch, supervisor: Holder) -> None:
         self._watch = watch
@@ -46,7 +46,7 @@ class OwnerRules:
         self._capacity: ResourceAmounts | None = None
 
     def apply(self) -> None:
-        """Repeatable; acts on changes alone."""
+        """Idempotent; acts only on changes."""
         verdict, terms = self._watch.verdict, self._watch.terms
         reason = verdict.reason if verdict.evicting else ""
         wanted = (reason, verdict.message, None) if reason else ("", "", terms)
@@ -63,12 +63,12 @@ class OwnerRules:
             self._supervisor.release()
 
     def fit(self, capacity: ResourceAmounts) -> None:
-        """From now on the replicas fit into this much, which is what the device offers after the owner's share."""
+        """Sets the capacity offered after the owner's share, and evicts the replicas that do not fit."""
         self._capacity = capacity
         self._shed()
 
     async def run(self) -> None:
-        """Refuses what comes with another namespace or beyond the share, until cancelled."""
+        """Rejects new replicas from other namespaces or beyond the share, until cancelled."""
         version = -1
         while True:
             await self._supervisor.reports.wait_beyond(version)
@@ -77,7 +77,7 @@ class OwnerRules:
             self._shed()
 
     def _refusal(self, assignment: Assignment) -> str:
-        """Why the owner's terms never let this run here; empty: they do."""
+        """Why the owner's terms never allow this replica here; empty if they do allow it."""
         terms = self._watch.terms
         if terms is None:
             return ""

@@ -29,7 +29,7 @@ _HEADER: Final = "# What the owner of this device allows; written by `cloudless-
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Pause:
-    until_ms: int | None  # wall clock; None: until it is taken back
+    until_ms: int | None  # wall clock; None: until it is resumed
 
     def holds(self, now_ms: int) -> bool:
         return self.until_ms is None or now_ms < self.until_ms
@@ -44,13 +44,13 @@ def pause_file(config: AgentConfig) -> Path:
 
 
 def good_file(config: AgentConfig) -> Path:
-    """The last terms that could be read, for a start that finds bad ones."""
+    """The copy of the last valid terms, used if the terms are invalid at start."""
     return config.data_dir / "owner.good.yaml"
 
 
 def read_terms(settings: OwnerConfig, path: Path | None = None) -> Terms:
-    """The settings, with what the file at `path` says over them; without one, or where there is none, the settings.
-    Raises InvalidArgument (BadOwnerTerms) that says what is wrong."""
+    """The settings, overridden by the file at `path` if there is one. Raises InvalidArgument (BadOwnerTerms) with the
+    cause."""
     stated = {field.name: getattr(settings, field.name) for field in dataclasses.fields(OwnerTermsConfig)}
     where = "owner"
     try:
@@ -68,7 +68,7 @@ def read_terms(settings: OwnerConfig, path: Path | None = None) -> Terms:
 
 
 def check(settings: OwnerConfig) -> None:
-    """Raises InvalidArgument when the settings of the owner do not go together."""
+    """Raises InvalidArgument if the owner's settings are inconsistent."""
     zone_of(settings)
     read_terms(settings)
 
@@ -88,7 +88,7 @@ def zone_of(settings: OwnerConfig) -> ZoneInfo | None:
 
 
 def read_pause(path: Path) -> Pause | None:
-    """None: there is none. One whose time cannot be read has no end."""
+    """None if there is no pause. A pause with an unreadable time is indefinite."""
     try:
         text = path.read_text("utf-8")[:_SIZE_MAX].strip()
     except FileNotFoundError:
@@ -117,8 +117,8 @@ def stated_in(path: Path) -> dict[str, Any]:
 
 
 def write_terms(settings: OwnerConfig, path: Path, stated: Mapping[str, Any]) -> Terms:
-    """Replaces the file in one step by these keys, after a look at what they mean over the settings. Raises
-    InvalidArgument (BadOwnerTerms), and the file stays what it was; OSError."""
+    """Validates these keys against the settings, then replaces the file atomically. Raises InvalidArgument
+    (BadOwnerTerms), which leaves the file unchanged, and OSError."""
     plain = {name: _plain(value) for name, value in stated.items()}
     data = (_HEADER + (_to_yaml(plain) if plain else "")).encode()
     trial = path.with_name(f".{path.name}.trial")
@@ -136,7 +136,7 @@ def write_terms(settings: OwnerConfig, path: Path, stated: Mapping[str, Any]) ->
 
 
 def _plain(value: Any) -> Any:
-    """A number or switch without quotes, so that the file reads well, if it is then written with the same text."""
+    """Unquotes a number or boolean for readability, if it is then written with the same text."""
     with contextlib.suppress(ValueError, TypeError, RecursionError):
         parsed = json.loads(value)
         if isinstance(parsed, bool | int | float) and _to_yaml([parsed]) == f"- {value}\n":

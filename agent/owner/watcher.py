@@ -38,13 +38,14 @@ EVICTING = Gauge("cloudless_owner_evicting", "1 while the owner's terms allow no
 _INTERVAL_S: Final = 1.0
 _ASK_ANDROID: Final = "on Android, install Termux:API and its app"
 STATE_FILE: Final = "owner.state.json"
-# Of the agent's own, under what the owner's file says: the other program cannot know flags and environment.
+# The agent's own settings, which the owner's file overrides. `cloudless-agent owner` cannot see its flags or
+# environment.
 SETTINGS: Final = tuple(field.name for field in dataclasses.fields(OwnerConfig) if field.name != "file")
 
 
 class OwnerWatch:
-    """Event loop only. `terms`, `verdict` and `told` are as of the last `look`; `terms` is None while nobody knows
-    them. `on_change` is called whenever one of them became another, from `run` alone."""
+    """Event loop only. `terms`, `verdict` and `told` are as of the last `look`; `terms` is None while they are unknown.
+    Only `run` calls `on_change`, whenever one of them changes."""
 
     def __init__(self, config: AgentConfig, conditions: Conditions, clock: Clock) -> None:
         """Raises InvalidArgument when the settings themselves are wrong."""
@@ -67,7 +68,7 @@ class OwnerWatch:
 
     @property
     def limits(self) -> OwnerConfig:
-        """What the owner's terms change of the device itself, now: its capacity, and what it may be used for."""
+        """The current terms that affect the device description: its capacity, and what it may be used for."""
         if self.terms is None:
             return self._config.owner
         terms = self.terms
@@ -80,18 +81,18 @@ class OwnerWatch:
         )
 
     def poke(self) -> None:
-        """Has the files read again at once, changed or not."""
+        """Forces the files to be read again immediately."""
         self._seen = None
         self._poked.set()
 
     async def start(self) -> None:
-        """A look, before anything is run. Repeatable."""
+        """Evaluates the terms before anything runs. Idempotent."""
         await self.look()
         self._started = True
         await self._note()
 
     async def run(self, on_change: Callable[[], None]) -> None:
-        """Looks until cancelled."""
+        """Evaluates the terms until cancelled."""
         while True:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_INTERVAL_S):
@@ -107,7 +108,7 @@ class OwnerWatch:
         return self.terms, self.told, self._problem, self._warning
 
     async def look(self) -> None:
-        """One look, without telling anybody."""
+        """Evaluates the terms once, without calling `on_change`."""
         seen = (_stamp(self._terms_path), _stamp(self._pause_path))
         if seen != self._seen:
             await asyncio.to_thread(self._read)
@@ -135,7 +136,7 @@ class OwnerWatch:
         EVICTING.set(self.verdict.evicting)
 
     def _warn(self, power: Power) -> None:
-        """Says once that a floor is stated which nobody can hold the device to."""
+        """Warns once if a battery floor is set but the battery level cannot be read."""
         floor = self.terms.battery_floor_percent if self.terms else 0
         blind = floor > 0 and power.source != "mains" and power.battery_percent < 0
         if blind and not self._warning:
@@ -145,7 +146,7 @@ class OwnerWatch:
         )
 
     def _read(self) -> None:
-        """What the files say. In a thread: a card that stalls must not hold up the agent."""
+        """Reads the files. Runs in a thread, so that a stalled SD card does not block the agent."""
         good = terms_file.good_file(self._config)
         self._pause = terms_file.read_pause(self._pause_path)
         try:
@@ -178,7 +179,7 @@ class OwnerWatch:
         return None
 
     async def _note(self) -> None:
-        """Leaves word for `cloudless-agent owner show`."""
+        """Writes the state file for `cloudless-agent owner show`."""
         state = {
             "accepting": self.verdict.accepting,
             "reason": self.verdict.reason,
@@ -198,10 +199,9 @@ class OwnerWatch:
 
 
 def local_time(now_ms: int, zone: object = None) -> tuple[int, int]:
-    """(weekday, 0 for Monday; minute of the day) as the clock on the wall shows them in `zone` (None: the device's own
-    time zone, as it is set now)."""
+    """The local (weekday, 0 for Monday; minute of the day) in `zone`. None: the device's current time zone."""
     if zone is None:
-        time.tzset()  # the device may have travelled
+        time.tzset()  # the device's time zone may have changed
         local = time.localtime(now_ms / 1000)
         return local.tm_wday, local.tm_hour * 60 + local.tm_min
     there = datetime.fromtimestamp(now_ms / 1000, zone)  # type: ignore[arg-type]

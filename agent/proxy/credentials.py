@@ -22,7 +22,7 @@ _PASSWORD_LENGTH: Final = 32  # 128 bits
 
 
 class Passes:
-    """`port`: where the proxy was last; 0: it never was anywhere."""
+    """`port`: the proxy's last port; 0 if it never had one."""
 
     def __init__(self, path: Path) -> None:
         self.port = 0
@@ -30,7 +30,7 @@ class Passes:
         self._key = b""
 
     def load(self) -> None:
-        """What is damaged is as good as nothing: replicas that run do without, and new ones have a new password."""
+        """A corrupt file is ignored: running replicas lose access to the proxy, and new ones get a new password."""
         try:
             kept = json.loads(self._path.read_bytes())
             self.port, self._key = int(kept["port"]), bytes.fromhex(kept["key"])
@@ -42,13 +42,13 @@ class Passes:
             self._key = secrets.token_bytes(_KEY_BYTES)
 
     def keep(self, port: int) -> None:
-        """Replicas are told this port from now on."""
+        """Saves the port that replicas are given from now on."""
         if port == self.port:
             return
         self.port = port
         try:
             write_private(self._path, json.dumps({"port": port, "key": self._key.hex()}).encode())
-        except OSError as error:  # a full disk: until the agent is restarted, it does
+        except OSError as error:  # the disk is full; the proxy still works until the agent restarts
             log.warning("proxy.passes_not_kept", path=str(self._path), cause=error.strerror)
 
     def password(self, replica_id: str) -> str:

@@ -37,11 +37,11 @@ class Road(Protocol):
     """An open connection."""
 
     async def join(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, first: bytes) -> None:
-        """Sends `first`, then passes both directions on until both have ended. Raises OSError, CloudlessError."""
+        """Sends `first`, then relays both directions until both have ended. Raises OSError, CloudlessError."""
         ...
 
     async def close(self) -> None:
-        """Cuts it, where it has not ended."""
+        """Aborts the connection if it has not ended."""
         ...
 
 
@@ -59,7 +59,7 @@ class Roads:
         self._lookups = threading.Semaphore(_LOOKUPS_AT_ONCE)
 
     async def to_service(self, namespace: str, ways: Sequence[Way]) -> Road:
-        """To the first of these that answers. Raises what the last one failed with."""
+        """Connects to the first of these endpoints that answers. Raises the last one's error."""
         *others, last = ways[:_TRIED_MAX]
         for way in others:
             with contextlib.suppress(CloudlessError):
@@ -77,8 +77,8 @@ class Roads:
         return await _Relayed.open(self._relay(), namespace, way)
 
     async def outside(self, host: str, port: int) -> Road:
-        """As the device itself resolves and reaches it. Raises PermissionDenied (`NotOutside`) for the device's own
-        addresses and the fabric's, Unavailable."""
+        """Connects to an external host, resolved as the device resolves it. Raises PermissionDenied (`NotOutside`) for
+        the device's own addresses and the fabric's, and Unavailable."""
         try:
             async with asyncio.timeout(_RELAY_S):
                 found = await self._look_up(host, port)
@@ -107,8 +107,8 @@ class Roads:
         return special or self._is_inside(address)
 
     async def _look_up(self, host: str, port: int) -> list[str]:
-        """Its addresses. In a thread that ends with the program: a name server that does not answer holds up neither
-        other work nor the agent's end. Raises OSError, ValueError."""
+        """Resolves a host in a daemon thread, so that an unresponsive name server blocks neither other work nor the
+        agent's exit. Raises OSError, ValueError."""
         if not self._lookups.acquire(blocking=False):
             raise OSError("too many concurrent DNS lookups")
         loop = asyncio.get_running_loop()
@@ -122,7 +122,7 @@ class Roads:
                 settle = partial(answer.set_exception, error)
             finally:
                 self._lookups.release()
-            with contextlib.suppress(RuntimeError):  # the agent has ended
+            with contextlib.suppress(RuntimeError):  # the event loop has closed
                 loop.call_soon_threadsafe(lambda: None if answer.done() else settle())
 
         threading.Thread(target=look, name="proxy-names", daemon=True).start()
@@ -167,7 +167,7 @@ class _Direct:
 
 
 async def _pass(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """What one sends is read only once the other took what came before."""
+    """Copies one direction with back-pressure."""
     while data := await reader.read(_CHUNK):
         writer.write(data)
         await writer.drain()

@@ -17,14 +17,14 @@ from cloudless.agent.proxy.server import ServiceProxy
 if TYPE_CHECKING:
     from cloudless.agent.network.services import ServiceNetwork
 
-_PREFIXES: Final = range(8, 31)  # that networks of the fabric have
+_PREFIXES: Final = range(8, 31)  # the prefix lengths of the fabric's networks
 
 
 class NodeProxy:
     """`open` before there are replicas, then `run`."""
 
     def __init__(self, data_dir: Path, *, node_id: str, fabric: str, services: ServiceNetwork | None) -> None:
-        """`services`: where containers have networks of their own; else the node's catalogue is kept here."""
+        """`services` is set if containers have their own networks. Otherwise this object keeps the node's catalog."""
         self.catalogue = (
             services.catalogue if services is not None else CatalogueCopy(data_dir / "catalogue", fabric=fabric)
         )
@@ -38,7 +38,7 @@ class NodeProxy:
         )
 
     def open(self) -> None:
-        """As of `ServiceProxy`."""
+        """See `ServiceProxy.open`."""
         if self._keeps:
             self.catalogue.load()
         self._server.open()
@@ -51,7 +51,7 @@ class NodeProxy:
         return self._server.environment(replica_id)
 
     async def run(self, *, home: Callable[[str], str], meshed: Callable[[], bool], relay: Relay) -> None:
-        """`home` as of `ServiceProxy.serve`, the others as of `Roads`. Ends by cancellation."""
+        """For `home`, see `ServiceProxy.serve`; for the others, `Roads`. Runs until cancelled."""
         roads = Roads(self._node_id, meshed=meshed, is_inside=self._is_inside, relay=relay)
         async with asyncio.TaskGroup() as group:
             if self._keeps:

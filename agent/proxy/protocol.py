@@ -35,7 +35,7 @@ _CODES: Final = {
 
 
 class Refused(Exception):
-    """The request cannot be served; `answer` is what to say before hanging up."""
+    """The request cannot be served. `answer` is the response to send before closing."""
 
     def __init__(self, answer: bytes) -> None:
         super().__init__()
@@ -44,7 +44,7 @@ class Refused(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """`accepted`: what to say once connected. `first`: what the other side has to get before anything else."""
+    """`accepted`: the response to send once connected. `first`: the data to send upstream first."""
 
     caller: str
     host: str
@@ -55,7 +55,7 @@ class Request:
 
 
 async def listen(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, admit: Admit) -> Request:
-    """Raises Refused; EOFError (IncompleteReadError) for one who left; OSError."""
+    """Raises Refused; EOFError (IncompleteReadError) if the client disconnects; OSError."""
     start = await reader.readexactly(1)
     if start[0] == _SOCKS:
         return await _socks(reader, writer, admit)
@@ -87,7 +87,7 @@ def _http(head: bytes, admit: Admit) -> Request:
         raise Refused(_page("407 Proxy Authentication Required", text, challenge))
     if method == "CONNECT":
         return Request(caller, host, port, b"HTTP/1.1 200 Connection established\r\n\r\n", _explained)
-    # One request for each connection: the next one may be for somebody else.
+    # One request per connection, as the next one may be for another host.
     upgrades = any(name == "upgrade" for name, _ in named)
     left_out = {"proxy-authorization", "proxy-connection", *(() if upgrades else ("connection", "keep-alive"))}
     path = f"{parts.path or '/'}{'?' if parts.query else ''}{parts.query}"

@@ -26,17 +26,17 @@ ASKED = Counter("cloudless_proxy_requests_total", "Replica requests to this node
 
 ADDRESS: Final = "127.0.0.1"
 PER_REPLICA_MAX: Final = 256
-_STRANGERS_MAX: Final = 128  # who have not said yet who they are
+_STRANGERS_MAX: Final = 128  # connections that have not authenticated yet
 _ASKING_S: Final = 10.0
 _LEAVING_S: Final = 2.0
 _BACKLOG: Final = 256
 
 
 class ServiceProxy:
-    """`open` before there are replicas: who asks at once waits in the kernel until `serve`. Event loop only."""
+    """Call `open` before any replica starts; the kernel queues connections until `serve`. Event loop only."""
 
     def __init__(self, path: Path) -> None:
-        """`path` is where the passes are kept."""
+        """`path` is the file that stores the key and the port."""
         self._passes = Passes(path)
         self._listening: socket.socket | None = None
         self._tasks: set[asyncio.Task[None]] = set()
@@ -45,8 +45,8 @@ class ServiceProxy:
         self._turns: Count[tuple[tuple[str, str], int]] = Count()  # by service and port
 
     def open(self) -> None:
-        """Where the port is taken that replicas were told, it is another one: those that run do without. Raises
-        FailedPrecondition (`NoLoopback`)."""
+        """If the port that replicas were given is in use, another is chosen, and running replicas lose access to the
+        proxy. Raises FailedPrecondition (`NoLoopback`)."""
         self._passes.load()
         try:
             self._listening = _bound(self._passes.port)
@@ -59,7 +59,7 @@ class ServiceProxy:
         self._passes.keep(self._listening.getsockname()[1])
 
     def environment(self, replica_id: str) -> Mapping[str, str]:
-        """What a replica is told."""
+        """The proxy variables for a replica."""
         place = f"{replica_id}:{self._passes.password(replica_id)}@{ADDRESS}:{self._passes.port}"
         return {HTTP_PROXY: f"http://{place}", SOCKS_PROXY: f"socks5h://{place}"}
 
@@ -88,7 +88,7 @@ class ServiceProxy:
             await self._converse(reader, writer)
             writer.close()
         except (OSError, EOFError, TimeoutError, CloudlessError):
-            return  # it left, or was cut
+            return  # the client disconnected, or was cut off
         finally:
             self._tasks.discard(task)
             if not writer.is_closing():
@@ -119,7 +119,7 @@ class ServiceProxy:
                 del self._open[request.caller]
 
     async def _request(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> protocol.Request | None:
-        """None: it was told why not."""
+        """None if the request was refused."""
         if self._strangers >= _STRANGERS_MAX:
             writer.transport.abort()
             return None
@@ -155,7 +155,8 @@ class ServiceProxy:
 
 
 async def _refuse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, answer: bytes) -> None:
-    """Says it, and takes in what still comes: closed with bytes unread, a connection is reset and the answer lost."""
+    """Sends the response, then drains the input: closing with unread data would reset the connection and lose the
+    response."""
     writer.write(answer)
     writer.write_eof()
     with contextlib.suppress(TimeoutError):

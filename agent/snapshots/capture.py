@@ -89,7 +89,7 @@ class _Capture:
         self._inodes: dict[int, int] = {}  # the index of the first entry of each
 
     def upload_still_files(self, *, stopped: bool) -> list[Found]:
-        """Returns the files that are known to be left."""
+        """Uploads the files that are not changing, and returns those known to remain."""
         before_bytes, left = None, self._changed()
         for _ in range(ROUNDS_MAX):
             cost_bytes = sum(_allocated(status) + _FILE_COST_BYTES for _, _, status in left)
@@ -215,7 +215,7 @@ class _Capture:
 
     @contextlib.contextmanager
     def _opened(self, parents: Parents, name: bytes) -> Iterator[int | None]:
-        """A file of the running workload; None if it is gone. A change under the reader only ends the block."""
+        """A file of the running workload; None if it is gone. A concurrent change only ends the block."""
         file = None
         try:
             try:

@@ -37,7 +37,8 @@ def is_before(status: os.stat_result, barrier_ns: int) -> bool:
 
 
 class FileCache:
-    """`key_id` tells the keys apart with which chunk ids are made. A cache that cannot be read or saved costs time."""
+    """`key_id` identifies the key with which chunk ids are computed. A cache that cannot be read or saved only costs
+    time."""
 
     def __init__(self, path: Path, key_id: str) -> None:
         self._path = path

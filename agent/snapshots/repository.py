@@ -83,7 +83,7 @@ class Repository:
         return blake3(data, key=self._id_key).hexdigest()
 
     def split(self, blocks: Iterable[bytes]) -> Iterator[bytes]:
-        """The same bytes, cut where their content says. The cuts do not depend on those of `blocks`."""
+        """The same bytes, split by content-defined chunking. The boundaries do not depend on those of `blocks`."""
         pending = bytearray()
         for block in blocks:
             pending += block

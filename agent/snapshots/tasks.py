@@ -47,7 +47,7 @@ Call = Callable[[str, Any], Awaitable[Any]]
 
 
 class NodeVolumes(Protocol):
-    """What the supervisor knows."""
+    """The supervisor's volumes, as used by snapshot tasks."""
 
     tasks: dict[str, VolumeTask]  # by id
 
@@ -63,7 +63,7 @@ class NodeVolumes(Protocol):
 
 
 class VolumeTasks:
-    """Of one agent. Event loop only. `gateway` returns the URL of this node's own S3 gateway."""
+    """The snapshot tasks of one agent. Event loop only. `gateway` returns the URL of this node's own S3 gateway."""
 
     def __init__(
         self,

@@ -40,7 +40,7 @@ _ENDED: Final = (ReplicaPhase.SUCCEEDED, ReplicaPhase.FAILED)
 
 
 class Replicas(Protocol):
-    """What the supervisor knows."""
+    """The supervisor, as used by the reporter."""
 
     reports: ReportBook
 

@@ -27,7 +27,7 @@ class Child:
         assert process.stdout is not None
         self.pid = process.pid
         self.metrics = ""  # its latest, in Prometheus' text format
-        self.failure = ""  # its last words
+        self.failure = ""  # its last error message
         self._process, self._input, self._output = process, process.stdin, process.stdout
         self._told: Orders | None = None
         self._answered = asyncio.Event()

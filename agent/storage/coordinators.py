@@ -82,7 +82,7 @@ class CoordinatorClient:
                     raise Unavailable(error.message, reason=error.reason, remedy=error.remedy) from None
             await asyncio.sleep(delay_s)
             delay_s = min(2 * delay_s, _RETRY_DELAY_S_MAX)
-            # The monotonic clock stands still while the machine sleeps. Too old is safe, too young is not.
+            # The monotonic clock stops during suspend. Overestimating the age is safe; underestimating it is not.
             age_ms = max(clock.monotonic_ms() - sent_ms, clock.now_ms() - sent_at_ms, 1)
             metadata = (metadata[0], (REQUEST_AGE_METADATA, str(age_ms)))
 

@@ -80,7 +80,7 @@ class StorageLauncher:
         self._changed: Callable[[], None] = lambda: None
 
     def want(self, wanted: bool, is_gateway: bool) -> None:
-        """What a coordinator says."""
+        """Sets the storage role that a coordinator assigned."""
         self._wanted, self._gateway = wanted, is_gateway
         if wanted:
             self._told.set()

@@ -17,8 +17,8 @@ from cloudless.api.v1.object_pb2 import Extent
 from cloudless.errors import CloudlessError, Corrupt, Unavailable
 
 READ_AHEAD: Final = 4  # chunks for each download; bounds its memory
-SPARE_AFTER_S: Final = 2.0  # without an answer for so long, one more holder is asked
-_SLOW_FOR_S: Final = 30.0  # after that, others are asked first for so long
+SPARE_AFTER_S: Final = 2.0  # after this long without an answer, one more holder is asked
+_SLOW_FOR_S: Final = 30.0  # a slow holder is then tried last for this long
 
 # The `ListExtents` call of one object: (start, stop) -> the first extents that overlap the range.
 ExtentSource = Callable[[int, int], Awaitable[Sequence[Extent]]]

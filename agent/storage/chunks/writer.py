@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 CHUNKS_IN_FLIGHT: Final = 4  # for each upload; bounds its memory
 STRAGGLER_S: Final = 2.0  # how long the remaining copies may take after the quorum; repair adds those that miss it
-SPARE_AFTER_S: Final = 5.0  # without an answer for so long, one more holder is asked
+SPARE_AFTER_S: Final = 5.0  # after this long without an answer, one more holder is asked
 _MAP_DELAY_S: Final = 1.0  # the coordinator may know of holders that this node's map does not have yet
 _CONFIRM_BATCH: Final = 256
 _COMMIT_ATTEMPTS: Final = 4

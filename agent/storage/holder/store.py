@@ -61,8 +61,8 @@ class LocalStore:
         return self._terms.resting or ("DiskFull" if self._full else "")
 
     async def run(self) -> None:
-        """Keeps the usage figures true. Raises FailedPrecondition when the directory was removed or replaced, so that
-        the next process reports a new disk."""
+        """Keeps the usage counts accurate. Raises FailedPrecondition when the directory was removed or replaced, so
+        that the next process reports a new disk."""
         directory = self.directory
         for first in range(256):
             await self._in(self._writers, directory.recount, first)

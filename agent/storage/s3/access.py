@@ -22,7 +22,7 @@ from cloudless.errors import CloudlessError
 V = TypeVar("V")
 
 KEY_TTL_S: Final = 300.0
-BUCKET_TTL_S: Final = 10.0  # so long, a write may still use the previous replication factor
+BUCKET_TTL_S: Final = 10.0  # a write may use the previous replication factor for this long
 UNKNOWN_TTL_S: Final = 5.0
 ENTRIES_MAX: Final = 4096
 # Lookups that found nothing: (burst, per second).
