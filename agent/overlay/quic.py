@@ -30,17 +30,17 @@ from cloudless.identity.keys import load_key_pem
 
 PROTOCOL: Final = "cloudless-mesh/1"
 PEER: Final = ("peer", 0)
-OVERHEAD_BYTES: Final = 42  # what a datagram has beside the packet that it carries
+OVERHEAD_BYTES: Final = 42  # a datagram's overhead beyond the packet that it carries
 IDLE_TIMEOUT_S: Final = 60.0
 _IN_FLIGHT_BYTES_MAX: Final = 32 * 2**20
 CIPHER: Final = tls.CipherSuite.TLS_CHACHA20_POLY1305_SHA256
-_ACK_DELAY_S: Final = 0.01  # what a peer reckons with is 25 ms
+_ACK_DELAY_S: Final = 0.01  # peers assume a delay of up to 25 ms
 _REASON_LENGTH_MAX: Final = 120
 
 
 class _InnerControl(QuicCongestionControl):
-    """No congestion control: what is carried is packets of connections that have their own (RFC 9484, 8.2). What is
-    unanswered is bounded all the same, so that a peer that fell silent costs no memory."""
+    """No congestion control, because the tunnelled connections have their own (RFC 9484, 8.2). Unacknowledged data is
+    still bounded, so that a silent peer cannot consume memory."""
 
     def __init__(self, *, max_datagram_size: int) -> None:
         super().__init__(max_datagram_size=max_datagram_size)
@@ -61,30 +61,30 @@ class _InnerControl(QuicCongestionControl):
         metrics.PACKETS_LOST.inc(len(packets))
 
     def on_persistent_congestion(self) -> None:
-        """It is the inner connections' business."""
+        """Left to the tunnelled connections."""
 
     def on_rtt_measurement(self, *, now: float, rtt: float) -> None:
-        """It is the inner connections' business."""
+        """Left to the tunnelled connections."""
 
 
 register_congestion_control("inner", _InnerControl)
 
 
 class _NoPacer:
-    """The inner connections pace themselves; a pause here would be a wake-up for every 16 packets."""
+    """The inner connections pace themselves; pacing here would cost a wake-up for every 16 packets."""
 
     def next_send_time(self, now: float) -> None:
         return None
 
     def update_after_send(self, now: float) -> None:
-        """Nothing is counted."""
+        """No effect."""
 
     def update_rate(self, congestion_window: int, smoothed_rtt: float) -> None:
-        """There is none."""
+        """No effect."""
 
 
 def configuration(credentials: Credentials, *, is_client: bool, mtu: int) -> QuicConfiguration:
-    """For connections that carry packets of up to `mtu` bytes. Raises ValueError for credentials that are none."""
+    """For connections that carry packets of up to `mtu` bytes. Raises ValueError for invalid credentials."""
     made = QuicConfiguration(
         alpn_protocols=[PROTOCOL],
         # AES-GCM has to change keys after 8 million packets (RFC 9001, 6.6), which is minutes here.
@@ -105,14 +105,14 @@ def configuration(credentials: Credentials, *, is_client: bool, mtu: int) -> Qui
 
 
 def dial(made: QuicConfiguration, *, now: float) -> QuicConnection:
-    """A connection that this node begins."""
+    """An outbound connection."""
     connection = _unpaced(QuicConnection(configuration=made))
     connection.connect(PEER, now=now)
     return connection
 
 
 def accept(made: QuicConfiguration, *, original_id: bytes) -> QuicConnection:
-    """A connection that another node begins, which must show a certificate of this fabric."""
+    """An inbound connection, whose client must present a certificate of this fabric."""
     return _unpaced(_Accepting(configuration=made, original_destination_connection_id=original_id))
 
 
@@ -146,32 +146,33 @@ def _verifying(context: Any, handle: Callable[[Any], None], bundle: bytes | None
         tls.verify_certificate(
             certificate=context._peer_certificate, chain=context._peer_certificate_chain, cadata=bundle
         )
-        handle(message)  # that it has the certificate's key
+        handle(message)  # verifies possession of the certificate's key
 
     return handle_certificate_verify
 
 
 def answer_in_batches(connection: QuicConnection) -> None:
-    """Has what arrives acknowledged after some milliseconds, and not after each one: nothing here is sent again."""
+    """Delays acknowledgements by a few milliseconds to batch them, as nothing is retransmitted here."""
     connection._ack_delay = _ACK_DELAY_S
 
 
-# The fast path shares connections with aioquic: who sends takes the next number, and aioquic acknowledges for both.
+# The fast path shares connections with aioquic: either sender takes the next packet number, and aioquic acknowledges
+# for both.
 
 
 def next_number(connection: QuicConnection) -> int:
-    """That of the next packet."""
+    """The next packet number."""
     return connection._packet_number
 
 
 def peer_id(connection: QuicConnection) -> bytes:
-    """By which the peer knows the connection."""
+    """The peer's connection id."""
     return connection._peer_cid.cid
 
 
 def secrets(connection: QuicConnection) -> tuple[bytes, bytes, int] | None:
-    """Those that the keys for sending and for receiving come from, and their phase (RFC 9001, 5 and 6). None: it is
-    another cipher than ChaCha20-Poly1305, or there are none yet."""
+    """The traffic secrets for sending and receiving, and their key phase (RFC 9001, 5 and 6). None if the cipher is not
+    ChaCha20-Poly1305, or there are no keys yet."""
     pair = connection._cryptos[tls.Epoch.ONE_RTT]
     if pair.send.secret is None or pair.recv.secret is None or pair.send.cipher_suite != CIPHER:
         return None
@@ -179,15 +180,15 @@ def secrets(connection: QuicConnection) -> tuple[bytes, bytes, int] | None:
 
 
 def keys(secret: bytes) -> bytes:
-    """Key, IV and header's key."""
+    """The key, IV and header protection key."""
     return b"".join(derive_key_iv_hp(cipher_suite=CIPHER, secret=secret, version=QuicProtocolVersion.VERSION_1))
 
 
 def catch_up(
     connection: QuicConnection, *, next_number: int, largest: int, taken: Sequence[tuple[int, int]], now: float
 ) -> None:
-    """What was sent and received without aioquic: `next_number` is that of the next packet, `largest` the highest one
-    that came; the ranges `taken` are to be acknowledged."""
+    """Updates aioquic with the fast path's traffic. `next_number` is the next packet number to send, `largest` the
+    highest one received, and `taken` the ranges to acknowledge."""
     space = connection._spaces[tls.Epoch.ONE_RTT]
     connection._packet_number = next_number
     space.largest_sent_packet = max(space.largest_sent_packet, next_number - 1)
@@ -204,8 +205,7 @@ def catch_up(
 
 
 def count_losses(connection: QuicConnection) -> None:
-    """Has packets counted that were sent without aioquic from now on and did not arrive: those that are left out when
-    later ones are acknowledged."""
+    """From now on, counts the fast path's packets as lost if an acknowledgement of later packets omits them."""
     counted, handle = connection._packet_number, connection._loss.on_ack_received
 
     def on_ack_received(*, ack_rangeset: RangeSet, space: QuicPacketSpace, **others: Any) -> None:
@@ -220,15 +220,15 @@ def count_losses(connection: QuicConnection) -> None:
 
 
 def answer(connection: QuicConnection, *, now: float) -> None:
-    """Has what was taken acknowledged soon."""
+    """Schedules an acknowledgement of the received packets."""
     space = connection._spaces[tls.Epoch.ONE_RTT]
     if space.ack_at is None:
         space.ack_at = now + _ACK_DELAY_S
 
 
 def newest_packet(connection: QuicConnection) -> int:
-    """The highest number of the packets that came from the peer and were authentic, once the handshake is over. A peer
-    is where its newest packet came from (RFC 9000, 9.3)."""
+    """The highest authentic packet number received after the handshake. That packet's source is the peer's current
+    address (RFC 9000, 9.3)."""
     space = connection._spaces.get(tls.Epoch.ONE_RTT)
     return -1 if space is None else space.largest_received_packet
 
@@ -244,12 +244,12 @@ def unanswered(connection: QuicConnection) -> int:
 
 
 def rtt_s(connection: QuicConnection) -> float:
-    """The usual round trip; 0: none was measured."""
+    """The smoothed round-trip time; 0 if none was measured."""
     return connection._loss._rtt_smoothed
 
 
 def why_closed(connection: QuicConnection) -> str:
-    """What this side or the other gave as the reason; empty: none. It may be a stranger's word."""
+    """The close reason given by either side, or an empty string. It may come from an unauthenticated peer."""
     event = connection._close_event
     reason = event.reason_phrase if event is not None else ""
     return "".join(letter for letter in reason[:_REASON_LENGTH_MAX] if letter.isprintable())
