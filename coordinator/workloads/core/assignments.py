@@ -29,14 +29,14 @@ from cloudless.core.syntax.label_matching import replica_labels
 
 
 def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
-    """Every replica of the node by id, with the spec of the generation that it runs.
+    """The node's replicas, sorted by id, each with the spec of its generation.
 
-    Stopping replicas are among them, lost ones too, so that a node that returns stops them in good order; what a
-    node runs beyond its assignments it stops as well. Of the spec, the number of replicas and the rollout are
-    left out: they concern no node, and scaling a workload must not change what its nodes are told.
+    Stopping and lost replicas are included, so that a returning node stops them gracefully. A node also stops anything
+    that is not assigned to it. The spec omits the replica count and the rollout: nodes do not need them, and scaling a
+    workload must not change its assignments.
 
-    Which images have to be signed follows from the policies as they are now. A node asks for it when an image is
-    started for the first time in a replica: what ran there before goes on, as after every other change of policies.
+    The required image signatures follow the current policies. A node checks them only when a replica first starts an
+    image, so running replicas continue, as after any other policy change.
     """
     assignments = []
     for replica in state.replicas_on(node_id):
@@ -81,12 +81,12 @@ def _signatures(state: State, replica: Replica, spec: WorkloadSpec) -> tuple[Sig
 
 
 def may_have_secrets(state: State, node_id: str, *, namespace: str, names: Iterable[str]) -> bool:
-    """Whether what the node shall run names all of these secrets for its images."""
+    """Whether the node's assignments name all of these secrets as image pull secrets."""
     return _secrets(state, node_id, namespace, _pull_secrets).issuperset(names)
 
 
 def may_have_data(state: State, node_id: str, *, namespace: str, name: str, replica_id: str = "") -> bool:
-    """Whether a replica that the node shall run, this one if it is named, has the secret in a volume or a variable."""
+    """Whether a replica assigned to the node (`replica_id`, if given) uses the secret in a volume or a variable."""
     return name in _secrets(state, node_id, namespace, secret_names, replica_id)
 
 
@@ -107,7 +107,7 @@ def _secrets(
 
 
 def nodes_to_tell(before: State, after: State, changes: Sequence[Change]) -> tuple[str, ...]:
-    """The nodes, by id, whose assignments may differ between two states. Reports of what runs change none."""
+    """The nodes, by id, whose assignments may differ between two states. Status reports change no assignments."""
     nodes = nodes_with_new_tasks(before, after, changes)
     config_maps: dict[str, set[str]] = {}  # by namespace
     for change in changes:
@@ -137,7 +137,7 @@ def same_for_nodes(before: State, after: State, key: WorkloadKey) -> bool:
     if old is None or new is None or old.metadata != new.metadata:
         return False
     specs = ((each.spec, spec_of_generation(new, each.generation)) for each in old.history)
-    if after.table(Policy):  # which may ask for signatures by any field
+    if after.table(Policy):  # a policy may require signatures based on any field
         return all(now is None or now == was for was, now in specs)
     return all(now is None or now is was or _told(now) == _told(was) for was, now in specs)
 
@@ -148,7 +148,7 @@ def _signatures_change(before: State, after: State, change: Change) -> bool:
 
 
 def _same_assignment(before: Replica | None, after: Replica | None) -> bool:
-    """Whether a change of a replica leaves what its node is told as it is."""
+    """Whether a replica's change leaves its assignment unchanged."""
     if before is None or after is None:
         return before is after
     return (before.node_id, before.generation, before.stopping, before.stop_reason) == (

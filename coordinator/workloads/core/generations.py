@@ -13,8 +13,8 @@ HISTORY_KEPT: Final = 10
 
 
 def next_generation(t: Transition, record: WorkloadRecord, spec: WorkloadSpec, *, cause: str = "") -> WorkloadRecord:
-    """The record with one more generation; of the old ones stay those that replicas run, the newest, and the one that
-    a rollout goes back to."""
+    """The record with a new generation. The history keeps the generations that replicas run, the most recent ones, and
+    the rollout's stable one."""
     generation = record.generation + 1
     in_use = {replica.generation for replica in t.state.replicas_of(record.metadata.namespace, record.metadata.name)}
     if record.rollout is not None:

@@ -16,8 +16,8 @@ _GONE = (ReplicaPhase.FAILED, ReplicaPhase.SUCCEEDED, ReplicaPhase.LOST)
 
 
 def may_replace(state: State, record: WorkloadRecord, planned: PlannedReplica) -> bool:
-    """Whether the planned replica may still take the place of the one that it names: a living one of the same
-    workload and generation, on another node, which nothing else replaces."""
+    """Whether the planned replica may still replace the one that it names. That must be a live replica of the same
+    workload and generation, on another node, with no other replacement."""
     replaced = state.replicas.get(planned.replaces)
     if replaced is None or planned.replica_id in state.replicas or record.spec.type not in (WorkloadType.SERVICE, None):
         return False

@@ -42,7 +42,7 @@ def runs_view(state: State, record: WorkloadRecord) -> tuple[JobRun, ...]:
 
 
 def next_run_at_ms(record: WorkloadRecord) -> int:
-    """When a cron is due next; 0: never, as it is on hold, or no cron."""
+    """A cron's next due time; 0 if it is suspended or not a cron."""
     schedule = record.spec.schedule
     if record.deleting or record.spec.type is not WorkloadType.CRON or schedule is None or schedule.suspend:
         return 0
@@ -50,14 +50,14 @@ def next_run_at_ms(record: WorkloadRecord) -> int:
 
 
 def run_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
-    """Counts the replicas that runs want and have now; what ended counts in its run alone."""
+    """Counts the replicas that the active runs want and have. Terminated ones count only in their run."""
     kept = [r for r in _replicas(state, record) if not r.stopping and not runs.is_result(r)]
     shown = runs_view(state, record)
     active = [run for run in shown if runs.is_unfinished(run) and run.started_at_ms]
     completion = runs.completion_of(record.spec)
     wanted = sum(min(completion.parallelism, max(0, completion.completions - run.succeeded)) for run in active)
     phase, troubled = _phase(record, shown, kept), [] if record.deleting else failing.failing(state, kept)[:1]
-    # Of a cron, clients take Degraded to mean that its last run has ended.
+    # For a cron, clients take Degraded to mean that its last run has ended.
     degraded = troubled and record.spec.type is WorkloadType.JOB
     return WorkloadStatus(
         phase=WorkloadPhase.DEGRADED if degraded else phase,
@@ -81,7 +81,7 @@ def _reachable(state: State, replica: Replica) -> bool:
 
 
 def _newest(shown: Sequence[JobRun]) -> JobRun | None:
-    """The newest run that was not left out."""
+    """The newest run that was not skipped."""
     return next((run for run in reversed(shown) if run.phase is not RunPhase.SKIPPED), None)
 
 

@@ -61,7 +61,7 @@ class Partition:
     def update(
         self, state: State, key: WorkloadKey, changed: Iterable[str], is_steady: Callable[[Replica], bool], now_ms: int
     ) -> None:
-        """Sorts these replicas again, and all that were not steady."""
+        """Classifies the `changed` replicas again, and all that were not steady."""
         own = state.replicas_by_workload.get(key, ())
         replica_ids = [replica.id for replica in self.others]
         replica_ids += set(changed).difference(replica_ids)

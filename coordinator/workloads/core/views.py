@@ -64,8 +64,8 @@ def wanted(state: State, record: WorkloadRecord) -> int:
 
 
 def workload_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
-    """Counts what is wanted, placed, running and ready. A replica on a node that is out of reach counts as
-    running and not as ready: nobody knows."""
+    """Counts the desired, placed, running and ready replicas. One on an unreachable node counts as running but not as
+    ready, because its status is unknown."""
     if record.spec.type in RUN_TYPES:
         return run_views.run_status(state, record)
     desired, key = wanted(state, record), (record.metadata.namespace, record.metadata.name)
@@ -122,7 +122,7 @@ def _exit_code(replica: Replica) -> int:
 
 
 def _rollout(record: WorkloadRecord) -> str:
-    """How the rollout stands, where that is not plain from the counts."""
+    """The rollout's message, for anything that the counts do not show."""
     progress = record.rollout
     if record.deleting or progress is None or progress.generation != record.generation:
         return ""
@@ -164,7 +164,7 @@ def _phase(
 
 
 def _message(state: State, replicas: Sequence[Replica]) -> str:
-    """What keeps it from being available, the most telling cause first; empty when nothing does."""
+    """The main reason why the workload is not available; empty if there is none."""
     failed = [r for r in replicas if r.status.phase is ReplicaPhase.FAILED]
     if failed:
         why = failed[0].status.message or failed[0].status.reason or "no reason given"

@@ -3,5 +3,5 @@
 `recommendation` turns measured use into a replica count, and `behavior` stabilizes it and limits its rate of change.
 `decision` combines the two for one autoscaler in one state. `targets` relates autoscalers to their workloads.
 
-May import: `workloads` and the top-level modules of `core`.
+May import: `records`, and the top-level modules of `coordinator.core`.
 """

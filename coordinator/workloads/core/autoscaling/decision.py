@@ -24,7 +24,7 @@ from cloudless.resources.autoscaler.model import (
 
 MEASURED: Final = (ReplicaPhase.STARTING, ReplicaPhase.RUNNING, ReplicaPhase.READY)
 _NOT_STARTED: Final = (ReplicaPhase.PENDING, ReplicaPhase.ASSIGNED, ReplicaPhase.PREPARING)
-_WARM_UP_MS: Final = 5 * 60_000  # in which the CPU use of a replica that is not ready is taken for start-up work
+_WARM_UP_MS: Final = 5 * 60_000  # during this, an unready replica's CPU usage counts as start-up work
 _FIRST_READINESS_MS: Final = 30_000  # a replica whose phase last changed within this of its start was never ready
 _REPORT_EVERY_MS: Final = 60_000
 
@@ -60,7 +60,7 @@ def decide(state: State, autoscaler: Autoscaler, sample: Sample, history: Histor
     counts = [(each.replicas, at) for at, each in enumerate(results) if not isinstance(each, str)]
     recommended, decisive = max(counts, default=(0, 0))
     if problem and recommended < count:
-        return Decision(count, history, current, problem)  # the metric that is missing might forbid fewer
+        return Decision(count, history, current, problem)  # the missing metric might forbid scaling down
     stable, history = stabilized(spec, history, current=count, recommended=recommended, now_ms=monotonic_ms)
     bounded = min(max(stable, least), most)
     limited = rate_limited(spec, history, current=count, wanted=bounded, now_ms=monotonic_ms)

@@ -14,7 +14,7 @@ from cloudless.core.spec import WorkloadSpec, WorkloadType
 from cloudless.resources.autoscaler.model import Autoscaler
 
 
-@remembered  # asked for each write of a workload
+@remembered  # called for each write of a workload
 def _by_workload(autoscalers: Map[Key, Autoscaler]) -> Mapping[WorkloadKey, Sequence[str]]:
     found: dict[WorkloadKey, list[str]] = {}
     for namespace, name in sorted(autoscalers):

@@ -4,7 +4,8 @@
 call it at any time, any number of times. `replica_groups` classifies a workload's replicas; `service`, `stateful`,
 `ordinals`, `system` and `jobs` decide; `dirty_keys` lists the workloads that a change affects.
 
-May import: `scheduler`, `health`, `volumes`, `workloads` and the top-level modules of `core`.
+May import: `scheduler`, `records` and the other modules of `workloads.core`, `coordinator.core`, and the other
+subsystems' `core` packages.
 """
 
 from cloudless.coordinator.workloads.core.reconcile.dirty import dirty_keys, in_order

@@ -32,10 +32,10 @@ SURE_MS: Final = 10 * 60_000
 
 
 def due_runs(record: WorkloadRecord, deadlines: Deadlines) -> tuple[list[JobRun], int]:
-    """New runs, skipped ones among them, and the last due time that is decided with them; 0: nothing is due; negative:
-    see `ApplyPlan.scheduled_until_ms`.
+    """Returns the new runs, including skipped ones, and the last due time that they decide. That is 0 if nothing is
+    due; for a negative value, see `ApplyPlan.scheduled_until_ms`.
 
-    Waits (by `deadlines`) for the next due time. A clock that went back a little waits until it has caught up.
+    Registers the next due time with `deadlines`. If the clock went back a little, waits until it has caught up.
     """
     schedule = record.spec.schedule
     if schedule is None or schedule.suspend:

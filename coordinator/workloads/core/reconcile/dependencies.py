@@ -15,7 +15,7 @@ from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES
 from cloudless.core.model import NodeState, Replica, ReplicaPhase, RolloutPhase, RunPhase, WorkloadRecord
 from cloudless.core.spec import Dependency, DependencyCondition, RestartPolicyKind, WorkloadType
 
-WAITS: Final = "waits for dependency "  # each reason begins so
+WAITS: Final = "waits for dependency "  # the prefix of every reason
 _CYCLE_SHOWN: Final = 8
 _VERBS: Final = {
     DependencyCondition.STARTED: "start",
@@ -27,7 +27,7 @@ _VERBS: Final = {
 def waits_for(state: State, record: WorkloadRecord, *, assume_success: bool = False) -> str:
     """Why no replica of the newest generation may be placed yet; empty if one may.
 
-    With `assume_success`, as in a dry run, only a dependency that cannot get there without a user counts.
+    With `assume_success`, as in a dry run, only a dependency that cannot be met without user action counts.
     """
     if not record.spec.depends_on or record.deleting or has_begun(state, record):
         return ""

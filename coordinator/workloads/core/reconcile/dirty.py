@@ -17,18 +17,22 @@ from cloudless.core.rules.annotation import rebalances
 
 
 def dirty_keys(changes: Iterable[Change], state: State) -> set[WorkloadKey]:
-    """(namespace, name) of each workload for which `reconcile` may now plan something else.
+    """The (namespace, name) of each workload for which `reconcile` may now plan something different.
 
-    `state` is the one that the changes led to. A workload or one of its replicas: that workload. A node: the
-    workloads of its replicas, every system workload, and those that wait for a place. A replica that frees its
-    fragment, a volume, or a workload of lower priority than before: those that wait for a place. A placed replica:
-    those that wait to be near it. A policy: all that it may be about. Other labels and annotations matter where a place
-    is chosen, that is to a workload that waits for one, or asks to be moved to better ones, or waits to be near those
-    that have them. The cost is that of the answer, not of the number of workloads.
+    `state` is the state after the changes. A change marks these workloads:
+
+    - a workload or one of its replicas: that workload;
+    - a node: the workloads of its replicas, all system workloads, and all pending ones;
+    - a replica that frees its fragment, a volume, or a lowered priority: the pending ones;
+    - a placed replica: the pending ones with affinity to it;
+    - a policy: all that it may cover;
+    - only labels or annotations: the workload if it is pending or rebalances, and the pending ones with affinity to it.
+
+    The cost depends on the size of the result, not on the number of workloads.
     """
     keys: set[WorkloadKey] = set()
-    room = False  # whether a place may have become free
-    there: set[WorkloadKey] = set()  # that others may wait to be near
+    room = False  # whether capacity may have become free
+    there: set[WorkloadKey] = set()  # workloads that pending ones may have affinity to
     for change in changes:
         if change.kind == "workload":
             key = (change.namespace, change.key)
@@ -78,7 +82,7 @@ def _rebalances(state: State, key: WorkloadKey) -> bool:
 
 
 def _waits_for(state: State, key: WorkloadKey, there: Iterable[WorkloadKey]) -> bool:
-    """Whether the workload has to be near one of these."""
+    """Whether the workload has required affinity to one of `there`."""
     near = [term for term in state.workloads[key].spec.placement.affinity if term.required]
     others = [(name, state.workloads.get((namespace, name))) for namespace, name in there if namespace == key[0]]
     return any(
@@ -91,7 +95,7 @@ def _waits_for(state: State, key: WorkloadKey, there: Iterable[WorkloadKey]) -> 
 
 
 def in_order(keys: Iterable[WorkloadKey], state: State) -> list[WorkloadKey]:
-    """The order in which workloads are looked at: by falling priority, so that room goes to whom it was made for."""
+    """The reconciliation order: by descending priority, so that freed capacity goes to the workload that preempted."""
 
     def rank(key: WorkloadKey) -> tuple[int, WorkloadKey]:
         record = state.workloads.get(key)

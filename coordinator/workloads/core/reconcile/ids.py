@@ -12,7 +12,7 @@ _NAME_MAX: Final = 63 - 1 - _SUFFIX  # an id is a DNS label, too
 
 
 def new_ids(taken: Container[str], *, namespace: str, name: str, seed: int) -> Iterator[str]:
-    """Ids such as `web-x7k2p` that are not taken and differ from each other; endless.
+    """Yields an endless sequence of distinct, unused ids such as `web-x7k2p`.
 
     The same arguments give the same ids. `taken` is every replica id of the state: ids are unique over all
     namespaces.

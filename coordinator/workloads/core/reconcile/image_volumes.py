@@ -18,8 +18,8 @@ from cloudless.core.translated import image_volumes
 
 
 def amendment(state: State, record: WorkloadRecord) -> AmendGeneration | None:
-    """Where no volume can be had, the replicas run with directories that go with them, and the API refuses the changes
-    that would erase what they write."""
+    """The amendment that adds the requested volumes, or None. If they cannot be provided, the replicas run with
+    ephemeral directories, and the API refuses changes that would erase their data."""
     if record.deleting or not any(image_volumes.keeps(each.spec) for each in record.history):
         return None
     namespace, name = record.metadata.namespace, record.metadata.name
@@ -57,7 +57,7 @@ def _obstacle(
 
 
 def _lack_of_space(state: State, record: WorkloadRecord, spec: WorkloadSpec) -> str:
-    """Empty if the nodes that suit the spec have room for the new volumes of all replicas."""
+    """Why the suitable nodes lack space for all replicas' new volumes; empty if they have it."""
     namespace, name = record.metadata.namespace, record.metadata.name
     parts = [part for each in filters.kind_filters(spec) for part in each.parts]
     free = {

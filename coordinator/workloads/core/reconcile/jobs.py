@@ -39,16 +39,16 @@ from cloudless.core.model import JobRun, Node, NodeState, Replica, ReplicaPhase,
 from cloudless.core.replacing import replace
 from cloudless.core.spec import ConcurrencyPolicy, ReconnectRule, WorkloadType
 
-RESULTS_KEPT: Final = 10  # replicas of one run that ended, the newest ones
+RESULTS_KEPT: Final = 10  # the newest terminated replicas kept per run
 
 
 def plan_runs(draft: Draft, deadlines: Deadlines) -> None:
-    """Decides about every run of the workload, and about its replicas."""
+    """Plans all runs of the workload and their replicas."""
     _Runs(draft, deadlines).plan()
 
 
 class _Runs:
-    """The workload's runs as they become while the plan is drawn up."""
+    """A working copy of the workload's runs while the plan is built."""
 
     def __init__(self, draft: Draft, deadlines: Deadlines) -> None:
         self._draft, self._deadlines = draft, deadlines
@@ -58,8 +58,9 @@ class _Runs:
         self._ends_with_its_time = self._spec.type is WorkloadType.JOB and self._completion.ttl_after_finished_ms > 0
         self._runs: dict[int, JobRun] = {run.number: self._restamped(run) for run in draft.record.runs}
         self._until_ms = 0
-        self._held: defaultdict[int, list[Replica]] = defaultdict(list)  # by run; what is to stay, or to be placed
-        self._stopping: list[Replica] = []  # told to stop before, or now
+        # by run: the replicas that stay or await placement
+        self._held: defaultdict[int, list[Replica]] = defaultdict(list)
+        self._stopping: list[Replica] = []  # stopped earlier or by this plan
         self._stops = 0
         self._boards: dict[int, Board] = {}  # by generation
 
@@ -80,9 +81,9 @@ class _Runs:
         self._draft.note_runs(changed, scheduled_until_ms=self._until_ms, expired=not changed and self._expired())
 
     def _restamped(self, run: JobRun) -> JobRun:
-        """The run with its start and end written anew where a wrong clock wrote them and something waits for them.
-        Only once the clock of today is believed, as for a cron: it may be the wrong one, and who leads next would take
-        its word."""
+        """The run with corrected start and end times, if a wrong clock wrote them and a deadline depends on them. As
+        for a cron, this waits until the current clock is trusted: it may be the wrong one, and the next leader would
+        rely on its times."""
         of_interest = of_runs.is_unfinished(run) or self._ends_with_its_time
         if not of_interest or not versions.mend_times(self._state):
             return run
@@ -94,7 +95,7 @@ class _Runs:
             return run
         return mended
 
-    # -- what there is ------------------------------------------------------------------------------------
+    # -- existing replicas --------------------------------------------------------------------------------
 
     def _sort(self) -> None:
         for replica in self._state.replicas_of(self._record.metadata.namespace, self._record.metadata.name):
@@ -110,13 +111,13 @@ class _Runs:
                 self._held[replica.run].append(replica)
 
     def _generation_of(self, number: int) -> int:
-        """What the run's replicas are of: the version that it began with, where that is still kept."""
+        """The generation of the run's replicas: the one that it began with, if that is still kept."""
         generation = self._runs[number].generation
         known = versions.keep_runs(self._state) and spec_of_generation(self._record, generation) is not None
         return generation if known else self._record.generation
 
     def _stop(self, replica: Replica, reason: str) -> bool:
-        """Whether this plan still has room for it."""
+        """Plans a stop. Returns False if this plan is full."""
         if self._stops >= ENTRIES_MAX:
             return False
         self._stops += 1
@@ -128,7 +129,7 @@ class _Runs:
         return True
 
     def _forget(self, run: JobRun, replica: Replica, reason: str) -> JobRun:
-        """Stops a replica that ended; its run remembers how."""
+        """Stops a terminated replica, and adds its result to its run."""
         if not self._stop(replica, reason) or not of_runs.is_unfinished(run):
             return run
         succeeded = replica.status.phase is ReplicaPhase.SUCCEEDED
@@ -139,7 +140,7 @@ class _Runs:
         return self._state.nodes.get(replica.node_id)
 
     def _is_away(self, replica: Replica) -> bool:
-        """Whether nobody waits for its node any longer."""
+        """Whether its node is lost, or unreachable for longer than the grace period."""
         node = self._node_of(replica)
         if node is None or node.state is NodeState.LOST:
             return True
@@ -150,7 +151,7 @@ class _Runs:
     def _may_run(self, replica: Replica) -> bool:
         return replica.status.phase not in of_runs.ENDED and bool(replica.node_id) and not self._is_away(replica)
 
-    # -- which runs there are -----------------------------------------------------------------------------
+    # -- starting and ending runs -------------------------------------------------------------------------
 
     def _begin(self) -> None:
         record = self._record
@@ -158,14 +159,14 @@ class _Runs:
             begun, self._until_ms = due_runs(record, self._deadlines)
             if self._until_ms < 0 and versions.schema_of_all(self._state) < SET_BACK_SCHEMA:
                 self._until_ms = 0
-                self._deadlines.passed(self._now_ms + SURE_MS)  # nobody says when the last member was upgraded
+                self._deadlines.passed(self._now_ms + SURE_MS)  # poll: the last member's upgrade triggers no reconcile
             self._runs.update((run.number, run) for run in begun)
         elif not record.runs or record.runs[-1].generation != record.generation:
             number = record.last_run + 1
             self._runs[number] = JobRun(number, record.generation, phase=RunPhase.RUNNING)
 
     def _supersede(self) -> None:
-        """Ends runs whose place another one takes: an older generation of a job, all but the newest with Replace."""
+        """Ends superseded runs: a job's older generations, or with Replace all but the newest."""
         unfinished = [run for _, run in sorted(self._runs.items()) if of_runs.is_unfinished(run)]
         if self._spec.type is WorkloadType.JOB:
             over = [run for run in unfinished if run.generation != self._record.generation]
@@ -177,7 +178,7 @@ class _Runs:
             self._finish(run, RunPhase.FAILED, "Replaced")
 
     def _may_start(self, run: JobRun) -> bool:
-        """Whether nothing of another run is left that it would run beside."""
+        """Whether the run may start: concurrency is allowed, or no other run can still be running."""
         schedule = self._spec.schedule
         if self._spec.type is WorkloadType.CRON and schedule and schedule.concurrency is ConcurrencyPolicy.ALLOW:
             return True
@@ -194,7 +195,7 @@ class _Runs:
         )
 
     def _expired(self) -> bool:
-        """Whether the job is to be deleted: it ended for long enough."""
+        """Whether the job's `ttlAfterFinished` has passed, so that it must be deleted."""
         if not self._ends_with_its_time or not self._runs:
             return False
         if any(map(of_runs.is_unfinished, self._runs.values())):
@@ -244,7 +245,7 @@ class _Runs:
             self._place(run.number, [], wanted=1, held=len(placed))
 
     def _release(self, run: JobRun) -> JobRun:
-        """Forgets what ended where it cannot be kept, and what is too much to keep."""
+        """Removes the succeeded replicas that exceed RESULTS_KEPT or must leave their node."""
         done = [r for r in self._held[run.number] if r.status.phase is ReplicaPhase.SUCCEEDED]
         done.sort(key=lambda r: (r.phase_since_ms, r.id), reverse=True)
         for position, replica in enumerate(done):
@@ -255,7 +256,8 @@ class _Runs:
         return run
 
     def _retry(self, run: JobRun) -> tuple[JobRun, list[int]]:
-        """Forgets failed replicas whose time has come; the attempts of those that take their place."""
+        """Removes the failed replicas whose backoff has passed. Returns the run and their replacements' attempt
+        numbers."""
         attempts = []
         for replica in [r for r in self._held[run.number] if r.status.phase is ReplicaPhase.FAILED]:
             if may_retry(replica, self._record, self._deadlines):
@@ -264,7 +266,7 @@ class _Runs:
         return run, sorted(attempts, reverse=True)
 
     def _must_stop(self, replica: Replica) -> bool:
-        """Whether not even what already runs may stay. A drain alone waits for its end."""
+        """Whether its node evicts it. A drain alone lets it run to completion."""
         node = self._node_of(replica)
         return node is not None and evicts(node, self._state.spec_of(replica) or self._spec)
 
@@ -273,16 +275,16 @@ class _Runs:
         return node is None or node.state is NodeState.LOST or node.draining or self._must_stop(replica)
 
     def _takes_a_place(self, replica: Replica) -> bool:
-        """Whether a placed replica runs, as far as anybody knows, or waits to be tried again."""
+        """Whether a replica counts towards the parallelism: it is presumably running, or waits for a retry."""
         if not replica.node_id or replica.status.phase is ReplicaPhase.SUCCEEDED:
             return False
         return replica.status.phase is ReplicaPhase.FAILED or not self._is_away(replica)
 
     def _remove_surplus(self, held: list[Replica], surplus: int) -> None:
-        """A node came back with what had been replaced, or fewer are wanted."""
+        """Stops surplus replicas, after a node returned with replaced ones or fewer became needed."""
         nodes = self._state.nodes
         if any(r.id in self._draft.census.unsettled and nodes[r.node_id].state is NodeState.READY for r in held):
-            return  # what it reports next may be that it is done
+            return  # its next report may say that it has finished
         keep_newest = self._spec.disruption.on_reconnect is ReconnectRule.KEEP_NEWEST
 
         def usefulness(replica: Replica) -> tuple[bool, bool, int, str]:
@@ -294,7 +296,7 @@ class _Runs:
             self._runs[replica.run] = self._forget(self._runs[replica.run], replica, "Surplus")
 
     def _place(self, number: int, attempts: list[int], *, wanted: int, held: int) -> None:
-        """New replicas for what is missing. One that still stops keeps its place until it is gone."""
+        """Places the missing replicas. A stopping replica counts towards the parallelism until it is gone."""
         pending = sorted((r for r in self._held[number] if not r.node_id), key=lambda r: (r.created_at_ms, r.id))
         for replica in pending[max(0, wanted - held) :]:
             self._stop(replica, "Surplus")

@@ -71,7 +71,7 @@ def _near(times_ms: list[int], at_ms: int) -> slice:
     return slice(bisect_left(times_ms, at_ms - MASS_WINDOW_MS), bisect_right(times_ms, at_ms + MASS_WINDOW_MS))
 
 
-@remembered  # asked for each replica of each unreachable node
+@remembered  # called for each replica of each unreachable node
 def _absences(nodes: Map[str, Node]) -> _Absences:
     ready = [node for node in nodes.values() if node.state is NodeState.READY]
     ongoing = sorted(node.state_since_ms for node in nodes.values() if node.state is NodeState.UNREACHABLE)

@@ -48,7 +48,7 @@ class _Ordinals:
     def plan(self, deadlines: Deadlines) -> None:
         course = self._course(deadlines)
         if course.rolls_back:
-            return  # the next plan is for the generation that this one makes
+            return  # the next plan handles the generation that this one creates
         self._scale_down()
         self._release()
         if not (course.progress.paused or course.waits) and not self._update(course):
@@ -93,7 +93,7 @@ class _Ordinals:
                 self._stop(replica, "Surplus")
 
     def _release(self) -> None:
-        """Stops replicas that must leave their node: those that serve one at a time, and down to `minAvailable`."""
+        """Stops replicas that must leave their node: ready ones one at a time, and only down to `minAvailable`."""
         census = self._census
         least = min(len(self._wanted), self._record.spec.rollout.min_available)
         ready = sum(replica.id in census.ready for replica in self._live.values())
@@ -115,7 +115,7 @@ class _Ordinals:
         idle = [r for r in outdated if r.id not in census.ready and r.id not in census.unsettled]
         unproven = any(self._is_current(r) and r.id not in self._available for r in live.values())
         for replica in idle:
-            # One of the stable version may recover, so it does not give way to a version that is still unproven.
+            # A replica of the stable version may recover, so an unproven version does not replace it.
             stable = replica.generation == course.progress.stable_generation and replica.node_id
             if not stable or not (unproven or self._going):
                 self._stop(replica, "Replaced")

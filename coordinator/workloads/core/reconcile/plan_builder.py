@@ -35,9 +35,9 @@ from cloudless.core.ordinals import ordinal_name
 from cloudless.core.policy import Policy
 from cloudless.core.replacing import replace
 
-ENTRIES_MAX: Final = 200  # of placements, of stops and of given-up replicas each
+ENTRIES_MAX: Final = 200  # limit per plan on each of placements, stops and lost replicas
 EXPLAINED_MAX: Final = 10  # placements of one plan that keep their runners-up; the others keep a brief decision
-PREEMPTIONS_MAX: Final = 4  # replicas for which a plan makes room at the expense of others
+PREEMPTIONS_MAX: Final = 4  # replicas per plan for which others may be preempted
 _SCHEMA_OF_PREEMPTIONS: Final = 3
 
 
@@ -75,14 +75,14 @@ class Draft:
         self._rollout: RolloutProgress | None = None
         self._roll_back = False
         self._preemptions: list[PlannedStop] = []
-        self._unplaced: Counter[tuple[int, int | None]] = Counter()  # by generation and ordinal: how many fit nowhere
+        self._unplaced: Counter[tuple[int, int | None]] = Counter()  # unschedulable replicas, by generation and ordinal
         self._ordinal: int | None = None  # of the newest board
-        self._cramped: dict[int, frozenset[str]] = {}  # by generation, the only nodes that would do for those
-        self._ignoring: dict[int, frozenset[str]] = {}  # by generation, of its newest board
+        self._cramped: dict[int, frozenset[str]] = {}  # by generation: the only nodes on which those may be placed
+        self._ignoring: dict[int, frozenset[str]] = {}  # by generation: the replicas that its newest board ignores
         self._runs: tuple[JobRun, ...] = ()
         self._scheduled_until_ms = 0
         self._expired = False
-        self._denied = False  # policies let nothing be placed
+        self._denied = False  # policies or dependencies forbid all placements
 
     def _new_ids(self, name: str) -> Iterator[str]:
         return new_ids(self.state.replicas, namespace=self.record.metadata.namespace, name=name, seed=self._id_seed)
@@ -91,8 +91,8 @@ class Draft:
         self._lost += [replica.id for replica in replicas]
 
     def stop(self, replica: Replica, reason: str) -> bool:
-        """`reason` is a CamelCase word; the first one that is given for a replica holds. False if a disruption budget
-        keeps the replica running."""
+        """Plans a stop. `reason` is CamelCase, and the first one given for a replica is kept. Returns False if a
+        disruption budget keeps the replica running."""
         if replica.id not in self._stops and not self._allowance.take(replica, reason):
             self.withheld.add(replica.id)
             return False
@@ -100,24 +100,24 @@ class Draft:
         return True
 
     def note_rollout(self, progress: RolloutProgress, *, roll_back: bool = False) -> None:
-        """What is to be remembered of the rollout; with `roll_back` the stable generation's spec comes back."""
+        """Records the rollout's progress. With `roll_back`, the stable generation's spec is restored."""
         if progress != self.record.rollout or roll_back:
             self._rollout, self._roll_back = progress, roll_back
 
     @property
     def acts(self) -> bool:
-        """Whether anything is to be started, stopped or given up so far."""
+        """Whether the plan so far places, stops or marks as lost any replica."""
         return bool(self._stops or self._lost or any(planned.placement.node_id for planned in self._placed))
 
     def note_runs(self, runs: Sequence[JobRun], *, scheduled_until_ms: int = 0, expired: bool = False) -> None:
-        """Runs that are new or changed, up to when due ones are decided, and whether the workload's time is over."""
+        """Records new or changed runs, the time up to which due runs are decided, and whether the job has expired."""
         self._runs, self._scheduled_until_ms, self._expired = tuple(runs), scheduled_until_ms, expired
 
     def board_of(
         self, revision: WorkloadRevision | None, ignoring: Iterable[Replica], *, ordinal: int | None = None
     ) -> Board:
-        """A working copy of the nodes for replicas of an earlier revision; None: of the present generation. With
-        an `ordinal` it is for that replica alone, which is to be placed before the next board is made."""
+        """A working copy of the nodes for replicas of an earlier revision; None: of the present generation. With an
+        `ordinal` it is only for that replica, which must be placed before the next board is made."""
         self._ordinal = ordinal
         record = self.record
         if revision is not None:
@@ -144,9 +144,9 @@ class Draft:
         return ENTRIES_MAX - len(self._placed)
 
     def place_pending(self, replica: Replica, decision: PlacementDecision) -> None:
-        """A replica that is placed nowhere yet; left out when it stays so for the same reasons."""
+        """Places a pending replica. Adds nothing to the plan if it stays pending for the same reasons."""
         decision = self._within_quota(replica.generation, decision)
-        if not decision.node_id and decision.nodes_considered:  # else no room would help
+        if not decision.node_id and decision.nodes_considered:  # otherwise preemption would not help
             self._unplaced[replica.generation, self._ordinal] += 1
         if decision.node_id or decision.summary != replica.placement.summary:
             self._place(replica.id, replica.generation, decision, replica.attempt, replica.run)
@@ -169,7 +169,7 @@ class Draft:
         self._place(next(ids), generation, decision, attempt, run, ordinal=ordinal)
 
     def move_if_better(self, replica: Replica) -> None:
-        """One more replica on a clearly better node, to take the place of this one; nothing where there is none."""
+        """Starts a replacement for `replica` on a clearly better node, if there is one."""
         decision = better_place(
             self.state, self.record, replica, weights=self._weights, usage=self._usage, now_ms=self.now_ms
         )
@@ -202,24 +202,23 @@ class Draft:
         self._placed.append(PlannedReplica(replica_id, generation, stored, attempt, run, shares, replaces, ordinal))
 
     def note_cramped(self, generation: int, node_ids: Iterable[str]) -> None:
-        """Each of these nodes is to have a replica of this generation, which belongs nowhere else, and does not take
-        it."""
+        """Records the nodes that each need their own replica of this generation, but cannot take it."""
         self._cramped[generation] = frozenset(node_ids)
 
     def make_room(self) -> None:
-        """Stops replicas of workloads of clearly lower priority for what was found to fit nowhere, a few at a time:
-        what they free leads to the next plan."""
+        """Preempts replicas of clearly lower priority for the unschedulable ones, a few at a time. The freed capacity
+        triggers the next plan."""
         if not self._unplaced or versions.schema_of_all(self.state) < _SCHEMA_OF_PREEMPTIONS:
             return
         if self._denied:
-            return  # no room would help
+            return  # preemption would not help
         highest = self.record.spec.priority - PRIORITY_GAP
         if not any(other.spec.priority <= highest for other in self.state.workloads.values()):
             return
         left = PREEMPTIONS_MAX
         for (generation, ordinal), count in self._unplaced.items():
             spec = spec_of_generation(self.record, generation) or self.record.spec
-            spec = replace(spec, priority=self.record.spec.priority)  # the log compares the present one
+            spec = replace(spec, priority=self.record.spec.priority)  # apply compares the current priority
             found = preemptions(
                 self.state,
                 replace(self.record, spec=spec, generation=generation),
@@ -243,8 +242,8 @@ class Draft:
         *,
         revision: WorkloadRevision | None = None,
     ) -> None:
-        """Places what is pending, then one new replica for each of `attempts`: of the present generation, or of
-        `revision`, of which the pending ones then are, too."""
+        """Places the pending replicas, then one new replica for each of `attempts`. All are of `revision`, or by
+        default of the current generation."""
         if not pending and not attempts:
             return
         generation = self.record.generation if revision is None else revision.generation
@@ -260,8 +259,8 @@ class Draft:
         return board.place() if len(self._placed) < EXPLAINED_MAX else board.place(shown=1)
 
     def command(self) -> ApplyPlan:
-        """The plan as an entry. One that places replicas of an older generation carries the rollout, without which
-        no member would."""
+        """The plan as a command. If it places replicas of an older generation it carries the rollout, because apply
+        skips them otherwise."""
         placed = self._placed[:ENTRIES_MAX]
         rollout = self._rollout
         if rollout is None and any(planned.generation != self.record.generation for planned in placed):

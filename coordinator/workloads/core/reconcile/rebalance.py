@@ -21,20 +21,20 @@ from cloudless.core.replacing import replace
 from cloudless.core.rules.annotation import rebalances
 from cloudless.core.spec import RolloutStrategy
 
-SCHEMA: Final = 3  # of entries that say what a replica replaces
+SCHEMA: Final = 3  # the log schema that introduced `replaces`
 LOOK_EVERY_MS: Final = 60_000
-QUIET_MS: Final = 60_000  # for so long nothing has happened to any of the replicas
-STAYS_MS: Final = 3_600_000  # for so long a replica that was moved is not moved again
+QUIET_MS: Final = 60_000  # how long all replicas must have been unchanged
+STAYS_MS: Final = 3_600_000  # how long a moved replica is not moved again
 DEADLINE_MS: Final = 10 * 60_000  # for the new replica to become ready, where the rollout states none
-# A look is due at the beginning of the workload's minute. Whatever makes the workload be looked at later in it need
-# not lead to another look: that is what makes it one a minute, without a memory of the last one.
+# A check is due at the start of the workload's own minute, and reconciles later in that minute skip it. That limits
+# checks to one per minute without storing the time of the last one.
 _LOOK_WITHIN_MS: Final = 10_000
-_FAILURES_MAX: Final = 6  # more do not lengthen the pause any more
-_PAUSE_MS_MAX: Final = 3_600_000  # after moves that failed
+_FAILURES_MAX: Final = 6  # further failures do not lengthen the backoff
+_PAUSE_MS_MAX: Final = 3_600_000  # maximum backoff after failed moves
 
 
 def rebalance(draft: Draft, deadlines: Deadlines) -> None:
-    """Begins a move where one is due and worth it. To be called with a draft that wants nothing else."""
+    """Starts a move if one is due and worthwhile. Call it with a draft that plans nothing else."""
     record = draft.record
     progress = _progress(record)
     if progress is None or not _may_move(draft, progress):
@@ -48,14 +48,14 @@ def rebalance(draft: Draft, deadlines: Deadlines) -> None:
     if into_ms >= _LOOK_WITHIN_MS or now_ms < max(changed_ms + QUIET_MS, _retry_at_ms(progress, deadlines)):
         return
     if versions.schema_of_all(draft.state) < SCHEMA:
-        return  # and nobody says when the last member was upgraded
+        return  # retried next minute: the last member's upgrade triggers no reconcile
     replica = settled[look % len(settled)]
     if not replica.replaces or now_ms >= deadlines.since(replica.assigned_at_ms) + STAYS_MS:
         draft.move_if_better(replica)
 
 
 def note_failures(draft: Draft, deadlines: Deadlines) -> None:
-    """Counts moves that came to nothing, and ends one whose new replica does not become ready in time."""
+    """Counts failed moves, and aborts one whose new replica does not become ready in time."""
     census = draft.census
     failed = [r for r in census.failed if r.replaces and r.generation == draft.record.generation]
     if failed:
@@ -78,14 +78,14 @@ def note_failures(draft: Draft, deadlines: Deadlines) -> None:
 
 
 def note_success(draft: Draft) -> None:
-    """A move came to its end: those that did not before are forgotten."""
+    """Resets the failure count after a successful move."""
     progress = _progress(draft.record)
     if progress is not None and progress.moves_failed:
         draft.note_rollout(replace(progress, moves_failed=0, move_failed_at_ms=0))
 
 
 def _progress(record: WorkloadRecord) -> RolloutProgress | None:
-    """The rollout of the present generation, if it is complete; None: nothing is moved or remembered meanwhile."""
+    """The current generation's rollout if it is complete; otherwise None, and nothing is moved or recorded."""
     progress = record.rollout
     if progress is None or progress.generation != record.generation or not rollouts.is_complete(progress):
         return None
@@ -105,12 +105,12 @@ def _may_move(draft: Draft, progress: RolloutProgress) -> bool:
         return False
     rollout = record.spec.rollout
     if rollout.strategy is RolloutStrategy.RECREATE or not bounds(rollout, record.spec.replicas)[0]:
-        return False  # there must never be one more than is wanted
+        return False  # the rollout settings allow no surge replica
     return _is_settled(draft, draft.census)
 
 
 def _is_settled(draft: Draft, census: Census) -> bool:
-    """Whether every replica that is wanted is available where it is, and there is no other."""
+    """Whether exactly the desired replicas exist, and all are available and staying on their nodes."""
     others = (
         *(census.lost, census.stopping, census.pending, census.outdated_pending, census.failed, census.backing_off),
         *(census.succeeded, census.away, census.leaving, census.outdated, census.outdated_leaving),

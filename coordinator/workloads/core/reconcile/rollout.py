@@ -23,16 +23,16 @@ from cloudless.core.model import ReplicaPhase, RolloutPhase, RolloutProgress, Wo
 from cloudless.core.replacing import replace
 from cloudless.core.spec import MANUAL, CanaryStep, Rollout, RolloutStrategy
 
-SCHEMA: Final = 3  # of entries that carry a rollout
-_NOTED_EVERY_MS: Final = 1_000  # progress within a shorter time is not worth an entry each
+SCHEMA: Final = 3  # the log schema that introduced rollouts
+_NOTED_EVERY_MS: Final = 1_000  # progress is recorded at most this often
 _SAID_MAX: Final = 200  # characters
 _WAITING: Final = (RolloutPhase.PAUSED, RolloutPhase.AWAITING_PROMOTION)
 
 
 @dataclass(frozen=True, slots=True)
 class Course:
-    """A rollout at this moment. `stable` is what replicas of older generations are replaced with meanwhile; None
-    where there is none. `rolls_back`: the generation is given up with this plan."""
+    """A rollout's current position. `stable` is the revision in which replicas of older generations are recreated
+    meanwhile, if any. `rolls_back`: this plan abandons the generation."""
 
     progress: RolloutProgress
     stable: WorkloadRevision | None = None
@@ -41,16 +41,16 @@ class Course:
 
     @property
     def holds(self) -> bool:
-        """Whether it is paused or waits for a dependency, and there is something to hold on to."""
+        """Whether it is paused or waits for a dependency, and has a stable revision to keep running."""
         return (self.progress.paused or self.waits) and self.stable is not None
 
 
 def follow(draft: Draft, deadlines: Deadlines, *, desired: int, available: int, outdated: int) -> Course:
-    """Takes the rollout as far as the replicas are, and notes in the draft what is to be remembered.
+    """Advances the rollout to match the replicas, and records its progress in the draft.
 
-    `desired` is how many replicas are wanted, `available` how many of the present generation are available, and
-    `outdated` how many of older ones are not yet told to stop. While a coordinator of an older version is a member,
-    rollouts go on without memory: no deadline, no step, no way back by itself.
+    `desired` is the wanted replica count, `available` the available replicas of the current generation, and `outdated`
+    those of older generations that are not stopping yet. While an older coordinator is a member, no progress is
+    recorded, so there are no deadlines, steps or automatic rollbacks.
     """
     record = draft.record
     if versions.schema_of_all(draft.state) < SCHEMA:
@@ -59,7 +59,7 @@ def follow(draft: Draft, deadlines: Deadlines, *, desired: int, available: int, 
     replicas = draft.state.replicas_of(record.metadata.namespace, record.metadata.name) if unknown else ()
     before = rollouts.progress_of(record, replicas, now_ms=draft.now_ms)
     if unknown and desired == 0 and not replicas:
-        return Course(before)  # of what never ran nothing needs to be remembered
+        return Course(before)  # a workload that never ran needs no record
     if draft.waits and desired:
         waiting = before if before.paused else replace(before, message=draft.waits)
         draft.note_rollout(waiting)
@@ -78,7 +78,7 @@ def follow(draft: Draft, deadlines: Deadlines, *, desired: int, available: int, 
 
 
 def _said_by_one(draft: Draft) -> str:
-    """Why a new replica is not ready, as it says itself, to end a message with; it may be gone when people look."""
+    """A message suffix with the reason why one new replica is not ready. The replica may be gone when a user looks."""
     record = draft.record
     for replica in draft.state.replicas_of(record.metadata.namespace, record.metadata.name):
         status = replica.status
@@ -116,7 +116,7 @@ def _advanced(
             progress = replace(progress, phase=RolloutPhase.PROGRESSING, message="goes on after its deadline")
     if stepwise(record, progress):
         progress = _stepped(record, progress, deadlines, desired=desired, available=available)
-    elif progress.phase in _WAITING:  # for a step that the spec does not have any more
+    elif progress.phase in _WAITING:  # it waits at a step that the spec no longer has
         progress = replace(progress, phase=RolloutPhase.PROGRESSING, progressed_at_ms=now_ms, message="")
     if progress.phase in _WAITING:
         return progress, False
@@ -147,7 +147,7 @@ def _completed(progress: RolloutProgress, *, available: int, now_ms: int) -> Rol
 
 
 def _overdue(record: WorkloadRecord, progress: RolloutProgress, deadlines: Deadlines) -> tuple[RolloutProgress, bool]:
-    """Failed, or to be rolled back, where the deadline has passed."""
+    """Fails the rollout if its deadline has passed. Returns the progress, and whether to roll back."""
     deadline_ms = record.spec.rollout.progress_deadline_ms
     if not deadline_ms or progress.phase in (RolloutPhase.ROLLED_BACK, RolloutPhase.FAILED):
         back = _goes_back(record, progress) and progress.phase is RolloutPhase.FAILED
@@ -176,7 +176,7 @@ def _duration(ms: int) -> str:
 
 
 def stepwise(record: WorkloadRecord, progress: RolloutProgress) -> bool:
-    """Whether the rollout stops on its way: a canary between its steps, a new colour that waits to be promoted."""
+    """Whether the rollout pauses midway: a canary between its steps, or blue-green before promotion."""
     if progress.promoted or rollouts.stable_revision(record, progress) is None:
         return False
     return (
@@ -212,7 +212,8 @@ def _stepped(
         if not deadlines.passed(paused_until_ms):
             return replace(progress, phase=RolloutPhase.PAUSED, message=f"{step.weight} % are new; a pause")
         if not reached:
-            # Lost again meanwhile: it goes on once they are back, and from the end of the pause its deadline runs.
+            # The step's replicas became unavailable again. Continue when they are back; the deadline runs from the end
+            # of the pause.
             after_ms = max(progress.progressed_at_ms, paused_until_ms)
             told = f"{step.weight} % were new, and are not available now"
             going_on = progress.phase if progress.phase is RolloutPhase.FAILED else RolloutPhase.PROGRESSING

@@ -16,20 +16,20 @@ from cloudless.core.model import NodeState, Replica, ReplicaPhase
 from cloudless.core.replacing import replace
 from cloudless.core.spec import ReconnectRule
 
-# How long a drain waits for room elsewhere before it stops a replica that has no replacement.
+# How long a drain waits for capacity elsewhere before it stops a replica that has no replacement.
 DRAIN_PATIENCE_MS: Final = 10_000
-REBALANCED: Final = "Rebalanced"  # why a replica stops whose place was taken on a better node
-_CRASH_LOOP: Final = "CrashLoopBackOff"  # as agents say it: what restarts did not help
-_FAILURES_BEFORE: Final = 2  # as many as it takes an agent to say so
+REBALANCED: Final = "Rebalanced"  # the stop reason of a replica that was moved to a better node
+_CRASH_LOOP: Final = "CrashLoopBackOff"  # the agents' reason for a replica that keeps failing after restarts
+_FAILURES_BEFORE: Final = 2  # as many failures as an agent needs to report a crash loop
 _CRASHES: Final = "the version before crashes again and again where this one needs room; there is no way back to it"
 
 
 class Serving:
-    """The replicas that serve while a plan is drawn up: those that it stops count no more.
+    """The serving replicas while a plan is built, excluding those that it stops.
 
-    A replica of the present generation counts once it is available; one that is to go, as long as it is ready. So
-    nothing stops for a replica that has only just become ready; but that one serves, too, and is itself stopped only
-    where enough are ready without it.
+    A replica of the current generation counts once it is available, and an outgoing one while it is ready. So nothing
+    is stopped on account of a replica that has only just become ready. That replica does serve, however, and is itself
+    stopped only if enough others are ready.
     """
 
     def __init__(self, census: Census) -> None:
@@ -68,10 +68,10 @@ class Serving:
 
 
 def remove_surplus(draft: Draft, serving: Serving, held: list[Replica], surplus: int, *, floor: int) -> None:
-    """Stops the least useful replicas: pending ones, those that ended, those that are not ready.
+    """Stops the least useful replicas first: pending, then terminated, then unready ones. Removes them from `held`.
 
-    Among equals the reconnect rule decides when one of them is on a node that had been away, and else the newest
-    on the fullest node goes. What is stopped leaves `held`.
+    The reconnect rule breaks ties if one of them is on a node that has returned. Otherwise the newest replica on the
+    fullest node is stopped.
     """
     census = draft.census
     pending = sorted(census.pending, key=lambda r: (r.created_at_ms, r.id), reverse=True)
@@ -81,7 +81,7 @@ def remove_surplus(draft: Draft, serving: Serving, held: list[Replica], surplus:
     if surplus == 0:
         return
     if any(r.id in census.unsettled and _node_is_ready(draft, r) for r in held):
-        return  # what has just come back may be the copy to keep; its report is awaited
+        return  # a replica that has just returned may be the copy to keep, so wait for its report
     on_node = Counter(r.node_id for r in held)
     since_ms = {r.id: draft.state.nodes[r.node_id].state_since_ms for r in held}
     returned = {r.id for r in held if r.assigned_at_ms < since_ms[r.id]}  # their node went away and came back
@@ -95,11 +95,11 @@ def remove_surplus(draft: Draft, serving: Serving, held: list[Replica], surplus:
         else:
             rank = 3 if replica.id in census.available else 2 if replica.id in census.ready else 1
         age = replica.assigned_at_ms if keep_newest else -replica.assigned_at_ms
-        # The copy to give up for a newer one is that which came back last, and none that was never away.
+        # With KeepNewest, stop the copy that returned last, and never one whose node stayed connected.
         back = -since_ms[replica.id] if keep_newest and replica.id in returned else 0
         return rank, 0 if returned else -on_node[replica.node_id], back, age, replica.id
 
-    # The usefulness of a replica only grows while others of its node go: a key that is out of date is too low.
+    # A replica's usefulness only grows as others on its node are stopped, so a stale heap key is only ever too low.
     by_id = {replica.id: replica for replica in held}
     least = [usefulness(replica) for replica in held]
     heapify(least)
@@ -126,8 +126,8 @@ def _node_is_ready(draft: Draft, replica: Replica) -> bool:
 
 
 def retire(draft: Draft, course: Course, aim: Targets, serving: Serving, old: list[Replica]) -> None:
-    """Stops replicas of older generations that are more than shall stay: first those that serve nobody, of which only
-    so many are waited for as would be restored; then those that serve, as far as the floor allows."""
+    """Stops surplus replicas of older generations. Unready ones go first, keeping only as many as would be restored.
+    Ready ones follow, as far as the availability floor allows."""
     census = draft.census
     stable = course.stable.generation if course.stable is not None else 0
     left = len(old)
@@ -138,9 +138,9 @@ def retire(draft: Draft, course: Course, aim: Targets, serving: Serving, old: li
         if idle and left > max(aim.keep, aim.old):
             draft.stop(replica, "Replaced")
             left -= 1
-    left -= sum(replica.id in census.unsettled for replica in old)  # nothing stops for what may not come back
+    left -= sum(replica.id in census.unsettled for replica in old)  # replicas that may not come back do not count
     for replica in order:
-        # What would be restored at once is kept, even while others that leave their node still serve beside it.
+        # Keep replicas that would be restored at once, even while others that are leaving their node still serve.
         enough = left > max(aim.keep, aim.old)
         if enough and replica.id in census.ready and serving.may_lose(replica, floor=aim.floor):
             draft.stop(replica, "Replaced")
@@ -149,9 +149,9 @@ def retire(draft: Draft, course: Course, aim: Targets, serving: Serving, old: li
 
 
 def let_go_of_what_crashes(draft: Draft, course: Course) -> None:
-    """A version that has come to crash wherever it runs is not one to hold on to: where it has the places that the new
-    one waits for, so that this plan can do nothing, it is not the stable one any more, and goes as whatever else serves
-    nobody. There is no way back then: what it led back to is what crashes."""
+    """Stops treating the old version as stable if it crashes on every node, and holds the capacity that the new version
+    waits for, so that the plan is stuck. Its replicas are then stopped like any unready ones. A rollback is no longer
+    possible, but it would only have restored the crashing version."""
     census = draft.census
     waits = any(replica.placement.summary for replica in census.pending)
     if course.stable is None or course.holds or not waits or census.stopping or draft.acts:
@@ -162,7 +162,7 @@ def let_go_of_what_crashes(draft: Draft, course: Course) -> None:
 
 
 def _crashes(replica: Replica) -> bool:
-    """Whether it ended time and again: in its place, or, where it is never restarted, as those that it replaces did."""
+    """Whether it fails repeatedly: in a crash loop or, if it is never restarted in place, like its predecessors."""
     ended = replica.status.phase is ReplicaPhase.FAILED
     return replica.attempt >= _FAILURES_BEFORE if ended else replica.status.reason == _CRASH_LOOP
 
@@ -170,14 +170,14 @@ def _crashes(replica: Replica) -> bool:
 def release(draft: Draft, deadlines: Deadlines, aim: Targets, serving: Serving) -> None:
     """Stops replicas that leave their node, as far as enough others are available.
 
-    A drain waits for a replacement of each, and where there is no room for one no longer than `DRAIN_PATIENCE_MS`:
-    then it goes on, down to `minAvailable`. Where the device's owner evicts, the device stops them anyway, so that
-    nothing is gained by waiting. During a rollout what that may cost is accepted of a drain, too.
+    A drain waits for each replica's replacement. If there is no capacity for one, it continues after
+    `DRAIN_PATIENCE_MS`, down to `minAvailable`. An owner's eviction does not wait, because the device stops the
+    replicas anyway. During a rollout, a drain may reduce availability as far as the rollout may.
     """
     census, record = draft.census, draft.record
     desired = record.spec.replicas
     least = min(desired, max(0, record.spec.rollout.min_available))
-    # What keeps failing, or has finished, holds a drain up for no more than that.
+    # Replicas that keep failing or have finished do not hold up a drain, except for `minAvailable`.
     floor = max(least, desired - len(census.backing_off) - sum(replica.finished for replica in census.succeeded))
     if census.outdated or census.outdated_leaving:
         floor = min(floor, aim.floor)
@@ -189,7 +189,7 @@ def release(draft: Draft, deadlines: Deadlines, aim: Targets, serving: Serving) 
             continue
         if replica.id not in census.ready:
             if replica.id not in census.unsettled:
-                draft.stop(replica, why(draft, replica))  # it serves nobody
+                draft.stop(replica, why(draft, replica))  # it is not serving
             continue
         node = draft.state.nodes.get(replica.node_id)
         waits = patient and not (nowhere and node is not None and owner_evicts(node))
@@ -200,8 +200,8 @@ def release(draft: Draft, deadlines: Deadlines, aim: Targets, serving: Serving) 
 
 
 def _release_moved(draft: Draft, serving: Serving, *, floor: int) -> None:
-    """Stops replicas whose successor on a better node is available. There is no hurry with these: nothing but that
-    makes them go."""
+    """Stops replicas whose successor on a better node is available. Moves are not urgent, so nothing else stops
+    them."""
     census = draft.census
     for replica in census.leaving:
         successor = census.moves.get(replica.id)
@@ -213,13 +213,13 @@ def _release_moved(draft: Draft, serving: Serving, *, floor: int) -> None:
 
 
 def _without_room(draft: Draft) -> list[Replica]:
-    """The replacements that were found to fit nowhere."""
+    """The replacements that the scheduler could not place."""
     waiting = (*draft.census.pending, *draft.census.outdated_pending)
     return [replica for replica in waiting if replica.placement.summary]
 
 
 def why(draft: Draft, replica: Replica) -> str:
-    """The reason for which a replica that is to go is stopped: a CamelCase word."""
+    """The CamelCase stop reason for an outgoing replica."""
     node = draft.state.nodes.get(replica.node_id)
     if node is not None and node.draining:
         return "NodeDraining"

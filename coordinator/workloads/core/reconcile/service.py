@@ -36,11 +36,11 @@ __all__ = ["DRAIN_PATIENCE_MS", "bounds", "plan_service"]
 
 
 def plan_service(draft: Draft, deadlines: Deadlines, *, rebalancing: bool = True) -> None:
-    """With `rebalancing`, replicas of workloads that ask for it may be moved where they are better off."""
+    """With `rebalancing`, replicas of opted-in workloads may be moved to better nodes."""
     census, record = draft.census, draft.record
     course = _course(draft, deadlines)
     if course.rolls_back:
-        return  # the next plan is for the generation that this one makes
+        return  # the next plan handles the generation that this one creates
     kept_finished = [r for r in _of_older(census.succeeded, record.generation) if r.finished and course.holds]
     for replica in (*_of_older(census.succeeded, record.generation), *_of_older(census.away, record.generation)):
         if replica not in kept_finished:  # or a held rollout would run the old version again in its place
@@ -95,13 +95,13 @@ def _outdated(census: Census) -> int:
 
 
 def _available(census: Census) -> int:
-    """Of the present generation."""
+    """The number of available replicas of the current generation."""
     return len(census.available) - sum(r.id in census.available for r in (*census.outdated, *census.outdated_leaving))
 
 
 def _gone(draft: Draft, held: list[Replica]) -> int:
-    """How many replicas of the present generation failed or were lost, and have no replacement yet. One that is out of
-    reach stays on record; what was created since then replaces it."""
+    """How many replicas of the present generation failed or were lost, and have no replacement yet. An unreachable one
+    stays on record, and a replica created since then counts as its replacement."""
     census, record = draft.census, draft.record
     present = record.generation
     gone = sum(r.generation == present and not r.stopping for r in (*census.failed, *census.lost))
@@ -113,17 +113,17 @@ def _gone(draft: Draft, held: list[Replica]) -> int:
 
 
 def _going(census: Census) -> list[Replica]:
-    """What is on its way out, and does not count when places for others are chosen."""
+    """The outgoing replicas, which the scheduler ignores when it places others."""
     return [*census.failed, *census.away, *census.leaving, *census.outdated, *census.outdated_leaving]
 
 
 def _without_hold(course: Course) -> Course:
-    """Recreate stops everything first: once that is done, there is nothing left to hold on to."""
+    """Drops the stable revision: once Recreate has stopped all old replicas, there is nothing left to keep running."""
     return replace(course, stable=None)
 
 
 def _recreate(draft: Draft) -> bool:
-    """Stops what is to go; whether something still runs of it."""
+    """Stops the outgoing replicas. Returns whether any of them still runs."""
     census = draft.census
     going = [*census.outdated, *census.outdated_leaving, *census.outdated_backing_off, *census.leaving]
     for replica in (*census.outdated_pending, *going):
@@ -140,14 +140,15 @@ def _still_runs(stopping: Replica) -> bool:
 
 
 def _kept_pending(draft: Draft, room: int) -> list[Replica]:
-    """The oldest pending replicas, as many as are wanted beside those that are held."""
+    """The oldest `room` pending replicas."""
     pending = sorted(draft.census.pending, key=lambda r: (r.created_at_ms, r.id))
     return pending[: max(0, room)]
 
 
 def _kept_old(draft: Draft, course: Course, aim: Targets) -> tuple[list[Replica], list[Replica]]:
-    """The replicas of older generations that count: those that serve or may come to, and of those that are placed
-    nowhere as many as are wanted. The rest is stopped: what serves nobody and is not what a rollout goes back to."""
+    """The replicas of older generations to keep, as (placed, pending). Placed ones stay if they serve or still may, and
+    pending ones up to the wanted number. Stops the rest: those that are neither serving nor of the stable generation.
+    """
     census = draft.census
     stable = course.stable.generation if course.stable is not None else None
     old = []
@@ -166,7 +167,7 @@ def _kept_old(draft: Draft, course: Course, aim: Targets) -> tuple[list[Replica]
 
 
 def _place_old(draft: Draft, course: Course, pending: list[Replica], *, wanted: int, room: int) -> int:
-    """Restores replicas of the stable generation; how many new ones that makes."""
+    """Restores replicas of the stable generation. Returns how many new ones it planned."""
     census, stable = draft.census, course.stable
     if stable is None or (not pending and wanted <= 0):
         return 0

@@ -29,7 +29,7 @@ def plan_system(draft: Draft, deadlines: Deadlines) -> None:
     eligible = eligible_nodes(draft.state, record.spec, namespace=record.metadata.namespace)
     course = _course(draft, deadlines, eligible)
     if course.rolls_back:
-        return  # the next plan is for the generation that this one makes
+        return  # the next plan handles the generation that this one creates
     for replica in census.failed:
         draft.stop(replica, "Failed")
     staying: list[Replica] = []
@@ -61,7 +61,7 @@ def plan_system(draft: Draft, deadlines: Deadlines) -> None:
 
 
 def _course(draft: Draft, deadlines: Deadlines, eligible: Sequence[str]) -> Course:
-    """How far the rollout is: wanted is an available replica of the new generation on each node that takes work."""
+    """The rollout's position. Its goal is an available replica of the new generation on each eligible node."""
     census = draft.census
     wanted = set(eligible)
     here = {r.node_id for r in census.current if r.id in census.available}
@@ -110,8 +110,8 @@ def _fill(draft: Draft, course: Course, targets: Sequence[str]) -> None:
 def _fill_with(
     draft: Draft, targets: Sequence[str], waiting: Sequence[Replica], revision: WorkloadRevision | None
 ) -> None:
-    """First those that are pending, which belong to no node yet, then new ones. What takes the place of a failed one is
-    always new: only that knows how often it failed there."""
+    """Uses the pending replicas first, which have no node yet, then new ones. A failed replica's replacement is always
+    new, because it must carry the node's failure count."""
     pending = sorted(waiting, key=lambda r: (r.created_at_ms, r.id))
     generation = draft.record.generation if revision is None else revision.generation
     attempts = {r.node_id: next_attempt(r, draft.record) for r in draft.census.failed if r.generation == generation}
@@ -124,7 +124,7 @@ def _fill_with(
     cramped = sorted(set(targets).difference(roomy))
     draft.note_cramped(generation, cramped)
     unused = iter(pending)
-    for node_id in [*roomy, *cramped][:ENTRIES_MAX]:  # of nodes without room, some wait for all
+    for node_id in [*roomy, *cramped][:ENTRIES_MAX]:  # if many nodes lack capacity, only some get a pending replica
         decision = board.place_on(node_id)
         one = None if node_id in attempts else next(unused, None)
         if one is not None:

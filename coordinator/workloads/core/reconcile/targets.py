@@ -11,9 +11,9 @@ from cloudless.core.spec import Rollout, RolloutStrategy
 
 @dataclass(frozen=True, slots=True)
 class Targets:
-    """`new`: replicas of the present generation, at most. `old`: so many of older generations are restored where
-    there are fewer. `keep`: so many of them stay, even if they are not needed to serve. `total`: of all together,
-    beside those that leave their node. `floor`: so many stay available."""
+    """`new`: the maximum of the current generation. `old`: older generations are restored up to this count. `keep`:
+    this many older ones stay even if availability does not need them. `total`: the maximum of all, excluding those that
+    leave their node. `floor`: the minimum that stays available."""
 
     new: int
     old: int
@@ -43,16 +43,16 @@ def targets(record: WorkloadRecord, course: Course, *, held: int, gone: int, old
     stable = course.stable
     if stable is None or desired == 0:
         return Targets(new=desired, old=0, keep=0, total=desired + surge, floor=floor)
-    # What was lost is restored in the version that is known to work, as long as the new one does not serve instead.
-    # No further than that version was wanted: a rollout that also scales up begins with new ones.
+    # Restore lost replicas in the stable version until the new one serves in their place, but only up to that version's
+    # own count: a rollout that also scales up adds new replicas.
     restored = max(0, min(floor, stable.spec.replicas) - available)
     colours = rollout.strategy is RolloutStrategy.BLUE_GREEN
     total = desired + surge
     if colours:
         total = max(total, 2 * desired)
     if course.holds:
-        # Each failure is replaced by the generation that it was of, and the number of new ones does not grow. A colour
-        # is whole beside the other one; once it is promoted, the old one is no longer restored.
+        # Replace each failed replica in its own generation, without increasing the number of new ones. In blue-green,
+        # each set is complete on its own, and the old one is no longer restored after promotion.
         new = min(held + gone, desired) if colours else min(max(held, min(held + gone, desired - old)), desired)
         kept = desired if colours and not course.progress.promoted else desired - new
         return Targets(new=new, old=kept, keep=max(0, total - new), total=total, floor=floor)

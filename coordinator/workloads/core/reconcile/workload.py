@@ -22,7 +22,8 @@ from cloudless.coordinator.workloads.core.scheduler.score import Weights
 from cloudless.core.model import NodeUsage
 from cloudless.core.spec import WorkloadType
 
-# Who waits for a device to have memory or disk again is looked at after a part of the time that it has waited.
+# A replica that waits for a device's memory or disk pressure to end is retried after this fraction (1/n) of its wait so
+# far.
 _EASED_PART: Final = 4
 _EASED_MS_MIN: Final = 5_000
 _EASED_MS_MAX: Final = 60_000
@@ -31,7 +32,7 @@ _BUDGET_POLL_MS: Final = 1_000  # a budget also counts the replicas of other wor
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What to propose now, and when to look again even if nothing changes (None: no need).
+    """What to propose now, and when to reconcile again even if nothing changes (None: no need).
 
     The proposer sets `planned_at_index` of each ApplyPlan to the index of the snapshot that it planned on.
     """
@@ -53,13 +54,14 @@ def reconcile(
     dry_run: bool = False,
     steadiness: Steadiness = Steadiness(),  # noqa: B008 (frozen)
 ) -> Plan:
-    """What brings the workload nearer to what is wanted of it; an empty plan when nothing does.
+    """Plans the next step towards the workload's desired state. The plan is empty if there is nothing to do.
 
-    `now_ms` is wall clock time, as log entries have it. `usage` is what nodes report live, for as many as are
-    known. `id_seed` names new replicas; a fresh random number for each call keeps their ids from being used
-    twice. Without `rebalancing` no move to a better node is begun, and none waited for. A plan is bounded; when more is
-    to do, the changes that it causes lead to the next one. `steadiness` is that of the clock which gave `now_ms`.
-    A `dry_run` assumes that dependencies succeed, and does not poll disruption budgets.
+    `now_ms` is wall clock time, as in log entries, and `steadiness` describes that clock. `usage` is the nodes' live
+    usage, where known. `id_seed` names new replicas; use a fresh random number for each call, so that ids are not
+    reused. Without `rebalancing`, no move to a better node is started or waited for. A `dry_run` assumes that
+    dependencies succeed, and does not poll disruption budgets.
+
+    A plan's size is bounded. If more remains to do, its changes trigger the next plan.
     """
     record = state.workloads.get((namespace, name))
     if record is None:
@@ -91,8 +93,8 @@ def reconcile(
 
 
 def _await_ease(census: censuses.Census, deadlines: censuses.Deadlines) -> None:
-    """Whatever else a place depends on is in the log, and its change leads to another look. What a device is short of
-    is not."""
+    """Polls for replicas that are blocked by node pressure. Unlike all other placement inputs, pressure is not in the
+    log, so its end triggers no reconcile."""
     waiting = (*census.pending, *census.outdated_pending)
     kept_out = [r for r in waiting if any(rejection.filter == "pressure" for rejection in r.placement.rejections)]
     if kept_out:

@@ -14,11 +14,11 @@ from cloudless.core.model import Node
 from cloudless.core.spec import WorkloadSpec
 
 FEATURE: Final = "containerd.shared-host-ports"
-SCHEMA: Final = 3  # of the log entries that say that a replica shares
+SCHEMA: Final = 3  # the log schema that introduced shared host ports
 
 
 def can_share(node: Node) -> bool:
-    """Whether the node's agent has said that it can."""
+    """Whether the node's agent supports shared host ports."""
     return any(feature.name == FEATURE and feature.available for feature in node.device.features)
 
 

@@ -4,6 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-PRIORITY_GAP: Final = 10  # what stops for another has a priority lower by this much at least
-PREEMPTED: Final = "Preempted"  # why a replica stops that makes room
-CAPACITY_REDUCED: Final = "CapacityReduced"  # and why one whose device offers less than it did
+PRIORITY_GAP: Final = 10  # a victim's priority is lower by at least this much
+PREEMPTED: Final = "Preempted"  # the stop reason of a preempted replica
+CAPACITY_REDUCED: Final = "CapacityReduced"  # the stop reason of a replica whose device's capacity has shrunk

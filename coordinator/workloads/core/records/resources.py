@@ -18,9 +18,9 @@ from cloudless.core.spec import (
 )
 
 NOTHING: Final = ResourceAmounts()
-_MAX: Final = 2**63 - 1  # what the log can hold; sums stop there
+_MAX: Final = 2**63 - 1  # the log's largest integer; sums saturate here
 
-# Resources of which a device that states none has none. It may leave the others unstated, which means unlimited.
+# For these resources, an unstated capacity means none. For the others it means unlimited.
 ALWAYS_LIMITED: Final = ("cpu_millis", "memory_bytes")
 ACCOUNTED: Final = ("cpu_millis", "memory_bytes", "storage_bytes", "egress_bps", "pids")
 
@@ -36,7 +36,7 @@ def plus(left: ResourceAmounts, right: ResourceAmounts) -> ResourceAmounts:
 
 
 def minus(left: ResourceAmounts, right: ResourceAmounts) -> ResourceAmounts | None:
-    """What is left, or None where `left` is a sum that stopped at its limit and cannot be taken apart."""
+    """The difference, or None if `left` is a saturated sum."""
     if _MAX in (left.cpu_millis, left.memory_bytes, left.storage_bytes, left.egress_bps, left.pids):
         return None
     return ResourceAmounts(
@@ -112,8 +112,8 @@ def requested(container: Container) -> ResourceAmounts:
 def template_of(spec: WorkloadSpec) -> WorkloadSpec:
     """The part of a spec that replicas run. Two specs with equal templates need no replacement of replicas.
 
-    Left out is what only the coordinator acts on: how many replicas, in which order they are replaced, their
-    priority, what happens when a node goes away, when runs are due and what they are.
+    It omits the fields that only the coordinator acts on: the replica count, rollout, priority, disruption, schedule
+    and completion.
     """
     return replace(
         spec,

@@ -15,17 +15,17 @@ from cloudless.core.model import Replica, ReplicaPhase, RolloutPhase, RolloutPro
 from cloudless.core.replacing import replace
 from cloudless.core.spec import WorkloadSpec, WorkloadType
 
-CHANGE_CAUSE: Final = "cloudless.dev/change-cause"  # the annotation that a revision is remembered with
+CHANGE_CAUSE: Final = "cloudless.dev/change-cause"  # the annotation that is stored with a revision
 
 # Kinds whose replicas are replaced step by step, and whose rollouts can therefore be paused and promoted.
 ROLLED: Final = frozenset({WorkloadType.SERVICE, WorkloadType.SYSTEM, None})
 
 
 def progress_of(record: WorkloadRecord, replicas: Iterable[Replica], *, now_ms: int) -> RolloutProgress:
-    """How far the newest generation is: what is recorded of it, or else a rollout that begins now.
+    """The newest generation's recorded progress, or else that of a rollout that begins now.
 
-    A new one inherits what the one before had completed, and that it is paused. Where none was ever recorded, what
-    serves is taken for the stable generation. `replicas` are the workload's.
+    A new rollout inherits the previous one's stable generation and pause. If none was ever recorded, the generation
+    that is serving counts as stable. `replicas` are the workload's.
     """
     before = record.rollout
     if before is not None and before.generation == record.generation:
@@ -47,7 +47,7 @@ def progress_of(record: WorkloadRecord, replicas: Iterable[Replica], *, now_ms: 
 
 
 def is_complete(progress: RolloutProgress) -> bool:
-    """Whether every replica has been of the generation: it is what a later rollout goes back to."""
+    """Whether the generation has reached every replica, which makes it the target of later rollbacks."""
     return progress.stable_generation == progress.generation
 
 
@@ -56,8 +56,8 @@ def revision_of(record: WorkloadRecord, generation: int) -> WorkloadRevision | N
 
 
 def stable_revision(record: WorkloadRecord, progress: RolloutProgress) -> WorkloadRevision | None:
-    """The revision that served before this rollout and can serve again; None where there is none, or it is of another
-    kind than the workload is now."""
+    """The revision that served before this rollout and can serve again; None if there is none, or if the workload's
+    type has changed since."""
     if progress.stable_generation in (0, record.generation):
         return None
     found = revision_of(record, progress.stable_generation)
@@ -65,9 +65,9 @@ def stable_revision(record: WorkloadRecord, progress: RolloutProgress) -> Worklo
 
 
 def undo_target(record: WorkloadRecord, progress: RolloutProgress) -> WorkloadRevision | None:
-    """What an undo that names no revision goes back to: the last completed one that runs something else.
+    """The default target of an undo: the last completed revision with a different template.
 
-    Of revisions from before completion was noted, all count as completed.
+    If the history predates the recording of completions, every revision counts as completed.
     """
     template = resources.template_of(record.spec)
     others = [r for r in record.history if r.generation != record.generation]
@@ -79,8 +79,7 @@ def undo_target(record: WorkloadRecord, progress: RolloutProgress) -> WorkloadRe
 
 
 def spec_as_of(record: WorkloadRecord, revision: WorkloadRevision) -> WorkloadSpec:
-    """The revision's template with what the workload says now of what only the coordinator acts on: how many
-    replicas, their priority, how they are replaced, what a disruption means."""
+    """The revision's template, with the workload's current replica count, priority, rollout and disruption settings."""
     now = record.spec
     ordinals = revision.spec.ordinals and (now.ordinals or revision.spec.ordinals)
     return replace(

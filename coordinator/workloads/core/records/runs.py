@@ -22,8 +22,8 @@ HISTORY_KEPT: Final = 3  # finished runs of a job, and skipped ones of a cron
 # How far a leader's clock may be ahead. Due times that are decided further ahead than this were a clock's mistake, and
 # a changed schedule does not wait for them to pass.
 CLOCK_TOLERANCE_MS: Final = 3_600_000
-# With these reasons a device ends a replica for its own sake or its owner's, or because nobody renewed what it may run:
-# that is not the replica's failure.
+# Reasons for which a device stops a replica for itself or its owner, or because its lease expired. They do not count as
+# failures of the replica.
 _OF_THE_DEVICE: Final = frozenset(
     {"Evicted", "OwnerTerms", "OwnerTermsUnreadable", "Paused", "OutsideHours", "BatteryLow", "LeaseExpired"}
 )
@@ -31,7 +31,7 @@ _REBOOTED: Final = "DeviceRebooted"
 
 
 def completion_of(spec: WorkloadSpec) -> Completion:
-    """What a run is, where an entry left it unstated."""
+    """The spec's completion settings, with defaults for those that an entry left unset."""
     stated = spec.completion or Completion()
     return replace(stated, parallelism=max(1, stated.parallelism), completions=max(1, stated.completions))
 
@@ -46,13 +46,13 @@ def is_unfinished(run: JobRun) -> bool:
 
 
 def is_result(replica: Replica) -> bool:
-    """Whether a replica is what is left of a run, or has finished under `restartPolicy.keepFinished`: it ended,
-    holds no resources, and is kept for its logs."""
+    """Whether a replica has terminated as part of a run, or under `restartPolicy.keepFinished`. It holds no resources,
+    and is kept for its logs."""
     return (replica.run > 0 or replica.finished) and replica.status.phase in ENDED and not replica.stopping
 
 
 def finishes(spec: WorkloadSpec | None, status: ReplicaStatus) -> bool:
-    """Whether a replica of this spec is not to be replaced after this status. One that its device ended is."""
+    """Whether this status finishes the replica, so that it is not replaced. One that its device stopped is replaced."""
     if spec is None or not spec.restart_policy.keep_finished or status.phase not in ENDED:
         return False
     return not ended_by_device(status)
@@ -63,7 +63,7 @@ def ended_by_device(status: ReplicaStatus) -> bool:
 
 
 def failures_of(replica: Replica) -> int:
-    """How often a replica failed: its containers' restarts, and its end, unless that was its device's own doing."""
+    """How often a replica failed: its containers' restarts, plus its final failure unless its device caused that."""
     failed = replica.status.phase is ReplicaPhase.FAILED and replica.status.reason not in _OF_THE_DEVICE
     return replica.status.restart_count + failed
 
@@ -78,7 +78,7 @@ def tally(run: JobRun, replicas: Iterable[Replica]) -> tuple[int, int]:
 
 
 def kept(record: WorkloadRecord, runs: Iterable[JobRun]) -> tuple[JobRun, ...]:
-    """Of the runs those that the record keeps, by number: all that are unfinished, and the newest of the others."""
+    """The runs that the record keeps, sorted by number: all unfinished ones, and the newest of the others."""
     ordered = sorted(runs, key=lambda run: run.number)
     skipped = [run.number for run in ordered if run.phase is RunPhase.SKIPPED]
     finished = [run.number for run in ordered if run.phase in (RunPhase.SUCCEEDED, RunPhase.FAILED)]
@@ -88,8 +88,8 @@ def kept(record: WorkloadRecord, runs: Iterable[JobRun]) -> tuple[JobRun, ...]:
 
 
 def scheduled_from(before: WorkloadRecord | None, after: WorkloadRecord, now_ms: int) -> WorkloadRecord:
-    """The record of a workload that was put: a schedule that is new, changed or taken up again counts from now, and
-    what is no job or cron any more has no runs."""
+    """Adjusts a workload's record after a put. A new, changed or resumed schedule counts from now, and a workload that
+    is no longer a job or cron loses its runs."""
     if after.spec.type not in RUN_TYPES and after.runs:
         return replace(after, runs=())
     if after.spec.type is not WorkloadType.CRON:

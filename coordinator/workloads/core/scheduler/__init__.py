@@ -7,7 +7,8 @@ replica.
 All nodes are evaluated at once, on the columns of a `table` that is derived incrementally from an earlier state's.
 `cloudless.testing.scheduler.plain_scheduler` is the node-by-node reference that tests compare this package with.
 
-May import: `policy`, `workloads`, `state` and the other top-level modules of `core`; never `reconcile`.
+May import: `records`, the top-level modules of `coordinator.core`, and the other subsystems' `core` packages; never
+`reconcile`.
 """
 
 from cloudless.coordinator.workloads.core.scheduler.plan import place

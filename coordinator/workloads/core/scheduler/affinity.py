@@ -32,8 +32,8 @@ class Related(Protocol):
 
 @dataclass(slots=True)
 class Term:
-    """`filter` is affinity, anti_affinity or spread. `counts` is per node, by id. `own`: replicas of the workload
-    itself count, so that each one that is placed does. A preferred term counts `weight`, up to 1."""
+    """`filter` is affinity, anti_affinity or spread. `counts` is per node, by id. `own`: the workload's own replicas
+    match, so each placement changes the counts. `weight`, at most 1, scales a preferred term."""
 
     filter: str
     topology_key: str
@@ -41,14 +41,15 @@ class Term:
     weight: float
     own: bool
     counts: Counter[str]
-    reason: str  # in words, against a node that breaks it
+    reason: str  # the rejection reason for a node that violates it
     max_skew: int = 0
 
 
 @dataclass(slots=True)
 class Company:
-    """`own` is how many replicas of the workload stay on each node, `failed_on` the nodes where one failed and is
-    still there. Preferences come in the order of `terms`. `claimed` are the nodes where room is made for others."""
+    """`own` is how many replicas of the workload stay on each node, `failed_on` the nodes where one failed and is still
+    there. Preferences come in the order of `terms`. `claimed` are the nodes whose preempted capacity is reserved for
+    other workloads."""
 
     own: Counter[str]
     failed_on: frozenset[str]
@@ -128,11 +129,11 @@ def _counted(
     ignoring: Collection[str],
     claimed: Mapping[str, frozenset[WorkloadKey]],
 ) -> tuple[Counter[str], bool]:
-    """The replicas that a term is about, per node, and whether the workload's own are among them.
+    """Counts the replicas that match a term, per node, and returns whether the workload's own match.
 
-    Of the workload itself those of the present generation count that are to stay: a rollout spreads the new replicas
-    among themselves and is not held up by the old ones. To be apart from others means from all that is still there,
-    and from those for whom room is made; to be near them from all that stays.
+    Of its own, only the staying replicas of the current generation count, so a rollout spreads the new replicas among
+    themselves and is not blocked by the old ones. Anti-affinity counts all other replicas that still exist, and those
+    that preemption reserves capacity for. Affinity counts only those that stay.
     """
     namespace, name = record.metadata.namespace, record.metadata.name
     if by_labels(term):

@@ -18,7 +18,7 @@ ORDER: Final = ("affinity", "anti_affinity", "spread")  # the filters of this ki
 
 
 class Neighbours:
-    """One term of a planning run: how many replicas each place holds."""
+    """One term during planning: the number of matching replicas in each topology domain."""
 
     def __init__(self, table: NodeTable, term: Term, *, eligible: Ints) -> None:
         """`eligible` are the rows of nodes that a spread's skew is measured over."""
@@ -36,8 +36,8 @@ class Neighbours:
         return 0 if measured is None or not len(measured) else int(self._counts[measured].min())
 
     def take(self, row: int) -> Ints | None:
-        """One replica more of the workload itself is on the node. The rows for which the term may say something else
-        now; None: any."""
+        """Adds one of the workload's replicas on the node. Returns the rows whose result may have changed; None for
+        all."""
         if not self.term.own:
             return _NO_ROWS
         place = self._places[row]
@@ -49,11 +49,11 @@ class Neighbours:
         return np.flatnonzero(self._places == place)
 
     def excess(self) -> Ints:
-        """By how much each place breaks the term: not at all up to 0."""
+        """By how much each domain violates the term; 0 or less means not at all."""
         return self._excess(self._counts)
 
     def _excess(self, counts: Ints) -> Ints:
-        """The same, of places with so many replicas."""
+        """Like `excess`, for domains with these counts."""
         match self.term.filter:
             case "affinity":
                 first = self._total == 0 and (self.term.own or not self.term.required)
@@ -63,12 +63,12 @@ class Neighbours:
         return counts
 
     def against(self, number: int) -> Codes:
-        """The number for each node where the term is broken, and else 0."""
+        """`number` for each node that violates the term, else 0."""
         found: Codes = np.where(self.excess() > 0, number, 0).astype(np.int32)[self._places]
         return found
 
     def points(self) -> Floats:
-        """What breaking the term counts, for each node."""
+        """Each node's penalty for violating the term."""
         found: Floats = (columns.points(self.excess()) * self.term.weight)[self._places]
         return found
 
@@ -79,7 +79,7 @@ class Neighbours:
 
 
 def judge(terms: Sequence[Neighbours], *, nodes: int) -> Codes:
-    """What the filter that these terms make says: which of these terms a node breaks first, from 1; 0: none."""
+    """For each node, the first of `terms` that it violates, counted from 1; 0 for none."""
     codes = np.zeros(nodes, np.int32)
     for number, each in enumerate(terms, start=1):
         codes = np.where(codes == 0, each.against(number), codes)
@@ -87,7 +87,7 @@ def judge(terms: Sequence[Neighbours], *, nodes: int) -> Codes:
 
 
 def verdicts(terms: Sequence[Neighbours], *, nodes: int) -> list[tuple[Verdict, list[Neighbours]]]:
-    """The verdicts of the required terms, each with those that it is made of."""
+    """The verdicts of the required terms, each with its terms."""
     found = []
     for name in ORDER:
         of_it = [each for each in terms if each.term.required and each.term.filter == name]

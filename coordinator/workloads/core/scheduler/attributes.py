@@ -12,10 +12,10 @@ from typing import Final
 from cloudless.coordinator.core import topology
 from cloudless.core.model import Node, NodeUsage
 
-VALUE: Final = "value/"  # of a key, as a node selector compares it: value/arch
-DOMAIN: Final = "domain/"  # the place along a topology key: domain/zone
+VALUE: Final = "value/"  # a key's value, as a node selector compares it: value/arch
+DOMAIN: Final = "domain/"  # the domain for a topology key: domain/zone
 LABELS: Final = "labels/"  # the values of several keys, which follow with spaces between them: labels/arch rack
-PRESSURE: Final = "pressure"  # the only one that live use decides
+PRESSURE: Final = "pressure"  # the only facet that depends on live usage
 
 
 def _owner(node: Node) -> Hashable:
@@ -42,7 +42,7 @@ _READERS: Final[dict[str, Callable[[Node], Hashable]]] = {
 
 
 def reader(facet: str) -> Callable[[Node], Hashable]:
-    """How to read a facet other than `PRESSURE` of a node. Raises KeyError for a name that is no facet."""
+    """The function that reads a facet other than `PRESSURE` from a node. Raises KeyError for an unknown facet."""
     if facet.startswith(VALUE):
         key = facet.removeprefix(VALUE)
         return lambda node: topology.value_of(node, key)

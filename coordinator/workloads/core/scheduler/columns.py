@@ -35,7 +35,8 @@ _records: Final[list[_Record]] = []
 
 
 class _Record(NamedTuple):
-    """What the nodes' records count from `since_ms` on, until one of them is an hour older."""
+    """The factors from the nodes' reliability records. Valid from `since_ms` until one record's age reaches its next
+    hour."""
 
     facts: Ints
     since_ms: int
@@ -46,7 +47,7 @@ class _Record(NamedTuple):
 
 
 def locality(table: NodeTable, placement: Placement) -> Floats:
-    """Not to be changed."""
+    """The locality column. It is cached, so callers must not modify it."""
     place, preferred = table.facet("place"), (placement.regions, placement.zones)
     for judged, facet, asked, found in _localities[:]:
         if judged is table.judged and facet is place and asked == preferred:

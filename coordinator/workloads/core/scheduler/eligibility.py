@@ -14,13 +14,13 @@ from cloudless.core.spec import WorkloadSpec
 
 
 def matching_nodes(state: State, spec: WorkloadSpec) -> list[str]:
-    """Ids of the nodes that are of the kind that the spec asks for, whatever their present condition; in order."""
+    """The sorted ids of the nodes whose attributes match the spec, whatever their current condition."""
     return _passing(state, filters.kind_filters(spec))
 
 
 def eligible_nodes(state: State, spec: WorkloadSpec, *, namespace: str | None = None) -> list[str]:
-    """Ids of the nodes that match the spec, are ready and take new work, whether or not there is room; in order.
-    With a namespace, only those whose owners admit it."""
+    """The sorted ids of the matching nodes that are ready and accept new work, regardless of capacity. With a
+    namespace, only those whose owners admit it."""
     return _passing(state, (*filters.condition_filters(namespace), *filters.kind_filters(spec)))
 
 

@@ -35,7 +35,7 @@ _WORDS: Final[Mapping[str, str]] = {
 
 
 def obstacles(counts: Mapping[str, int]) -> str:
-    """In words, how many nodes each filter is the first obstacle of: "insufficient memory on 3 nodes; cordoned: 1"."""
+    """Describes how many nodes each filter rejected first: "insufficient memory on 3 nodes; cordoned: 1"."""
     parts = []
     for name, count in sorted(counts.items(), key=lambda item: (-item[1], item[0])):
         if name in _WORDS:

@@ -48,8 +48,8 @@ Check = Callable[[Any], str | None]
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """`check` returns the reason against a value of the facet, or None. With `equals` it objects, always in the same
-    words, to every value but that one."""
+    """`check` returns the reason to reject a value of the facet, or None. With `equals`, it rejects every other value
+    with the same reason."""
 
     facet: str
     check: Check
@@ -58,7 +58,7 @@ class Part:
 
 @dataclass(frozen=True, slots=True)
 class Filter:
-    """A node fails it by the first of the parts that objects."""
+    """A node fails the filter with the reason of the first part that rejects it."""
 
     name: str
     parts: tuple[Part, ...]
@@ -76,8 +76,8 @@ def imposed_features(state: State, record: WorkloadRecord) -> tuple[str, ...]:
 
 
 def condition_filters(namespace: str | None) -> tuple[Filter, ...]:
-    """Whether a node takes new work at present, as far as the log knows. Without a namespace, owners' words about
-    namespaces are left out."""
+    """The filters for whether a node accepts new work, according to the log. Without a namespace, owners' namespace
+    restrictions are ignored."""
     return (
         Filter("ready", (Part("state", _ready),)),
         Filter("cordoned", (Part("cordon", _cordoned),)),
@@ -86,7 +86,7 @@ def condition_filters(namespace: str | None) -> tuple[Filter, ...]:
 
 
 def kind_filters(spec: WorkloadSpec) -> tuple[Filter, ...]:
-    """Whether a node is of the kind that the spec asks for."""
+    """The filters for whether a node's attributes match the spec."""
     return tuple(_kind_filters(spec))
 
 
@@ -238,7 +238,7 @@ def _runtime(spec: WorkloadSpec) -> Check:
 
 
 def _container_classes(spec: WorkloadSpec) -> list[str]:
-    """The runtime classes asked for that containerd may have or not."""
+    """The requested runtime classes that containerd only optionally provides."""
     wanted = set()
     for container in all_containers(spec):
         for context in (container.security_context, spec.security_context):
@@ -263,7 +263,7 @@ def _classes(wanted: list[str]) -> Check:
 
 
 def _needed_features(spec: WorkloadSpec) -> set[str]:
-    """What is named is required; what is left out is used where there is it."""
+    """The features that the spec requires. A protection that it names is required; others are used where available."""
     needed = set()
     for context in (spec.security_context, *(c.security_context for c in all_containers(spec))):
         if context is None:
@@ -340,7 +340,7 @@ def _features(needed: list[str]) -> Check:
     return check
 
 
-# -- room -------------------------------------------------------------------------------------------------
+# -- capacity ---------------------------------------------------------------------------------------------
 
 FORMAT: Final[dict[str, Callable[[int], str]]] = {
     "cpu_millis": quantity.format_cpu,
@@ -365,14 +365,14 @@ class Room:
 
     @property
     def always(self) -> bool:
-        """Whether a device that states none of it has none."""
+        """Whether an unstated capacity means none instead of unlimited."""
         return self.resource in resources.ALWAYS_LIMITED
 
     def lacks(self, *, used: int, capacity: int) -> bool:
         return self.ask > capacity - used and (capacity > 0 or self.always)
 
     def reason(self, *, free: int, nodes: int) -> str:
-        """In words, for nodes of which none has more free than `free`."""
+        """The rejection reason for `nodes` nodes that have at most `free` available."""
         write = FORMAT[self.resource]
         least = "" if nodes == 1 else "at most "
         return f"insufficient {self.name}: asks {write(self.ask)}, free {least}{write(max(0, free))}"
@@ -385,6 +385,6 @@ def rooms(fragment: ResourceAmounts) -> tuple[Room, ...]:
 
 
 def host_port_reason(taken: Sequence[tuple[int, str]]) -> str:
-    """The words against a node where these of the ports asked for are held, of which there is at least one."""
+    """The rejection reason for a node on which these requested ports, at least one, are taken."""
     port, protocol = min(taken)
     return f"host port {port}/{protocol} is taken"

@@ -12,19 +12,19 @@ from cloudless.coordinator.core.state import State, WorkloadKey
 from cloudless.coordinator.workloads.core.records.priority import PRIORITY_GAP
 from cloudless.core.model import WorkloadRecord
 
-CLAIMED: Final = "claimed"  # as a filter is named
+CLAIMED: Final = "claimed"  # the filter's name
 REASON: Final = "replicas stop here to make room for a workload of higher priority"
 
 
 def claims(state: State, record: WorkloadRecord) -> dict[str, frozenset[WorkloadKey]]:
-    """By node, who may be waiting for room there and comes before this workload; until what makes room has stopped.
+    """By node, the higher-priority workloads that may be waiting for capacity there, until the victims have stopped.
 
-    The log does not say for whom a replica stops. It is one of those that wait for a place and could have preempted it.
+    The log does not record who preempted a replica, so every pending workload that could have counts.
     """
     if not state.making_room:
         return {}
     here = state.workloads.get((record.metadata.namespace, record.metadata.name), record)
-    mine = here.spec.priority  # an earlier revision may say another one
+    mine = here.spec.priority  # an earlier revision may have another priority
     waiting = {key: state.workloads[key].spec.priority for key in state.pending}
     before = {key: priority for key, priority in waiting.items() if priority > mine}
     found = {}

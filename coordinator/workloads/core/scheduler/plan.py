@@ -32,8 +32,8 @@ from cloudless.core.model import CandidateScore, FilterRejection, NodeUsage, Pla
 from cloudless.core.spec import ResourceAmounts, TaintEffect
 
 CANDIDATES_SHOWN: Final = 5
-_FRONT: Final = 64  # of the best nodes are kept in order
-_REORDERED: Final = 8  # nodes at most that find their place among the best one by one
+_FRONT: Final = 64  # how many of the best nodes are kept sorted
+_REORDERED: Final = 8  # up to this many changed nodes are re-sorted individually
 
 
 def place(
@@ -49,10 +49,9 @@ def place(
 ) -> list[PlacementDecision]:
     """Where `count` more replicas of the workload's present spec would go.
 
-    `usage` is what nodes report live, by node id, for as many as are known. `ignoring` are ids of replicas that
-    are about to be replaced: they do not count for spread and affinity (their fragments still do, until they
-    are gone). A decision without a node says why in its summary and rejections, which cover every node. Nothing
-    is reserved by this.
+    `usage` is the nodes' live usage by node id, where known. `ignoring` are ids of replicas that are about to be
+    replaced: they do not count for spread and affinity (their fragments still do, until they are gone). A decision
+    without a node says why in its summary and rejections, which cover every node. Nothing is reserved by this.
     """
     board = Board(
         state, record, weights=weights, usage=usage, now_ms=now_ms, ignoring=ignoring, ids_max=None, ordinal=ordinal
@@ -61,7 +60,7 @@ def place(
 
 
 class Board:
-    """The working copy: what every filter says of every node, and how good each is for this workload.
+    """A working copy of the nodes, with each filter's result and each node's score for this workload.
 
     With `ids_max`, each rejection names that many nodes at most (and counts all); None: every one. `ordinal`
     selects the per-replica volumes. A board does not account for volumes that its own placements would bind.
@@ -105,7 +104,7 @@ class Board:
         )
         self._blocked: Bools = self.verdicts.blocked()
         self.feasible = len(table) - int(np.count_nonzero(self._blocked))
-        # What changes with each replica that is placed, beside the node that it is placed on.
+        # The terms for which a placement also affects other nodes.
         self._moving_verdicts = [(v, terms) for v, terms in companies if any(t.term.own for t in terms)]
         self._soft = [each for each in self._terms if not each.term.required]
         self._moving_points = any(each.term.own for each in self._soft)
@@ -115,11 +114,11 @@ class Board:
         self._used: dict[int, ResourceAmounts] = {}  # of the nodes that were placed on
         self._scores: dict[int, tuple[float, float, CandidateScore]] = {}
         self._front: list[tuple[float, int]] = []  # the best nodes in order, as (-total, row)
-        self._cutoff: tuple[float, int] | None = None  # all others come after it; None: there are no others
-        self._stale = True  # the best nodes are to be looked for anew
-        self._moved = False  # and so is what all nodes are like
+        self._cutoff: tuple[float, int] | None = None  # all other nodes rank below it; None: there are no others
+        self._stale = True  # `_front` must be rebuilt
+        self._moved = False  # the terms must be evaluated again for all nodes
         self._nowhere: PlacementDecision | None = None
-        self.denied = ""  # why nothing is placed, whatever the nodes are like
+        self.denied = ""  # why nothing may be placed on any node
         if why := why_not_placed(state, record) or self._volumes.blocked:
             self.deny(why)
 
@@ -156,7 +155,7 @@ class Board:
         return row is not None and port_sharing.can_share(self.table.nodes[row])
 
     def admits(self, node_id: str) -> bool:
-        """Whether `place_on` would find nothing against the node now."""
+        """Whether `place_on` would accept the node now."""
         if self.denied:
             return False
         self._catch_up()
@@ -252,7 +251,7 @@ class Board:
         self._weigh()
 
     def _avoided(self, taints: tuple[Taint, ...]) -> int:
-        """How many taints ask to avoid the node, if there is another."""
+        """The number of PreferNoSchedule taints that the spec does not tolerate."""
         tolerations = self._spec.placement.tolerations
         return sum(
             taint.effect is TaintEffect.PREFER_NO_SCHEDULE and not filters.tolerates(tolerations, taint)
@@ -260,7 +259,7 @@ class Board:
         )
 
     def _weigh(self) -> None:
-        """The preference term of all nodes, and with it their totals."""
+        """Computes the preference term and the total score of all nodes."""
         points: Floats = np.zeros(len(self.table))
         for each in self._soft:
             points = points + each.points()
@@ -268,7 +267,7 @@ class Board:
         self._totals: Floats = self._base - self._preference_weight * self._preference
 
     def _weigh_at(self, rows: Ints) -> None:
-        """As `_weigh`, of these nodes."""
+        """Like `_weigh`, for these rows only."""
         points: Floats = np.zeros(len(rows))
         for each in self._soft:
             points = points + each.points_at(rows)
@@ -308,7 +307,8 @@ class Board:
             self._reorder(row, fits=fits)
 
     def _weigh_after(self, concerned: list[Ints | None]) -> None:
-        """The nodes that share a place with the one that was placed on are others now, as a rule few; else all are."""
+        """Rescores the nodes that share a domain with the last placement. If there are more than a few, marks all as
+        changed."""
         rows: set[int] = set()
         for each in concerned:
             if each is None or len(rows) + len(each) > _REORDERED:
@@ -341,7 +341,7 @@ class Board:
         self._totals[row] = self._base[row] - self._preference_weight * self._preference[row]
 
     def _reorder(self, row: int, *, fits: bool) -> None:
-        """This node is another one now."""
+        """Updates a node's position among the best after its score or feasibility changed."""
         position = next((i for i, (_, at) in enumerate(self._front) if at == row), None)
         if position is not None:
             del self._front[position]
@@ -351,7 +351,7 @@ class Board:
                 insort(self._front, entry)
 
     def _catch_up(self) -> None:
-        """After a replica was placed that any node may have become another one by."""
+        """Evaluates all nodes again if a placement may have affected any of them."""
         if not self._moved:
             return
         self._moved = False

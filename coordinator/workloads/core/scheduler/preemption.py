@@ -29,13 +29,15 @@ def victims(
     ahead: int = 0,
     ordinal: int | None = None,
 ) -> Preemption | None:
-    """What to stop so that one replica of the workload's present spec, which fits nowhere, has room.
+    """Selects the replicas to preempt so that one unschedulable replica of the current spec fits. The caller stops
+    them.
 
-    Only replicas of workloads whose priority is lower by `PRIORITY_GAP` or more, and only where everything but room and
-    host ports is as the spec asks. None when not even all of them would be enough; and when what is stopping already
-    will leave room for it, so that nothing is stopped twice for one replica: `room_to_come` says where. `stopping` are
-    ids of replicas that are to stop beside those that do so in the state, `ahead` is how many replicas of the workload
-    will have been given room before this one. `ignoring` as for `plan.place`. Stopping a victim is up to the caller.
+    Victims have a priority that is lower by at least `PRIORITY_GAP`, and are on a node that lacks only capacity or host
+    ports. Returns None if preempting all of them would not be enough. Also returns None if stopping replicas will free
+    enough capacity (see `room_to_come`), so that one replica never preempts twice.
+
+    `stopping`: ids of replicas that will stop in addition to those that the state shows. `ahead`: how many of the
+    workload's replicas get freed capacity before this one. `ignoring`: as for `plan.place`.
     """
     search = Search(state, record, weights, usage, now_ms, ignoring, stopping, ordinal)
     return None if search.room_to_come(ahead + 1) else search.least_harm()
@@ -54,9 +56,9 @@ def preemptions(
     stopping: Collection[str] = (),
     ordinal: int | None = None,
 ) -> list[Preemption]:
-    """As `victims`, for `count` replicas. With `only_on` one is wanted on each of these nodes and belongs nowhere else:
-    then `count` is for how many of them something stops, those first that lack the least; the nodes where nothing would
-    help, or room is to come, do not count."""
+    """Like `victims`, for `count` replicas. With `only_on`, each of those nodes needs its own replica, and `count`
+    limits the nodes on which to preempt, starting with those that lack the least. Nodes where preemption would not
+    help, or where capacity is already being freed, do not count."""
     if count <= 0:
         return []
     search = Search(state, record, weights, usage, now_ms, ignoring, stopping, ordinal)
@@ -74,7 +76,7 @@ def room_to_come(
     stopping: Collection[str] = (),
     ahead: int = 0,
 ) -> str:
-    """In words, where a replica that fits nowhere now will fit once what is stopping has stopped; empty: nowhere."""
+    """Describes where an unschedulable replica will fit once the stopping replicas are gone; empty if nowhere."""
     search = Search(state, record, weights, usage, now_ms, ignoring, stopping)
     nodes = search.room_to_come(ahead + 1)
     return f"waits for replicas that are stopping on {', '.join(nodes)}" if nodes else ""

@@ -24,16 +24,16 @@ from cloudless.coordinator.workloads.core.scheduler.table import CAPACITY, Ints
 from cloudless.core.model import NodeState, NodeUsage, Replica, ReplicaPhase, WorkloadRecord
 from cloudless.core.spec import Affinity
 
-_NODES_WEIGHED: Final = 64  # nodes that would do, of which the one with the least harm is taken
-_TRIED_IN_PAIRS: Final = 24  # replicas of a node of which every two are tried
+_NODES_WEIGHED: Final = 64  # suitable nodes compared, of which the least disruptive is chosen
+_TRIED_IN_PAIRS: Final = 24  # on a node with at most this many candidates, every pair is tried
 
 _GONE: Final = (ReplicaPhase.LOST, ReplicaPhase.PENDING)
 
 
 @dataclass(frozen=True, slots=True)
 class Preemption:
-    """`replica_ids` stop on the node, in order, so that one replica has room there; `summary` says so to people.
-    `breaks_min_available`: workloads that come below their `minAvailable` by it."""
+    """Stopping `replica_ids`, in order, makes one replica fit on the node. `summary` is human-readable.
+    `breaks_min_available`: the workloads that this takes below their `minAvailable`."""
 
     node_id: str
     replica_ids: tuple[str, ...]
@@ -65,14 +65,15 @@ class Search:
         self._shares = board.shares_ports
         self._table = board.table
         self._rooms = rooms(self._fragment)
-        # Nothing but room is missing there.
+        # The nodes that lack only capacity or host ports.
         self._rows: Ints = board.verdicts.only("host_ports", CLAIMED, *(room.name for room in self._rooms))
         self._fits_now = bool(board.feasible)
         self._available: dict[WorkloadKey, int] = {}
-        self._promised: Counter[int] = Counter()  # by row: how many replicas will go where something is stopping
+        self._promised: Counter[int] = Counter()  # by row: how many replicas will use the capacity that is being freed
 
     def room_to_come(self, count: int) -> list[str]:
-        """The nodes, as many as are needed, on which what is stopping will leave room for so many replicas."""
+        """The nodes on which stopping replicas will free enough capacity for `count` replicas; empty if they
+        will not."""
         found: list[str] = []
         self._promised.clear()
         for row in [] if self._fits_now else self._rows.tolist():
@@ -88,7 +89,7 @@ class Search:
         return []
 
     def for_several(self, count: int) -> Iterator[Preemption]:
-        """What to stop for so many replicas, as far as no room is to come."""
+        """Yields preemptions for `count` replicas, except those for which capacity is already being freed."""
         for number in range(1, count + 1):
             if not self.room_to_come(number):
                 found = self.least_harm(at_once=True)
@@ -111,13 +112,13 @@ class Search:
                 yield self._decided(self._preemption(node_id, chosen))
 
     def _decided(self, found: Preemption) -> Preemption:
-        """What is looked for next counts on its stops."""
+        """Records a preemption's stops, so that later searches count on them."""
         self._stopping |= set(found.replica_ids)
         self._available.clear()
         return found
 
     def least_harm(self, *, at_once: bool = False) -> Preemption | None:
-        """`at_once`: not where something else has to stop first (`_is_enough`)."""
+        """The least disruptive preemption. `at_once` excludes nodes that also depend on other stops (`_is_enough`)."""
         lower = self._lower()
         if not lower or self._fits_now:
             return None
@@ -138,7 +139,7 @@ class Search:
         return None if best is None else self._preemption(best[1], best[2])
 
     def _lower(self) -> set[WorkloadKey]:
-        """The workloads that may have to make room: not those that this one has to be near."""
+        """The workloads that may be preempted, excluding those to which this one has required affinity."""
         highest = self._record.spec.priority - PRIORITY_GAP
         workloads = self._state.workloads
         found = {key for key in self._state.replicas_by_workload if workloads[key].spec.priority <= highest}
@@ -153,7 +154,8 @@ class Search:
         )
 
     def _sorted_out(self, node_id: str, lower: set[WorkloadKey]) -> tuple[list[Replica], list[Replica]]:
-        """The replicas of a node that stop already, and those that may have to. What is left of a run holds nothing."""
+        """A node's stopping replicas, and its candidate victims. The results of runs reserve nothing, and are
+        left out."""
         here = self._state.replicas_on(node_id)
         leaving = [r for r in here if self._leaves(r)]
         staying = (r for r in here if _key(r) in lower and not self._leaves(r) and not is_result(r))
@@ -174,7 +176,7 @@ class Search:
         return replica.stopping or replica.id in self._stopping
 
     def _nearest(self) -> Ints:
-        """The rows, those first that lack the least in relation to what is asked for."""
+        """The rows, ordered by how little they lack relative to the request."""
         lacking = np.zeros(len(self._rows))
         for room in self._rooms:
             capacity = self._table.facts[CAPACITY][room.row][self._rows]
@@ -186,7 +188,7 @@ class Search:
         return found
 
     def _free(self, row: int, without: Iterable[Replica]) -> list[int]:
-        """What would be free of each resource asked for, in the order of `_rooms`; of those that are limited."""
+        """The free amount of each requested resource that the node limits, in the order of `_rooms`."""
         capacity, used = self._table.facts[CAPACITY][:, row].tolist(), self._table.used[:, row].tolist()
         freed = resources.total(replica.fragment for replica in without)
         return [
@@ -235,7 +237,7 @@ class Search:
     # -- the least harm -----------------------------------------------------------------------------------
 
     def _choose(self, row: int, leaving: list[Replica], removable: list[Replica]) -> list[Replica]:
-        """The replicas of one node whose end does the least harm; empty where not even all are enough."""
+        """The least disruptive victims on one node; empty if even all candidates are not enough."""
         if not removable or not self._fits(row, [*leaving, *removable]):
             return []
         singles = [[replica] for replica in removable if self._fits(row, [*leaving, replica])]
@@ -249,15 +251,17 @@ class Search:
         return min([*singles, *pairs, spared], key=self._harm)
 
     def _is_enough(self, row: int, leaving: Iterable[Replica], chosen: Iterable[Replica]) -> bool:
-        """Whether there is room as soon as these have stopped, and what else was preempted that may be for this one.
-        Room is kept free for no longer (`nominations`): while something else takes its time to stop, others would
-        come, and be stopped as well, again and again."""
+        """Whether the replica fits once `chosen`, and other victims that may have been preempted for it, have stopped.
+
+        Capacity is reserved only that long (`nominations`). While an unrelated replica stopped slowly, others would be
+        placed there and preempted repeatedly.
+        """
         highest = self._record.spec.priority - PRIORITY_GAP
         kept = [r for r in leaving if makes_room(r) or (r.id in self._stopping and _key(r) != self._me)]
         return self._fits(row, [*(r for r in kept if self._priority(r) <= highest), *chosen])
 
     def _spared(self, row: int, leaving: list[Replica], removable: list[Replica]) -> list[Replica]:
-        """All that may go, less those that need not, the most harmful first."""
+        """Starts from all candidates, and spares each one that is not needed, the most disruptive first."""
         chosen = list(removable)
         for replica in sorted(removable, key=lambda r: self._harm([r]), reverse=True):
             rest = [other for other in chosen if other is not replica]
@@ -268,11 +272,12 @@ class Search:
     def _harm(self, chosen: Sequence[Replica]) -> tuple[int, int, int, int, int, str]:
         priorities = [self._priority(replica) for replica in chosen]
         youngest = -sum(replica.assigned_at_ms for replica in chosen)
-        broken = len(self._broken(chosen)) + sum(bool(replica.volumes) for replica in chosen)  # these cannot move
+        # replicas with volumes cannot move
+        broken = len(self._broken(chosen)) + sum(bool(replica.volumes) for replica in chosen)
         return broken, len(chosen), max(priorities), sum(priorities), youngest, min(replica.id for replica in chosen)
 
     def _broken(self, chosen: Iterable[Replica]) -> list[WorkloadKey]:
-        """The workloads that would come below their `minAvailable`, or further below it."""
+        """The workloads that would fall below their `minAvailable`, or further below it."""
         ending = Counter(_key(replica) for replica in chosen if self._serves(replica))
         return [
             key
@@ -281,7 +286,7 @@ class Search:
         ]
 
     def _serving(self, key: WorkloadKey) -> int:
-        """How many replicas of the workload serve and are to go on."""
+        """How many of the workload's replicas are serving and not stopping."""
         if key not in self._available:
             ids = self._state.replicas_by_workload.get(key, ())
             self._available[key] = sum(self._serves(self._state.replicas[i]) for i in ids)

@@ -11,14 +11,14 @@ from cloudless.coordinator.workloads.core.scheduler.score import Weights
 from cloudless.core.model import CandidateScore, NodeUsage, PlacementDecision, Replica, WorkloadRecord
 from cloudless.core.replacing import replace
 
-# By how much the score of another node must exceed that of a replica's own. A move costs a start, the connections that
-# are open, and room for two meanwhile; it must not be made for what comes and goes. A node that has just been away is
-# worth 0.13 less than before, a round trip that grows from 1 ms to 25 ms 0.09. A broken preference is worth at least 1
-# (times its weight).
+# How much higher another node must score than the replica's own. A move costs a start, the open connections, and
+# capacity for two replicas meanwhile, so transient changes must not cause one. For scale: a node that has just
+# reconnected scores 0.13 less, a round trip that grows from 1 ms to 25 ms costs 0.09, and a violated preference at
+# least 1 (times its weight).
 MARGIN: Final = 0.15
 
-# Filters that ask where a replica should be, and which its own node may break by now. The others say whether a node
-# takes more work (cordoned, under pressure, full): what is there stays for them.
+# The placement constraints that a replica's own node may have come to violate. The other filters only decide whether a
+# node accepts more work (cordoned, under pressure, full), and cause no move.
 _WISHES: Final = frozenset({"selector", "node_affinity", "locality", "affinity", "anti_affinity", "spread"})
 
 
@@ -33,8 +33,8 @@ def better_place(
 ) -> PlacementDecision | None:
     """Where a placed replica of the present generation would be clearly better; None: its own node is good enough.
 
-    Every node is judged as if the replica were nowhere. The other node must score better by `MARGIN` and break no
-    preference that the own one honours, or be one where the replica may be while it may not where it is.
+    All nodes are evaluated without the replica. The other node must score higher by `MARGIN` with no greater preference
+    penalty, or satisfy a required constraint that the current node violates.
     """
     without = state.without_replica(replica.id)
 
@@ -64,5 +64,5 @@ def better_place(
 
 
 def _penalty(shown: CandidateScore) -> float:
-    """What the preferences count that the node breaks."""
+    """The node's penalty for violated preferences."""
     return next((term.value * term.weight for term in shown.terms if term.name == "preference"), 0.0)

@@ -17,7 +17,7 @@ _NOTHING: Final[Ints] = np.empty(0, np.int64)
 
 
 class Verdict:
-    """One filter about all nodes: 0 where it has nothing against one, and else which of its reasons, from 1."""
+    """One filter's result for all nodes: 0 if a node passes, else the number of its reason, from 1."""
 
     __slots__ = ("codes", "free", "limited", "name", "reasons", "room", "rows")
 
@@ -25,9 +25,9 @@ class Verdict:
         self.name = name
         self.codes = codes
         self.reasons = reasons
-        self.rows: tuple[FilterRejection, ...] | None = None  # None: to be made, or made anew
+        self.rows: tuple[FilterRejection, ...] | None = None  # a cache; None: must be rebuilt
 
-        self.room: Room | None = None  # with `free` and `limited`, of the filters about room
+        self.room: Room | None = None  # set, with `free` and `limited`, for capacity filters
         self.free: Ints = _NOTHING
         self.limited: Bools | None = None  # None: every node
 
@@ -37,7 +37,7 @@ class Verdict:
 
 
 def judge(table: NodeTable, filters: Iterable[Filter]) -> list[Verdict]:
-    """The verdicts of the filters that object to a node."""
+    """The verdicts of the filters that reject any node."""
     found = []
     for each in filters:
         reasons: list[str] = []
@@ -101,25 +101,25 @@ class Verdicts:
         return iter(self._all)
 
     def blocked(self) -> Bools:
-        """The nodes that a filter objects to."""
+        """The nodes that any filter rejects."""
         found = np.zeros(len(self._table), np.bool_)
         for verdict in self._all:
             found |= verdict.codes != 0
         return found
 
     def only(self, *names: str) -> Ints:
-        """The rows of the nodes that no filter objects to but some of these."""
+        """The rows of the nodes that are rejected only by filters among `names`."""
         by_these, by_others = np.zeros(len(self._table), np.bool_), np.zeros(len(self._table), np.bool_)
         for verdict in self._all:
             (by_these if verdict.name in names else by_others)[verdict.codes != 0] = True
         return np.flatnonzero(by_these & ~by_others)
 
     def at(self, row: int) -> list[Verdict]:
-        """Those that object to the node."""
+        """The verdicts that reject the node."""
         return [verdict for verdict in self._all if verdict.codes[row]]
 
     def take(self, row: int) -> bool:
-        """One replica more is on the node, which was feasible; whether it still is, as far as room goes."""
+        """Adds a replica to a feasible node. Returns whether it still has capacity for another."""
         fell = False
         for verdict in self._all:
             room = verdict.room
@@ -133,18 +133,18 @@ class Verdicts:
         return not fell
 
     def fell(self, row: int) -> None:
-        """To be called when a node that was feasible is so no more."""
+        """Called when a node becomes infeasible."""
         if self._obstacles is not None:
             name = self.at(row)[0].name
             self._obstacles[name] = self._obstacles.get(name, 0) + 1
 
     def replaced(self, verdict: Verdict, codes: Codes) -> None:
-        """The verdict is another one, about any node."""
+        """Replaces a verdict's results for all nodes."""
         verdict.codes = codes
         verdict.rows = None
         self._obstacles = None
 
-    # -- in words -----------------------------------------------------------------------------------------
+    # -- explanations -------------------------------------------------------------------------------------
 
     def obstacles(self) -> str:
         """Counts each rejected node once, under its first obstacle."""

@@ -20,7 +20,7 @@ from cloudless.core.syntax.label_matching import meets_all, replica_labels
 Label: TypeAlias = tuple[str, str, str]  # (namespace, key, value)
 Repulsion: TypeAlias = tuple[int, AntiAffinity]  # (generation, required term about others)
 
-_KEPT: Final = 4  # versions; several states are looked at in turns when forecasts are made
+_KEPT: Final = 4  # cached versions; forecasts alternate between several states
 
 _ANY: Final = ("", "")  # a label that every workload has in the indexes
 
@@ -79,7 +79,8 @@ class Relations:
         return [(namespace, name) for name in sorted(fewest) if all(name in names for names in others)]
 
     def repulsions(self, record: WorkloadRecord) -> list[tuple[WorkloadKey, int, AntiAffinity]]:
-        """Required terms of other workloads that are about this one, in order: whose, of which generation."""
+        """The required anti-affinity terms of other workloads that match this one, as sorted (workload, generation,
+        term)."""
         namespace, me = record.metadata.namespace, record.metadata.name
         labels = replica_labels(record.metadata, record.spec)
         names = set(self.repelling_name.get((namespace, me), _NONE))
@@ -129,7 +130,7 @@ def _names(key: WorkloadKey, repulsions: Iterable[Repulsion]) -> list[WorkloadKe
 
 
 def _first_labels(key: WorkloadKey, repulsions: Iterable[Repulsion]) -> list[Label]:
-    """One label of each term; whoever lacks it is not meant."""
+    """One label of each term, as its index key: a workload without that label cannot match."""
     return [(key[0], *min(term.match_labels.items(), default=_ANY)) for _, term in repulsions if by_labels(term)]
 
 
@@ -146,7 +147,7 @@ def _moved(index: Map[K, Ids], name: str, old: Iterable[K], new: Iterable[K]) ->
     return index
 
 
-_recent: Final[list[Relations]] = []  # newest last; what is in it follows from the states it was asked about
+_recent: Final[list[Relations]] = []  # a cache of recent versions, newest last
 
 
 def relations_of(state: State) -> Relations:

@@ -42,12 +42,12 @@ _CHEAPNESS: Final[Mapping[DeviceClass, float]] = {
     DeviceClass.LAPTOP: 0.6,
     DeviceClass.PHONE: 0.3,
 }
-COST_LABEL: Final = "cloudless.dev/cost"  # an administrator's: 1 is normal, 0 is free, more is dearer
+COST_LABEL: Final = "cloudless.dev/cost"  # set by an administrator: 1 is normal, 0 is free, more is more expensive
 _COST: Final = re.compile(r"[0-9]{1,6}(\.[0-9]{1,6})?")
 RTT_HALF_MS: Final = 50.0  # a round trip of this length makes a node half as near
 SETTLED_MINUTES: Final = 10  # a node that has been ready for this long is half way to full reliability
 
-# What share of the time a device of a class is there, for as long as little is known of it itself.
+# The assumed availability of each device class, while a device has little history.
 AVAILABILITY_PERMILLE: Final[Mapping[DeviceClass | None, int]] = {
     DeviceClass.SERVER: 990,
     DeviceClass.VPS: 990,
@@ -63,13 +63,13 @@ _EPOCH_HOUR: Final = 72  # the first of January 1970 was a Thursday
 KNOWN_HOURS: Final = 168  # of observation, after which a device's own record counts as much as its class
 LOSSES_HALF: Final = 4.0  # this many losses, weighed by age, halve a node's reliability
 FAILED_STARTS_HALF: Final = 8.0
-HOURS_AHEAD: Final = 4  # for which a device should stay
-# What an observation of so many hours ago still counts: half with every week.
+HOURS_AHEAD: Final = 4  # how far ahead a device should be expected to stay online
+# The weight of an observation by its age in hours; it halves every week.
 FADING: Final = tuple(0.5 ** (hours / WEEK_HOURS) for hours in range(26 * WEEK_HOURS + 1))
 
 
 def places_known(placement: Placement, region: str, zone: str) -> tuple[float, int]:
-    """How well a place agrees with the preferred regions and zones in their order: a sum, and of how many terms."""
+    """How well a region and zone match the ordered preferences, as a sum and its number of terms."""
     total, count = 0.0, 0
     for preferred, actual in ((placement.regions, region), (placement.zones, zone)):
         if preferred:
@@ -79,7 +79,7 @@ def places_known(placement: Placement, region: str, zone: str) -> tuple[float, i
 
 
 def nearness(usage: NodeUsage | None) -> float | None:
-    """By the measured round trip; None where none was measured."""
+    """Nearness by the measured round trip; None if none was measured."""
     return RTT_HALF_MS / (RTT_HALF_MS + usage.rtt_us / 1000) if usage is not None and usage.rtt_us > 0 else None
 
 
@@ -93,9 +93,13 @@ def locality(node: Node, usage: NodeUsage | None, placement: Placement) -> float
 
 
 def reliability(node: Node, *, now_ms: int) -> float:
-    """How steady: from a half right after the node became ready towards 1 as it stays so, in whole minutes; times
-    the share of the time that it is there (by its record, and the less is known, by its class), divided by what it
-    lost and what failed to start there, which fades with time; times how likely it is there in the next hours."""
+    """The reliability term, a product of:
+
+    - uptime, which rises from 0.5 towards 1 with the whole minutes since the node became ready;
+    - its availability, from its record, blended with that of its class while the record is young;
+    - penalties for losses and failed starts, which decay with time;
+    - the probability that it is online in the next hours.
+    """
     if node.state is not NodeState.READY:
         return 0.0
     minutes = max(0, now_ms - node.state_since_ms) // 60_000
@@ -114,8 +118,7 @@ def reliability(node: Node, *, now_ms: int) -> float:
 
 
 def stays(presence: NodePresence | None, *, now_ms: int) -> float:
-    """How likely the device is online in each of the next hours: the least likely one counts. 1 where nothing is
-    known."""
+    """The lowest probability that the device is online in any of the next hours; 1 without observations."""
     hours = week(presence)
     if hours is None:
         return 1.0
@@ -123,7 +126,7 @@ def stays(presence: NodePresence | None, *, now_ms: int) -> float:
 
 
 def week(presence: NodePresence | None) -> tuple[int, ...] | None:
-    """How likely the device is online in each hour of the week, per mille. An hour that was not seen yet (-1) is like
+    """How likely the device is online in each hour of the week, per mille. An unobserved hour (-1) is estimated from
     the same hour of the other days, or else 1000. None while nothing is known."""
     if presence is None or len(presence.online_permille) != WEEK_HOURS:
         return None
@@ -137,7 +140,7 @@ def _filled(hours: tuple[int, ...], hour: int) -> int:
 
 
 def hours_ahead(now_ms: int) -> list[int]:
-    """The hours of the week, Monday 0 h UTC first, from now on."""
+    """The next HOURS_AHEAD hours of the week, where 0 starts on Monday at 00:00 UTC."""
     first = now_ms // HOUR_MS + _EPOCH_HOUR
     return [(first + ahead) % WEEK_HOURS for ahead in range(HOURS_AHEAD)]
 
@@ -171,13 +174,13 @@ def network_penalty(node: Node, usage: NodeUsage | None) -> float:
 def utilization(
     used: ResourceAmounts, ask: ResourceAmounts, capacity: ResourceAmounts, *, own: int, wanted: int
 ) -> float:
-    """How full the node would be (bin-packing), less the share of the workload that it holds already (`own` of
-    `wanted` replicas): near equals share a workload's replicas, while a small remainder still fills up a node that
-    is in use.
+    """How full the node would be (bin-packing), minus the share of the workload that it already holds (`own` of
+    `wanted` replicas). Similar nodes therefore share a workload's replicas, while a small remainder still fills a node
+    that is in use.
 
-    Full is the mean of CPU and memory, reserved and asked for, after this placement. Never below 0: a node that
-    holds one of a workload's two replicas is at 0 for the other until it is more than half full, though it is far
-    from empty; to the first replica of the next workload it counts as full as it is.
+    Fullness is the mean of the reserved CPU and memory after this placement. The result is never below 0. A node with
+    one of a workload's two replicas scores 0 for the other until it is more than half full, but counts with its real
+    fullness for the next workload's first replica.
     """
     fills = [
         min(1.0, (float(have) + float(more)) / float(limit))
@@ -211,13 +214,13 @@ def formula(
 
 
 def points(excess: int) -> float:
-    """What one broken preference counts: at least one and less than two, by how far it is broken."""
+    """The penalty for one violated preference: from 1 to below 2, growing with the excess."""
     return 0.0 if excess <= 0 else 1 + excess / (1 + excess)
 
 
 def preference_weight(terms: int) -> float:
-    """What the preference term weighs with so many soft constraints beside those that every spec has, so that a
-    single broken one of full weight exceeds the whole range of S."""
+    """The preference term's weight, given `terms` soft constraints besides those that every spec has. One violated
+    constraint of full weight then exceeds the whole range of S."""
     return 2.0 * (terms + 2)
 
 

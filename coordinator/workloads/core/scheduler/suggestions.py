@@ -24,7 +24,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import Container, ContainerPort, Placement, ResourceAmounts, Toleration, WorkloadSpec
 from cloudless.core.spec_schema import SPEC_SCHEMA
 
-ALTERNATIVES_MAX: Final = 3  # of one kind: taints, labels, nodes
+ALTERNATIVES_MAX: Final = 3  # per kind: taints, labels, nodes
 PRIORITY_MAX: Final = 100
 _MIB: Final = 2**20
 _PLENTY_BYTES: Final = 2**62
@@ -35,8 +35,8 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Fit:
-    """`change` in words, after which a replica would go to the node. `path` is where the change is made in the
-    manifest; empty: it is none of the manifest."""
+    """A human-readable `change` after which a replica would be placed on the node. `path` is the manifest field to
+    change; empty if the change is not in the manifest."""
 
     change: str
     node_id: str
@@ -47,7 +47,7 @@ class Fit:
 class _Trial:
     change: str
     path: str = ""
-    spec: WorkloadSpec | None = None  # None: as it is
+    spec: WorkloadSpec | None = None  # None: unchanged
     node: Node | None = None  # in place of the one with its id
     at_ease: str = ""  # the id of a node without pressure
 
@@ -61,9 +61,9 @@ def would_fit_if(
     now_ms: int,
     ordinal: int | None = None,
 ) -> tuple[Fit, ...]:
-    """Single changes after which one more replica of the workload's present spec would fit, cheapest first: what
-    people do to a node, then what the manifest gives up, then what others give up for it, then what time may bring.
-    Empty where it fits already, and where nothing that is known helps. The work is bounded: some thirty placements."""
+    """Single changes after which one more replica of the current spec would fit, cheapest first: changes to a node,
+    relaxations of the manifest, preemption, then waiting. Empty if it already fits, or if no known change helps. The
+    work is bounded to about thirty placements."""
     board = Board(state, record, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal)
     if board.feasible:
         return ()
@@ -121,7 +121,7 @@ def _trials(state: State, record: WorkloadRecord, board: Board) -> Iterator[_Tri
 
 
 def _nodes(board: Board, filter_name: str) -> Iterator[Node]:
-    """The nodes that only this filter objects to."""
+    """The nodes that only this filter rejects."""
     return (board.table.nodes[row] for row in board.verdicts.only(filter_name).tolist())
 
 
@@ -242,7 +242,7 @@ def _elsewhere(spec: WorkloadSpec, board: Board) -> Iterator[_Trial]:
         yield _Trial(change, "spec.placement.required", _placed(spec, relaxed))
 
 
-# -- company and ports ------------------------------------------------------------------------------------
+# -- affinity and ports -----------------------------------------------------------------------------------
 
 
 def _less_company(spec: WorkloadSpec, board: Board) -> Iterator[_Trial]:
@@ -301,7 +301,7 @@ def _port(spec: WorkloadSpec, container: int, port: int) -> tuple[Container, Con
     return spec.containers[container], spec.containers[container].ports[port]
 
 
-# -- room -------------------------------------------------------------------------------------------------
+# -- capacity ---------------------------------------------------------------------------------------------
 
 
 def _smaller(spec: WorkloadSpec, board: Board) -> Iterator[_Trial]:
@@ -313,7 +313,7 @@ def _smaller(spec: WorkloadSpec, board: Board) -> Iterator[_Trial]:
 
 
 def _smaller_in_all(spec: WorkloadSpec, board: Board) -> Iterator[_Trial]:
-    """All resources at once, to what is free on the node that lacks the least."""
+    """Lowers all requests at once, to what is free on the node that lacks the least."""
     asked = rooms(amounts.fragment_of(spec))
     rows = board.verdicts.only(*(room.name for room in asked)).tolist()
     said = {verdict.name: verdict for verdict in board.verdicts}
@@ -333,7 +333,7 @@ def _smaller_in_all(spec: WorkloadSpec, board: Board) -> Iterator[_Trial]:
 
 
 def _lowered(spec: WorkloadSpec, room: Room, free: int) -> Iterator[_Trial]:
-    """The request of the container that asks for the most, so that a replica asks for `free` at most."""
+    """Lowers the largest container request so that a replica requests at most `free`."""
     if room.resource == "memory_bytes" and free >= _MIB:
         free -= free % _MIB
     everyone = (*spec.containers, *spec.init_containers)
@@ -361,7 +361,7 @@ def _with_amount(requests: ResourceAmounts, resource: str, value: int) -> Resour
     return replace(requests, **{resource: value})
 
 
-# -- others -----------------------------------------------------------------------------------------------
+# -- preemption -------------------------------------------------------------------------------------------
 
 
 def _by_priority(
@@ -373,7 +373,7 @@ def _by_priority(
     now_ms: int,
     ordinal: int | None,
 ) -> Sequence[Fit]:
-    """The least priority with which replicas of others would make room."""
+    """Suggests the lowest priority at which preemption would make the replica fit."""
     here = {state.workloads[key].spec.priority + PRIORITY_GAP for key in state.replicas_by_workload}
     higher = sorted(priority for priority in here if record.spec.priority < priority <= PRIORITY_MAX)
 
@@ -386,7 +386,7 @@ def _by_priority(
 
     best = tried(higher[-1]) if higher else None
     low, high = 0, len(higher) - 1
-    while best is not None and low < high:  # a higher priority never makes less room
+    while best is not None and low < high:  # a higher priority never frees less
         middle = (low + high) // 2
         found = tried(higher[middle])
         if found is None:

@@ -36,10 +36,10 @@ READY, SINCE, KNOWN, AVAILABLE, LOSSES, FAILED, UPDATED, FIRST_READY, PRIOR = ra
 # Rows of `NodeTable.judged`.
 COST, NETWORK, METERED, NEAR = range(4)
 
-_KEPT: Final = 4  # versions; several states are looked at in turns when forecasts are made
+_KEPT: Final = 4  # cached versions; forecasts alternate between several states
 _STRETCH: Final = 256
-_VALUES_SPARE: Final = 1024  # values of a facet that no node has any more, beyond the number of nodes
-# All that the columns read of a usage, beside its round trip.
+_VALUES_SPARE: Final = 1024  # how far a facet's values may outnumber the nodes before it is rebuilt
+# The usage fields that the columns read, other than the round trip.
 _CONDITION: Final = attrgetter("power_source", "battery_percent", "metered", "pressure")
 
 
@@ -47,7 +47,7 @@ T = TypeVar("T")
 
 
 class Usages(dict[str, NodeUsage]):
-    """Live use by node id that nobody changes any more: the same object is the same use, and need not be compared."""
+    """Live usage by node id that is never modified again, so it can be compared by identity."""
 
     __slots__ = ()
 
@@ -90,7 +90,7 @@ class NodeTable:
     """`used` and the capacities are in the order of `resources.ACCOUNTED`, `facts` and `judged` as the names above."""
 
     def __init__(self, state: State) -> None:
-        """Of a state without nodes."""
+        """Creates an empty table."""
         self._nodes_map: Map[str, Node] = Map()
         self._reserved_map: Map[str, ResourceAmounts] = Map()
         self._touched = state.touched_nodes
@@ -99,15 +99,15 @@ class NodeTable:
         self.nodes: list[Node] = []
         self.usages: list[NodeUsage | None] = []
         self._usage: Mapping[str, NodeUsage] | None = None  # the newest that came as `Usages`
-        self._reporting: list[list[str]] = []  # who told of its use, in the order of the last report, in stretches
+        self._reporting: list[list[str]] = []  # ids of the reporting nodes in the order of the last usage, in chunks
         self._reports: list[list[NodeUsage]] = []
         self._reporting_rows: Ints | None = None  # the row of each; -1: no such node. None: rows have moved since
         self.used: Ints = np.zeros((len(resources.ACCOUNTED), 0), np.int64)
         self.facts: Ints = np.zeros((PRIOR + 1, 0), np.int64)
         self.judged: Floats = np.zeros((NEAR + 1, 0), np.float64)
-        self.weeks: npt.NDArray[np.uint16] | None = None  # presence per mille, hours by nodes; None: of no device
+        self.weeks: npt.NDArray[np.uint16] | None = None  # presence per mille, hours by nodes; None: no device has any
         self._facets: dict[str, Facet] = {}
-        self._ports: Map[str, frozenset[Port]] | None = None  # by node id, where some are held; None: not asked yet
+        self._ports: Map[str, frozenset[Port]] | None = None  # taken host ports by node id; None: not computed yet
 
     def __len__(self) -> int:
         return len(self.ids)
@@ -129,7 +129,7 @@ class NodeTable:
         return np.fromiter(map(self.index.__getitem__, ids), np.int64, len(ids))
 
     def holders(self, state: State, ports: frozenset[Port]) -> dict[int, list[Port]]:
-        """Which of these host ports are held, by the row of the node. `state` is the one the table is of."""
+        """Which of these host ports are held, by the row of the node. `state` must be the table's own."""
         if self._ports is None:
             held: dict[str, frozenset[Port]] = {}
             for key in relations_of(state).with_host_ports:
@@ -156,7 +156,7 @@ class NodeTable:
         return touched_since(state.touched_nodes, self._touched)
 
     def differing(self, state: State) -> list[str]:
-        """The nodes in which any state differs, by looking at all of them. Host ports are not looked at."""
+        """The nodes that differ in an arbitrary state, found by a full scan. Ignores host ports."""
         nodes, reserved = self._nodes_map, self._reserved_map
         found = [i for i, node in state.nodes.items() if nodes.get(i) is not node]
         found += [i for i in self.ids if i not in state.nodes]
@@ -277,7 +277,7 @@ class NodeTable:
         self.judged[:, rows] = np.array(judged, np.float64).T
 
     def with_usage(self, usage: Mapping[str, NodeUsage]) -> NodeTable:
-        """The table with this live use; the same one where nothing of it changed."""
+        """The table with this live usage; the same object if nothing changed."""
         if usage is self._usage:
             return self
         table = self._copy()
@@ -327,8 +327,8 @@ class NodeTable:
 
 
 def _stretches(items: Iterable[T]) -> Iterator[list[T]]:
-    """Short lists of the items. Most of what is reported is what was reported before: comparing stretch by stretch
-    touches each item once, while it is at hand."""
+    """Splits the items into short lists. Most reports are unchanged, and comparing chunk by chunk touches each item
+    once, while it is in the CPU cache."""
     rest = iter(items)
     while stretch := list(islice(rest, _STRETCH)):
         yield stretch
@@ -341,7 +341,8 @@ def _same(before: Sequence[list[str]], after: Iterable[str]) -> bool:
 def _renewed(
     before: Sequence[list[NodeUsage]], after: Iterable[NodeUsage]
 ) -> tuple[list[list[NodeUsage]], list[tuple[int, NodeUsage]]]:
-    """The reports after as many reports before, and those that differ, each with its place."""
+    """Compares two equally long sequences of reports. Returns the new chunks, and the changed reports with their
+    positions."""
     stretches, found = [], []
     for number, (old, new) in enumerate(zip(before, _stretches(after), strict=True)):
         if old == new:
@@ -388,16 +389,16 @@ def _with_ports(ports: Map[str, frozenset[Port]], state: State, ids: Iterable[st
     return ports
 
 
-_recent: Final[list[NodeTable]] = []  # newest last; what is in it follows from the states it was asked about
+_recent: Final[list[NodeTable]] = []  # a cache of recent versions, newest last
 
 
 def table_of(state: State, usage: Mapping[str, NodeUsage]) -> NodeTable:
-    """The table of the state's nodes with this live use, derived from one that was asked for lately."""
+    """The table of the state's nodes with this live usage, derived from a recent one."""
     return _remembered(_advanced(state).with_usage(usage))
 
 
 def nodes_of(state: State) -> NodeTable:
-    """The table of the state's nodes, whatever their live use; to look at what does not depend on it."""
+    """The table of the state's nodes, for callers that do not depend on live usage."""
     return _remembered(_advanced(state))
 
 

@@ -32,7 +32,8 @@ from cloudless.resources.volume.model import PersistentVolume
 PINNED: Final = "volume"  # the names of the filters
 SPACE: Final = "volume_space"
 RULES: Final = "volume_rules"
-_RULES: Final = ("taints", "selector", "node_affinity", "locality")  # of where data may be, not of what a node can run
+# the filters that restrict where data may be, as opposed to what a node can run
+_RULES: Final = ("taints", "selector", "node_affinity", "locality")
 # An unstable node loses more than the whole range of the score, and less than by one broken preference of the spec.
 STABILITY_WEIGHT: Final = 0.7
 _AVAILABLE_PERMILLE_MIN: Final = 900
@@ -43,8 +44,8 @@ _NODE_ID: Final = attributes.DOMAIN + "node"
 
 @dataclass(frozen=True, slots=True)
 class VolumeNeeds:
-    blocked: str = ""  # why no node will do
-    pin: str = ""  # which volume is on which node, in words; empty: none is bound
+    blocked: str = ""  # why no node is suitable
+    pin: str = ""  # describes which volume is on which node; empty if none is bound
     filters: tuple[Filter, ...] = ()
     preferences: tuple[Preference, ...] = ()
 
@@ -100,7 +101,7 @@ def _space(state: State, demand: VolumeDemand) -> filters.Check:
 
 
 def broken_rule(node: Node, namespace: str, users: Iterable[WorkloadRecord]) -> str:
-    """Why the node may not be given the data of these workloads; empty if it may. Its present condition is no rule."""
+    """Why the node may not be given the data of these workloads; empty if it may. Its current condition is ignored."""
     if (owner := node.device.owner) is not None and owner.namespaces and namespace not in owner.namespaces:
         return "its owner does not allow the namespace"
     for record in users:
