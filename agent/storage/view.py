@@ -1,4 +1,4 @@
-"""The storage map as this node last heard it: a `StorageView`."""
+"""The latest storage map that this node received: a `StorageView`."""
 
 from __future__ import annotations
 

@@ -97,7 +97,7 @@ def is_mounted(target: Path) -> bool:
     except OSError as error:
         if error.errno != errno.EIO:
             raise
-        return True  # XFS answers nothing else after it has shut down
+        return True  # after a shutdown, XFS answers every call with EIO
 
 
 def grow_mounted(kind: str, device: str, target: Path) -> None:

@@ -361,7 +361,8 @@ def _allocate(image: Path, size_bytes: int) -> None:
 
 
 def _mount(directory: Path, record: _Record, *, new: bool = False) -> None:
-    """Repeatable. A file system that an I/O error has shut down is mounted again, once its containers have let go."""
+    """Idempotent. A file system that an I/O error has shut down is mounted again, once its containers have released
+    it."""
     target = directory / _MOUNT
     if filesystems.is_mounted(target):
         if _is_writable(target / _DATA):

@@ -9,5 +9,5 @@ certificate while running (`renewal`). A member's `Credentials` (`credentials`) 
 
 `spiffe`, `credentials` and `channel` do not import `cryptography`, so that the CLI starts fast.
 
-May import: `api`, `core`, `clock`, `errors` and `linux`.
+May import: `aio`, `api`, `core`, `errors` and `host`.
 """

@@ -67,13 +67,13 @@ class IssuedCertificate:
 
 
 def backdate_ms(ttl_ms: int) -> int:
-    """How far before its issue a certificate becomes valid, for peers whose clock is behind: five minutes, but at
-    most a tenth of its life, so that two thirds of the life still lie after the issue."""
+    """How long before its issue a certificate becomes valid, for peers whose clock is behind: five minutes, but at most
+    a tenth of its lifetime, so that the renewal point at two thirds still lies after the issue."""
     return min(BACKDATE_MS_MAX, ttl_ms // 10)
 
 
 def issued_at_ms(certificate: requests.CertificateInfo) -> int:
-    """When the authority signed it: the inverse of `backdate_ms`."""
+    """When the CA signed it: the inverse of `backdate_ms`."""
     life_ms = certificate.expires_at_ms - certificate.not_before_ms
     return certificate.not_before_ms + min(BACKDATE_MS_MAX, life_ms // 11)
 
@@ -180,14 +180,13 @@ class CertificateAuthority:
 
     @property
     def issuing_expires_at_ms(self) -> int:
-        """Wall clock ms at which nothing can be signed any more, unless the issuing certificate is renewed before."""
+        """When the CA can no longer sign (wall clock ms), unless the issuing certificate is renewed first."""
         return ends_at_ms(self._issuing)
 
     @classmethod
     def create(cls, directory: Path, trust_domain: str, clock: Clock) -> CertificateAuthority:
-        """Makes a new authority. All of it appears in one step: what a crash in the midst leaves behind is swept away
-        by the next attempt. Raises AlreadyExists when the directory holds files, InvalidArgument for a bad trust
-        domain, OSError."""
+        """Creates a new CA atomically; the next attempt removes anything left by a crash. Raises AlreadyExists if the
+        directory has files, InvalidArgument for a bad trust domain, OSError."""
         if not is_trust_domain(trust_domain):
             raise InvalidArgument(
                 f"{trust_domain[:80]!r} is not a valid trust domain",
@@ -220,11 +219,12 @@ class CertificateAuthority:
 
     @classmethod
     def load(cls, directory: Path, clock: Clock, *, renew: bool = True) -> CertificateAuthority:
-        """Opens an authority, and renews its intermediate where that is due and possible (`renew_issuing`). With
-        `renew` False no file is written: for programs beside the coordinator whose directory it is.
+        """Opens a CA, and renews its intermediate where that is due and possible (`renew_issuing`). With `renew` False
+        no file is written: for programs other than the coordinator that owns the directory.
 
         Raises NotFound with reason `CaMissing` when there is none, Corrupt with reason `CaDamaged` when files are
-        missing or do not belong together, OSError."""
+        missing or do not belong together, OSError.
+        """
         present = [name for name in _FILES if (directory / name).exists()]
         if not present and not (directory / "root.key").exists():
             raise NotFound(f"{directory} contains no certificate authority", reason="CaMissing")
@@ -252,24 +252,25 @@ class CertificateAuthority:
             raise Corrupt(f"{directory}: issuing.key does not belong to issuing.pem", reason="CaDamaged")
         authority = cls(directory, root=root, issuing=issuing, issuing_key=issuing_key, clock=clock, rotation=rotation)
         if renew:
-            # A key that cannot be read or a full disk is no reason to sign nothing; whoever keeps it fresh tells of it.
+            # An unreadable key or a full disk must not stop signing. The periodic renewal reports the error.
             with suppress(FailedPrecondition, OSError):
                 authority.renew_issuing()
         return authority
 
     def issuing_is_due(self) -> bool:
-        """Whether the intermediate should be renewed: two thirds of its life are over. Never when it ends with the
-        root, for a new one would live no longer, and never during a rotation."""
+        """Whether the intermediate should be renewed, because two thirds of its lifetime have passed. Never if it
+        expires with the root, as a new one would last no longer, and never during a rotation."""
         if self.rotation.phase != STABLE:
             return False
         end_ms = self.issuing_expires_at_ms
         return self._clock.now_ms() >= end_ms - ISSUING_TTL_MS // 3 and end_ms < ends_at_ms(self._root)
 
     def renew_issuing(self) -> bool:
-        """Signs the intermediate anew, for the same key, where it is due and `root.key` is there; what the old one
-        signed stays valid. Returns whether it did. Blocks.
+        """Re-signs the intermediate for the same key, if that is due and `root.key` is present. Certificates signed by
+        the old one stay valid. Returns whether it did. Blocks.
 
-        Raises FailedPrecondition with reason `RootKeyUnreadable`, Corrupt when the key is not the root's, OSError."""
+        Raises FailedPrecondition with reason `RootKeyUnreadable`, Corrupt when the key is not the root's, OSError.
+        """
         if not self.issuing_is_due():
             return False
         path = self._directory / "root.key"
@@ -284,7 +285,7 @@ class CertificateAuthority:
                 root_key,
                 self._root,
                 trust_domain=self.trust_domain,
-                # As the old one: a clock that was far ahead for a moment must not make one that is not valid yet.
+                # Keep the old start time, so that a clock that jumped ahead cannot create one that is not yet valid.
                 begin_ms=begins_at_ms(self._issuing),
                 end_ms=self._clock.now_ms() + ISSUING_TTL_MS,
             )
@@ -292,8 +293,8 @@ class CertificateAuthority:
         return True
 
     def adopt_issuing(self, chain_pem: bytes) -> bool:
-        """Takes the intermediate over that another copy of this authority has, where it is good for longer. It may come
-        from anybody: it counts only if the root signed it for the issuing key. Returns whether it did. Blocks. Raises
+        """Adopts the intermediate of another copy of this CA if it expires later. The input is untrusted: it is
+        accepted only if the root signed it for the issuing key. Returns whether it was adopted. Blocks. Raises
         OSError."""
         for candidate in _certificates(chain_pem):
             ours = is_issued_by(candidate, self._root) and candidate.public_key() == self._issuing.public_key()
@@ -314,7 +315,7 @@ class CertificateAuthority:
         dns_names: Sequence[str] = (),
         ip_addresses: Sequence[str] = (),
     ) -> IssuedCertificate:
-        """Signs a leaf for `expected`; of the request only its key is taken. It ends after `ttl_ms` or with the
+        """Signs a leaf for `expected`; only the request's key is used. It expires after `ttl_ms` or with the
         intermediate, whichever is first. Names and addresses are for coordinators only (ValueError otherwise).
 
         Raises InvalidArgument with reason `CsrInvalid` or `CsrIdMismatch` (the request asks for another id), and
@@ -419,7 +420,7 @@ class CertificateAuthority:
 
 
 def _certificates(pem: bytes) -> list[x509.Certificate]:
-    """Those in bytes from outside; none where they cannot be read."""
+    """Parses untrusted PEM certificates; empty if they are malformed."""
     try:
         return x509.load_pem_x509_certificates(pem)
     except ValueError:

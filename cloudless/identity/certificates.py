@@ -84,7 +84,7 @@ def sha256_of(certificate: x509.Certificate) -> str:
 
 
 def key_usage(*, sign_certificates: bool) -> x509.KeyUsage:
-    """What a certificate's key is for: to sign certificates, or to prove who its holder is."""
+    """The key usage: signing certificates, or authenticating its holder."""
     return x509.KeyUsage(
         digital_signature=not sign_certificates,
         content_commitment=False,
@@ -99,7 +99,7 @@ def key_usage(*, sign_certificates: bool) -> x509.KeyUsage:
 
 
 def authority_key_identifier(key: PrivateKey) -> x509.AuthorityKeyIdentifier:
-    """Of what this key signs."""
+    """The authority key identifier for certificates that this key signs."""
     return x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key())
 
 
@@ -140,5 +140,5 @@ def ends_at_ms(certificate: x509.Certificate) -> int:
 
 
 def moment(ms: int) -> datetime.datetime:
-    """Wall clock ms as certificates have it: in whole seconds."""
+    """Wall clock ms as a certificate time, in whole seconds."""
     return datetime.datetime.fromtimestamp(ms // 1000, tz=datetime.UTC)

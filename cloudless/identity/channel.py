@@ -21,40 +21,38 @@ from cloudless.identity.bearer import AUTHORIZATION_METADATA
 from cloudless.identity.credentials import NEW_FOR_A_PERSON, Credentials
 from cloudless.identity.spiffe import COORDINATOR, NODE, USER, server_name
 
-MAX_MESSAGE_BYTES = 4 * 2**20  # that a coordinator takes from anybody
-# That a coordinator may say: what a node shall run goes in one message, which no single workload may make too large.
+MAX_MESSAGE_BYTES = 4 * 2**20  # the largest request that a coordinator accepts
+# The largest response. A node's assignments are one message, which no single workload may make too large.
 MAX_ANSWER_BYTES = 128 * 2**20
 KEEPALIVE_INTERVAL_MS = 10_000
 KEEPALIVE_TIMEOUT_MS = 5_000
-# gRPC also has the system give up what is not acknowledged for so long (TCP_USER_TIMEOUT). The system counts from the
-# first packet that was lost until all of them have come, whatever came meanwhile: on a link that loses a third of its
-# packets a connection that works would be given up every time. So coordinators are patient with who is gone, and agents
-# leave it to their heartbeats to notice it.
+# gRPC also sets this as TCP_USER_TIMEOUT. The kernel counts from the first lost packet until everything is
+# acknowledged, whatever arrives meanwhile, so a short timeout would always drop a working connection on a link with one
+# third packet loss. Coordinators therefore wait long, and agents detect failures by their heartbeats.
 SERVER_KEEPALIVE_TIMEOUT_MS = 600_000
-# How long gRPC itself waits for the answer to a ping. A coordinator that stands still acknowledges packets, so only
-# this notices it: after half a minute, where gRPC would take more than one. On a link that loses a third of its packets
-# an answer rarely takes so long.
+# gRPC's own timeout for a ping. A hung coordinator still acknowledges TCP packets, so only this detects it: after half
+# a minute, where gRPC's default takes more than one. Even with one third packet loss, a reply rarely takes this long.
 PING_TIMEOUT_MS = 20_000
-_NEVER = 2**31 - 1  # as gRPC has it
+_NEVER = 2**31 - 1  # gRPC's value for "never"
 
-# Metadata of an answer that carries an error: its code, its reason, and its remedy (binary: any text).
+# The trailers of an error response: its code, its reason, and its remedy (binary, to allow any text).
 ERROR_TRAILER = "cloudless-error"
 REASON_TRAILER = "cloudless-reason"
 REMEDY_TRAILER = "cloudless-remedy-bin"
 REQUEST_ID_METADATA = "cloudless-request-id"
 IDEMPOTENCY_KEY_METADATA = "idempotency-key"  # over HTTP also the request id; it starts a workflow once
-# Of a write that is repeated under its request id: how many ms ago it was sent for the first time.
+# On a write retried under its request id: the ms since it was first sent.
 REQUEST_AGE_METADATA = "cloudless-request-age"
-# How new a read has to be (`coordinator.rpc.interceptors.consistency`).
+# The consistency level of a read (`coordinator.rpc.interceptors.consistency`).
 CONSISTENCY_METADATA = "cloudless-consistency"
 LINEARIZABLE = "linearizable"
 STALE = "stale"
-# Of a request: what it knows of the coordinators' addresses (`addresses_digest`). Of an answer, as a trailer and only
-# where that is not what they are: the addresses, with commas between.
+# A request carries the `addresses_digest` of the coordinator addresses that the client knows. If that is outdated, the
+# response's trailer lists the current addresses, separated by commas.
 COORDINATORS_METADATA = "cloudless-coordinators"
 COORDINATORS_NOW_TRAILER = "cloudless-coordinators-now"
-# Of an answer, once the CA was rotated: the `bundle_digest` of the current trust bundle, then " renew" if the caller's
-# certificate is not of the signing root.
+# A response trailer after a CA rotation: the `bundle_digest` of the current trust bundle, then " renew" if the caller's
+# certificate is not under the signing root.
 TRUST_TRAILER = "cloudless-trust"
 
 _STATUS_TIMEOUT_S = 1.0
@@ -72,7 +70,7 @@ CLIENT_OPTIONS: tuple[Option, ...] = (
     ("grpc.http2.max_pings_without_data", 0),
     # A channel with a renewed certificate must make its own connection, not share the old one's.
     ("grpc.use_local_subchannel_pool", 1),
-    # Our callers wait and repeat by rules of their own; gRPC may not wait for two minutes between attempts.
+    # Callers have their own retry policies, so gRPC must not back off for two minutes between attempts.
     ("grpc.initial_reconnect_backoff_ms", 200),
     ("grpc.max_reconnect_backoff_ms", 2_000),
     ("grpc.enable_http_proxy", 0),
@@ -96,13 +94,13 @@ SERVER_OPTIONS: tuple[Option, ...] = (
 
 
 def addresses_digest(addresses: Iterable[str]) -> str:
-    """Stands for a set of addresses, in any order."""
+    """An order-independent digest of a set of addresses."""
     return hashlib.sha256("\n".join(sorted(addresses)).encode()).hexdigest()[:16]
 
 
 def channel_options(trust_domain: str, options: Sequence[Option] = ()) -> list[Option]:
     """The options of every client channel into this fabric; `options` win."""
-    # Each once: of two that are the same, gRPC takes the first.
+    # Deduplicate, because gRPC uses the first of two options with the same name.
     return list(dict([*CLIENT_OPTIONS, ("grpc.ssl_target_name_override", server_name(trust_domain)), *options]).items())
 
 
@@ -148,8 +146,8 @@ def open_sync_channel(address: str, credentials: Credentials, *, options: Sequen
 
 
 class ServerCertificate:
-    """The certificate that listeners present now. `replace` takes effect with the next connection; those that
-    stand go on. Written by one task, read by gRPC's threads."""
+    """The certificate that listeners present. `replace` affects new connections; existing ones continue. Written by one
+    task, read by gRPC's threads."""
 
     def __init__(self, credentials: Credentials) -> None:
         self.current = credentials
@@ -166,16 +164,17 @@ def _pinnable_roots(credentials: Credentials) -> bytes:
 
 
 def bundle_digest(bundle_pem: bytes) -> str:
-    """Stands for a trust bundle in `TRUST_TRAILER`."""
+    """The digest of a trust bundle, for `TRUST_TRAILER`."""
     return hashlib.sha256(b"".join(bundle_pem.split())).hexdigest()[:16]
 
 
 def server_credentials(certificate: ServerCertificate, *, require_client: bool) -> grpc.ServerCredentials:
     """Credentials of a listener that follow `certificate` live.
 
-    With `require_client` only holders of a valid certificate of the fabric get through the handshake (API listener).
-    Without, nobody is asked, and the root is sent along, so that a device with a join token can check it against
-    the token's pin (enrolment listener).
+    With `require_client`, only holders of a valid certificate of the fabric complete the handshake (API listener).
+    Without it, no client certificate is requested, and the root is included in the chain, so that a device can check it
+    against its join token's pin (enrollment listener). Without, nobody is asked, and the root is sent along, so that a
+    device with a join token can check it against the token's pin (enrolment listener).
     """
 
     def configuration(credentials: Credentials) -> grpc.ServerCertificateConfiguration:
@@ -190,7 +189,7 @@ def server_credentials(certificate: ServerCertificate, *, require_client: bool) 
         nonlocal shown
         latest = certificate.current
         if latest is shown:
-            return None  # as before
+            return None  # unchanged
         shown = latest
         return configuration(latest)
 
@@ -200,13 +199,13 @@ def server_credentials(certificate: ServerCertificate, *, require_client: bool) 
 
 
 async def write_to(call: Any, message: Any) -> None:
-    """`call.write(message)` of a client's stream, except that a call which the peer has ended fails with the peer's
-    status: AioRpcError, or asyncio.InvalidStateError where that is OK.
+    """Like `call.write(message)` on a client stream, but a call that the peer has ended fails with the peer's status:
+    AioRpcError, or asyncio.InvalidStateError if that status is OK.
 
-    grpc.aio (1.80) writes down an internal error of its own before that status has arrived, and never takes it in: a
-    caller that was refused while it wrote would not learn why. That is in `call.write` alone, so this goes around it.
-    The status comes behind everything that the peer had sent before. Where that is not read, this fails with
-    UNAVAILABLE, and whoever reads learns the rest.
+    In `call.write`, grpc.aio (1.80) records its own internal error before that status arrives, and then ignores the
+    status, so a caller rejected during a write would not learn why. This function bypasses `call.write`. The status
+    arrives after all of the peer's earlier messages. If those are unread, this fails with UNAVAILABLE, and the reader
+    gets the real status.
     """
     await call.wait_for_connection()
     if call.done():
@@ -237,8 +236,8 @@ async def _end_of(call: Any) -> grpc.aio.AioRpcError | asyncio.InvalidStateError
 def error_from_rpc(
     error: grpc.RpcError, *, credentials: Credentials | None = None, now_ms: int | None = None
 ) -> CloudlessError:
-    """The error that a failed call stands for: the one that the coordinator named in its trailers, else the one
-    its gRPC status means. With `credentials` and `now_ms` a broken handshake is explained as well."""
+    """Converts a failed call to the error in the coordinator's trailers, or else to the one for its gRPC status. With
+    `credentials` and `now_ms`, also explains a failed handshake."""
     status, details, trailers = _parts(error)
     code = trailers.get(ERROR_TRAILER, "")
     if code:
@@ -258,18 +257,19 @@ def error_from_rpc(
 
 
 def explain_handshake(credentials: Credentials, error: grpc.RpcError, now_ms: int) -> CloudlessError:
-    """What an UNAVAILABLE call says about the two certificates.
+    """Explains an UNAVAILABLE call in terms of the two certificates.
 
-    Unauthenticated with reason `CoordinatorNotTrusted` (what answers is not of this fabric), `CertificateExpired`,
-    `CertificateNotYetValid` or `CertificateRefused` (ours); Unavailable with reason `CoordinatorCertificateInvalid`
-    (expired, by this device's clock), `CoordinatorUnreachable`.
+    Returns Unauthenticated with reason `CoordinatorNotTrusted` (the server is not of this fabric), or
+    `CertificateExpired`, `CertificateNotYetValid` or `CertificateRefused` (the client's certificate). Returns
+    Unavailable with reason `CoordinatorCertificateInvalid` (expired, by this device's clock) or
+    `CoordinatorUnreachable`.
     """
     _, details, _ = _parts(error)
     distrust = _distrust(details, credentials.trust_domain)
     if distrust is not None:
         return distrust
-    # A server that refuses a client's certificate can only hang up (TLS 1.3); which client side faults are
-    # possible is known here.
+    # In TLS 1.3, a server that rejects a client's certificate just closes the connection, so infer the cause from the
+    # client's own credentials.
     if (
         credentials.key_pem
         and "failed to connect" in details

@@ -18,7 +18,7 @@ from cloudless.identity.spiffe import SpiffeId, parse
 FILE_NAME = "credentials.json"
 _MAX_BYTES = 256 * 1024
 
-# What a person does whose certificate has ended.
+# The remedy for a user whose certificate has expired.
 NEW_FOR_A_PERSON = (
     "ask another administrator for a new one (`cloudlessctl user put`), or run `cloudlessctl cluster admin-context` "
     "on a coordinator's machine"
@@ -74,8 +74,8 @@ class Credentials:
 
     @classmethod
     def from_pem(cls, *, key_pem: bytes, chain_pem: bytes, bundle_pem: bytes) -> Credentials:
-        """Reads id and times from the leaf. Raises Unauthenticated with reason `CertificateInvalid` for a
-        certificate that is not of a member, or not of this key."""
+        """Reads id and times from the leaf. Raises Unauthenticated with reason `CertificateInvalid` for a certificate
+        that is not a member's, or does not match this key."""
         from cloudless.errors import Unauthenticated
         from cloudless.identity.csr import read_certificate
         from cloudless.identity.keys import load_key_pem, public_key_sha256
@@ -109,7 +109,8 @@ class Credentials:
         return replace(fresh, former_bundles=self.former_bundles)
 
     def save(self, directory: Path) -> None:
-        """Writes `credentials.json` (mode 0600) in one durable step; makes the directory (0700). Raises OSError."""
+        """Writes `credentials.json` (mode 0600) atomically and durably; creates the directory (0700). Raises
+        OSError."""
         make_private_directory(directory)
         document = {
             "spiffe_id": str(self.spiffe_id),
@@ -157,7 +158,7 @@ def decode(data: bytes, *, source: str) -> Credentials:
             former_bundles=tuple(bundle.encode("ascii") for bundle in document.get("former_trust_bundles", ())),
         )
     except Exception as error:
-        # Any shape of JSON may stand here, and each wrong one fails in its own way.
+        # The file may hold any JSON, and each wrong shape raises a different error.
         raise Corrupt(
             f"{source} cannot be read as credentials: {error}",
             reason="CredentialsDamaged",

@@ -28,7 +28,7 @@ class CsrInfo:
 
 @dataclass(frozen=True, slots=True)
 class CertificateInfo:
-    """What a member's leaf certificate says. `serial` is hex; times are wall clock ms."""
+    """The fields of a member's leaf certificate. `serial` is hex; times are wall clock ms."""
 
     spiffe_id: SpiffeId
     public_key_sha256: str
@@ -36,12 +36,12 @@ class CertificateInfo:
     not_before_ms: int
     expires_at_ms: int
 
-    def __hash__(self) -> int:  # asked for with each call
+    def __hash__(self) -> int:  # called for every RPC
         return hash(self.serial)
 
 
 def make_csr(key: PrivateKey, spiffe_id: SpiffeId) -> bytes:
-    """A DER request for this id, signed with the key that shall be certified."""
+    """A DER request for this id, signed with the key to be certified."""
     builder = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([]))
     uri = x509.UniformResourceIdentifier(str(spiffe_id))
     builder = builder.add_extension(x509.SubjectAlternativeName([uri]), critical=True)
@@ -82,8 +82,8 @@ def open_csr(der: bytes) -> tuple[CsrInfo, ec.EllipticCurvePublicKey]:
 
 
 def read_certificate(pem: bytes) -> CertificateInfo:
-    """What the first certificate of a PEM text says. Signature and validity are not checked: for certificates that
-    TLS has verified, or one's own. Raises Unauthenticated with reason `CertificateInvalid`."""
+    """Parses the first certificate of a PEM text. Signature and validity are not checked: for certificates that TLS has
+    verified, or one's own. Raises Unauthenticated with reason `CertificateInvalid`."""
     if len(pem) > CERTIFICATE_MAX_BYTES:
         raise Unauthenticated("the certificate is too long", reason="CertificateInvalid")
     try:

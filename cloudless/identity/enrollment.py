@@ -41,8 +41,8 @@ A = TypeVar("A")
 
 @dataclass(frozen=True, slots=True)
 class Enrollment:
-    """What enrolment gave: credentials (not yet saved) and addresses of the coordinators' mTLS listeners. `entrances`:
-    where it was asked for."""
+    """The result of enrollment: credentials (not yet saved) and the addresses of the coordinators' mTLS listeners.
+    `entrances`: the enrollment addresses that were used."""
 
     credentials: Credentials
     coordinators: tuple[str, ...]
@@ -59,12 +59,12 @@ async def enroll(
 ) -> Enrollment:
     """Enrols this device as `node_name`, trying each endpoint (default: the token's) once, in order.
 
-    Give the same `key` (see `keys.ensure_private_key`) when repeating an attempt whose outcome is unknown: for the
-    same token, name and key the answer is the same. `trusted_root_pem` skips the look at the presented root; the
-    pin is checked all the same.
+    Give the same `key` (see `keys.ensure_private_key`) when repeating an attempt whose outcome is unknown: for the same
+    token, name and key the answer is the same. `trusted_root_pem` skips fetching the presented root; the pin is still
+    checked.
 
     Raises TokenRefused with the coordinator's reason, InvalidArgument (`BadSpiffeId`, `NoEndpoints`), Unauthenticated
-    with reason `RootPinMismatch`, and Unavailable or DeadlineExceeded when no endpoint answered: repeat.
+    with reason `RootPinMismatch`, and Unavailable or DeadlineExceeded if no endpoint answered, which may be retried.
     """
     claims = peek(jwt)
     spiffe_id = SpiffeId(claims.trust_domain, NODE, node_name)
@@ -86,8 +86,9 @@ async def enroll(
 
 
 async def readmit(entrances: Sequence[str], credentials: Credentials, csr_der: bytes) -> tuple[bytes, int]:
-    """A new certificate chain (PEM) and its end (wall clock ms) for a device whose last one has expired, from the first
-    of these enrolment listeners that answers. Raises what `enroll` raises, and PermissionDenied (ApprovalNeeded)."""
+    """A new certificate chain (PEM) and its expiry (wall clock ms) for a device whose last one has expired, from the
+    first of these enrolment listeners that answers. Raises what `enroll` raises, and PermissionDenied
+    (ApprovalNeeded)."""
     if not entrances:
         raise InvalidArgument(
             "this device has no address at which to request a new certificate",
@@ -143,9 +144,9 @@ async def ask_endpoints(
             return await _call(address, root_pem, claims.trust_domain, ask, request_id=request_id), root_pem
         except (Unavailable, DeadlineExceeded, Unauthenticated) as error:
             if isinstance(error, Unauthenticated) and error.reason not in ("RootPinMismatch", "CoordinatorNotTrusted"):
-                raise  # the coordinator's own word; another one says the same
+                raise  # the coordinator's own refusal; any other would give the same
             log.warning("enrollment.endpoint_failed", address=address, reason=error.reason, cause=error.message)
-            # A wrong root says more than an address that does not answer.
+            # A wrong root is more informative than an unreachable address.
             if failure is None or isinstance(error, Unauthenticated):
                 failure = error
     assert failure is not None
@@ -178,16 +179,16 @@ def fetch_root(address: str, claims: TokenClaims) -> bytes:
 
 
 def fetch_chain(address: str, trust_domain: str) -> list[bytes]:
-    """The certificates (PEM) presented at `host:port`, the server's own first, trusted by nobody yet. Blocks for at
-    most twice the connect timeout. Raises Unavailable."""
+    """The certificates (PEM) presented at `host:port`, the server's own first, not yet verified. Blocks for at most
+    twice the connect timeout. Raises Unavailable."""
     host, port = split_address(address)
     context = SSL.Context(SSL.TLS_CLIENT_METHOD)
     context.set_min_proto_version(SSL.TLS1_2_VERSION)
-    context.set_verify(SSL.VERIFY_NONE, None)  # the pin decides, after this
+    context.set_verify(SSL.VERIFY_NONE, None)  # the pin is checked afterwards
     context.set_alpn_protos([b"h2"])
     try:
         with socket.create_connection((host, port), timeout=CONNECT_TIMEOUT_S) as raw:
-            # OpenSSL needs a blocking socket; the kernel keeps the time.
+            # OpenSSL needs a blocking socket, so the kernel enforces the timeout.
             raw.settimeout(None)
             for option in (socket.SO_RCVTIMEO, socket.SO_SNDTIMEO):
                 raw.setsockopt(socket.SOL_SOCKET, option, _timeval(CONNECT_TIMEOUT_S))
@@ -239,8 +240,9 @@ async def _call(
 
 
 def accept_certificate(key: PrivateKey, spiffe_id: SpiffeId, *, chain_pem: bytes, bundle_pem: bytes) -> Credentials:
-    """Takes nothing on faith: the certificate must be for our key and id (Unauthenticated, CertificateInvalid). The
-    bundle is the pinned root, and what else the coordinator, which is verified by now, names beside it."""
+    """Builds credentials after checking that the certificate is for our key and id (Unauthenticated,
+    CertificateInvalid). The bundle is the pinned root, plus any other roots sent by the coordinator, which is verified
+    by now."""
     credentials = Credentials.from_pem(key_pem=key_pem(key), chain_pem=chain_pem, bundle_pem=bundle_pem)
     if credentials.spiffe_id != spiffe_id:
         raise Unauthenticated(

@@ -16,8 +16,8 @@ def sync_directory(directory: Path) -> None:
 
 
 def put_in_place(complete: Path, path: Path) -> None:
-    """Gives a file, or a directory of files, the name `path`, under which there is all of it from then on, also after a
-    power cut, or nothing. Raises OSError."""
+    """Atomically and durably renames a file, or a directory of files, to `path`. Even after a power cut, `path` is
+    either complete or absent. Raises OSError."""
     if complete.is_dir():
         for inside in complete.iterdir():
             _sync(inside)
@@ -41,14 +41,14 @@ def make_private_directory(directory: Path) -> None:
 
 
 def write_private(path: Path, data: bytes) -> None:
-    """Replaces the file's content in one step: a reader, or a crash, sees the old or the new bytes, never a
-    part. The file has mode 0600 from its first byte on and is durable on return. Raises OSError."""
+    """Replaces the file's content atomically: a reader, or a crash, sees the old or the new bytes, never a part. The
+    file has mode 0600 from its first byte on and is durable on return. Raises OSError."""
     temporary = path.with_name(f".{path.name}.{secrets.token_hex(8)}")
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
     try:
         descriptor = os.open(temporary, flags, PRIVATE_FILE)
     except OSError as error:
-        error.filename = str(path)  # the name that whoever asked for it knows
+        error.filename = str(path)  # report the caller's path, not the temporary one
         raise
     try:
         with open(descriptor, "wb", buffering=0) as file:

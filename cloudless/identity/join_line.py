@@ -9,7 +9,7 @@ _FOLDER: Final = "cloudless"
 
 
 def line_for(jwt: str, *, node: str = "", archive: str = "") -> str:
-    """The line for a POSIX shell. `printf` is part of the shell, so that the token is no program's argument."""
+    """The line for a POSIX shell. `printf` is a shell builtin, so the token appears in no process's arguments."""
     fetch = f"mkdir -p {_FOLDER} && curl -fsSL {shlex.quote(archive)} | tar -xz --strip-components=1 -C {_FOLDER} && "
     install = [f"{_FOLDER}/deployments/install", "--role", "agent", *(["--name", node] if node else [])]
     pipe = f"printf %s {shlex.quote(jwt)} | {shlex.join([*install, '--join-token-file', '-'])}"

@@ -27,11 +27,11 @@ def key_pem(key: PrivateKey) -> bytes:
 
 
 def load_key_pem(pem: bytes, *, source: str = "the key") -> PrivateKey:
-    """The key in a PEM text. Raises Corrupt with reason `BadKey` naming `source` when it is none of ours."""
+    """The key in a PEM text. Raises Corrupt with reason `BadKey` naming `source` if it is not a supported key."""
     try:
         key = serialization.load_pem_private_key(pem, password=None)
     except Exception as error:
-        # OpenSSL and the parsers below it raise many types; all of them say the same here.
+        # OpenSSL and its parsers raise many exception types, which all mean the same here.
         raise Corrupt(f"{source} cannot be read as a private key", reason="BadKey") from error
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise Corrupt(f"{source} is not an elliptic curve key", reason="BadKey")

@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from cloudless.identity.keys import PrivateKey
 
-_CONTEXT: Final = b"cloudless relay v1\n"  # a signature is good for one purpose
+_CONTEXT: Final = b"cloudless relay v1\n"  # domain separation
 _ALGORITHM: Final = ec.ECDSA(hashes.SHA256())
 
 

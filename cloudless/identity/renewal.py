@@ -25,17 +25,16 @@ RETRY_DELAY_MS_MAX = 60_000
 
 
 class Renewer:
-    """Keeps one member's certificate fresh.
+    """Keeps one member's certificate valid.
 
-    `renew(csr_der)` asks the authority and gives back the chain (PEM) and its end (wall clock ms); `save` stores the
-    credentials durably; `on_renewed` tells the owner, who opens a new channel and drains the old one. `jitter`
-    gives numbers in [0, 1), so that nodes that enrolled together do not renew together.
+    `renew(csr_der)` asks the CA, and returns the chain (PEM) and its expiry (wall clock ms). `save` stores the
+    credentials durably. `on_renewed` notifies the owner, which opens a new channel and drains the old one. `jitter`
+    returns numbers in [0, 1), so that nodes that enrolled together do not renew together.
 
-    The wall clock may be wrong on a device without a battery clock, so a certificate obtained here is also renewed
-    two thirds of its life after it came, by the monotonic clock, and one that the wall clock says is of the future
-    at once; but never more often than once in a tenth of its
-    life. The key stays: it is the member's identity, and an answer that was lost must leave the old certificate
-    usable.
+    The wall clock may be wrong on a device without a battery-backed clock. So a certificate obtained here is also
+    renewed after two thirds of its lifetime by the monotonic clock, and immediately if the wall clock says that it is
+    not yet valid, but at most once per tenth of its lifetime. The key is kept: it is the member's identity, and the old
+    certificate must stay usable if a response is lost.
     """
 
     def __init__(
@@ -55,13 +54,13 @@ class Renewer:
         self._clock = clock
         self._jitter = jitter
         self._obtained_at_ms: int | None = None  # monotonic; None: before this process
-        self._behind = False  # whether the wall clock was before the certificate's begin when that came
+        self._behind = False  # whether the certificate was not yet valid by the wall clock when it arrived
         self._spread = jitter()
         self._asked = False
-        self._unsaved: Credentials | None = None  # what was obtained last, until it is stored
+        self._unsaved: Credentials | None = None  # the latest credentials, until they are saved
 
     def renew_soon(self) -> None:
-        """Makes the certificate due, however young it is: `run` renews it within a minute."""
+        """Makes the certificate due regardless of its age. `run` renews it within a minute."""
         self._asked = True
 
     def delay_ms(self) -> int:
@@ -75,26 +74,26 @@ class Renewer:
         wall_ms = self.credentials.renew_at_ms - early_ms - now_ms
         of_future = now_ms < self.credentials.not_before_ms
         if of_future and not self._behind:
-            return 0  # the clock was ahead, or is wrong: the age is not known
+            return 0  # the clock was ahead or is wrong, so the age is unknown
         if self._obtained_at_ms is None:
             return max(0, wall_ms)
         age_ms = self._clock.monotonic_ms() - self._obtained_at_ms
-        if of_future:  # perhaps it was the authority's clock
+        if of_future:  # the CA's clock may have been ahead
             return max(0, life_ms // 10 - age_ms)
         own_ms = life_ms * 2 // 3 - early_ms - age_ms
         return max(0, life_ms // 10 - age_ms, min(wall_ms, own_ms))
 
     async def run(self) -> None:
-        """Renews for ever; ends only by cancellation. A failure is logged and repeated with growing delays, also
-        after the certificate has expired: the coordinator decides whom it lets in. What a disk does not take is used
-        all the same, and saved later: a disk that is full for longer than a certificate lives must shut nobody out."""
+        """Renews until cancelled. A failure is logged and retried with backoff, even after the certificate has expired,
+        as the coordinator decides on admission. Credentials that cannot be saved are still used, and saved later: a
+        disk that stays full for longer than a certificate's lifetime must not lock the member out."""
         attempt = 0
         while True:
             EXPIRES.set(self.credentials.expires_at_ms / 1000)
             delay_ms = self.delay_ms()
             if delay_ms > 0:
                 await self._save_late()
-                # In steps: the wall clock may jump, and a sleeping device's monotonic clock stands still.
+                # Sleep in steps: the wall clock may jump, and the monotonic clock stops during suspend.
                 await asyncio.sleep(min(delay_ms, LOOK_INTERVAL_MS) / 1000)
                 continue
             try:
@@ -118,8 +117,8 @@ class Renewer:
                 await asyncio.sleep(retry_ms * (0.75 + 0.5 * self._jitter()) / 1000)
 
     async def renew_now(self) -> Credentials:
-        """One renewal: request, check, save, tell. Raises what `renew` and `save` raise, and Unauthenticated when the
-        answer is for another id or key; the present credentials then stay."""
+        """One renewal: request, verify, save, notify. Raises what `renew` and `save` raise, and Unauthenticated when
+        the answer is for another id or key; the present credentials then stay."""
         key = load_key_pem(self.credentials.key_pem)
         chain_pem, _ = await self._renew(make_csr(key, self.credentials.spiffe_id))
         self._unsaved = fresh = self.credentials.renewed(chain_pem)
@@ -145,13 +144,13 @@ class Renewer:
             await self.renew_now()
         except OSError as error:
             if self._unsaved is None or self._unsaved is self.credentials:
-                raise  # there is nothing new
+                raise  # no new certificate was obtained
             log.warning("certificate.not_saved", id=str(self.credentials.spiffe_id), cause=str(error))
             self._take(self._unsaved)
 
     async def _save_late(self) -> None:
         if self._unsaved is not None:
-            with suppress(OSError):  # it was told of
+            with suppress(OSError):  # already logged
                 await asyncio.to_thread(self._save, self._unsaved)
                 self._unsaved = None
 

@@ -44,7 +44,7 @@ class Signature:
 
 
 class Signer:
-    """Signs with the certificate that a coordinator presents now; a renewed one is taken up by itself."""
+    """Signs with the coordinator's current certificate, and picks up a renewed one automatically."""
 
     def __init__(self, certificate: ServerCertificate) -> None:
         self._certificate = certificate
@@ -57,8 +57,8 @@ class Signer:
         return self._certificate.current.spiffe_id
 
     def moment(self, now_ms: int) -> int:
-        """The time to sign under: now, or the nearest at which the certificate is valid. A host's clock may be set back
-        behind the beginning of its certificate; what it signs then shall hold all the same."""
+        """The signing time: now, clamped to the certificate's validity period. Signatures must verify even if the
+        host's clock is set back to before that period."""
         current = self._certificate.current
         return min(max(now_ms, current.not_before_ms), max(current.expires_at_ms, current.not_before_ms))
 
@@ -83,7 +83,7 @@ class _Trusted:
 
 
 class Verifier:
-    """Checks signatures against one fabric's root certificates. Chains that were found good are remembered."""
+    """Checks signatures against one fabric's root certificates. Verified chains are cached."""
 
     def __init__(self, bundle_pem: bytes, trust_domain: str) -> None:
         roots = x509.load_pem_x509_certificates(bundle_pem)
@@ -92,11 +92,10 @@ class Verifier:
         self._chains: dict[bytes, _Trusted] = {}
 
     def verify(self, context: bytes, data: bytes, signature: Signature, *, kind: str, at_ms: int) -> SpiffeId:
-        """Who signed: a member of this `kind`, whose certificate was valid at `at_ms` (wall clock).
+        """Returns the signer: a member of this `kind`, whose certificate was valid at `at_ms` (wall clock).
 
         Raises Unauthenticated with reason `SignatureInvalid` (altered, or of another key), `SignerNotTrusted` (of
-        another authority, trust domain or kind), `SignerExpired` (not valid at that time), `SignerMissing` (no
-        certificates).
+        another CA, trust domain or kind), `SignerExpired` (not valid at that time), `SignerMissing` (no certificates).
         """
         signer = self._trusted(signature.certificates, at_ms=at_ms)
         if not signer.not_before_ms <= at_ms <= signer.expires_at_ms:
@@ -144,7 +143,7 @@ class Verifier:
             moment = datetime.datetime.fromtimestamp(at_ms / 1000, tz=datetime.UTC)
             policy = verification.PolicyBuilder().store(self._store).time(moment).build_client_verifier()
             path = policy.verify(chain[0], chain[1:]).chain
-        except Exception as error:  # here too: of the path, of a time that is none, of what a certificate holds
+        except Exception as error:  # likewise: many types, for the path, an invalid time or a certificate's contents
             if not in_time:
                 raise _expired(who) from None
             raise Unauthenticated(

@@ -26,8 +26,8 @@ def is_trust_domain(text: str) -> bool:
 
 
 def is_name(kind: str, name: str) -> bool:
-    """Whether a member of this kind may have this name. Nodes have DNS labels; people and coordinators up to
-    63 letters, digits, dots, dashes and underscores, the first a letter or digit."""
+    """Whether a member of this kind may have this name. Nodes have DNS labels; users and coordinators have up to 63
+    letters, digits, dots, dashes and underscores, the first a letter or digit."""
     return (_NODE_NAME if kind == NODE else _NAME).fullmatch(name) is not None
 
 
@@ -38,7 +38,7 @@ def server_name(trust_domain: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class SpiffeId:
-    """`spiffe://<trust_domain>/<kind>/<name>`. Making one that breaks the rules raises InvalidArgument with reason
+    """`spiffe://<trust_domain>/<kind>/<name>`. Constructing an invalid one raises InvalidArgument with reason
     `BadSpiffeId`."""
 
     trust_domain: str

@@ -19,8 +19,8 @@ WITH_ROOTS: Final = "roots.cloudless.invalid"
 
 @dataclass(frozen=True, slots=True)
 class MutualTls:
-    """Made of one set of credentials. Whoever does not hold a valid certificate of the same fabric fails in the
-    handshake; who the holder is, is for the caller to check."""
+    """TLS contexts for one set of credentials. A peer without a valid certificate of the same fabric fails the
+    handshake. The caller must check the peer's identity."""
 
     accepting: ssl.SSLContext
     dialling: ssl.SSLContext
@@ -29,7 +29,7 @@ class MutualTls:
     def of(cls, credentials: Credentials) -> MutualTls:
         """Raises ssl.SSLError, OSError for credentials that cannot be used."""
         accepting = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        accepting.num_tickets = 0  # every connection proves its certificate anew
+        accepting.num_tickets = 0  # no session resumption: every connection proves its certificate
         dialling = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         dialling.check_hostname = True
         with _readable(credentials.chain_pem + credentials.key_pem) as path:
@@ -44,9 +44,9 @@ class MutualTls:
 def accepting(
     credentials: Callable[[], Credentials], *, protocols: Sequence[str] = (), require_client: bool = True
 ) -> ssl.SSLContext:
-    """A context for a listener, which shows the credentials as they are at each handshake, and speaks one of these
-    protocols (ALPN). Without `require_client`, a client may present no certificate, but not an invalid one. Raises
-    as `MutualTls.of`."""
+    """A context for a listener, which presents the current credentials at each handshake, and negotiates one of these
+    protocols (ALPN). Without `require_client`, a client may present no certificate, but not an invalid one. Raises as
+    `MutualTls.of`."""
 
     def made(current: Credentials) -> ssl.SSLContext:
         context = MutualTls.of(current).accepting
@@ -70,7 +70,7 @@ def accepting(
         else:
             connection.context = latest
 
-    first.sni_callback = follow  # called for clients that name nobody as well
+    first.sni_callback = follow  # also called for clients that send no server name
     return first
 
 
@@ -81,10 +81,11 @@ def load_pem(context: ssl.SSLContext, chain_and_key: bytes) -> None:
 
 
 def failure_reason(error: BaseException) -> str:
-    """What a failed handshake says about the other side, as a refusal's reason; "" where it says nothing (it hung up).
+    """The refusal reason for a failed handshake; "" if it shows nothing about the peer, as when that just disconnected.
 
-    CertificateMissing, CertificateExpired, CertificateNotYetValid, CertificateInvalid (of another purpose, or
-    malformed), NotTrusted (of another authority), HandshakeTimeout, HandshakeFailed (no TLS 1.3, or it refused us)."""
+    One of CertificateMissing, CertificateExpired, CertificateNotYetValid, CertificateInvalid (wrong purpose, or
+    malformed), NotTrusted (another CA), HandshakeTimeout, HandshakeFailed (no TLS 1.3, or the peer refused us).
+    """
     if isinstance(error, ssl.SSLCertVerificationError):
         return _BY_VERIFY_CODE.get(error.verify_code, "CertificateInvalid")
     if isinstance(error, ssl.SSLEOFError | ssl.SSLZeroReturnError):
@@ -111,8 +112,8 @@ _BY_VERIFY_CODE = {  # X509_V_ERR_..., x509_vfy.h
 
 @contextmanager
 def _readable(secret: bytes) -> Iterator[str]:
-    """A path from which this process can read the secret; the ssl module takes nothing else. It lies in memory where
-    the system can do that (Linux), else for an instant in a file of our own."""
+    """Yields a path from which this process can read the secret, as the ssl module accepts only files. The file is in
+    memory on Linux; elsewhere it is a private temporary file."""
     try:
         descriptor = linux.memory_file("credentials")
     except OSError:

@@ -41,7 +41,7 @@ def audience_of(trust_domain: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class TokenClaims:
-    """What a token says. `root_sha256` is hex; times are wall clock ms; `node_pattern` is a shell pattern."""
+    """A token's claims. `root_sha256` is hex; times are wall clock ms; `node_pattern` is a shell pattern."""
 
     id: str
     issuer: str
@@ -98,8 +98,8 @@ class TokenSigner:
         return cls(key)
 
     def derive(self, purpose: str) -> bytes:
-        """32 bytes for this purpose, always the same, from which neither the key nor those of another purpose follow
-        (HKDF, RFC 5869)."""
+        """Derives a stable 32-byte key for this purpose (HKDF, RFC 5869). It reveals neither the signing key nor the
+        keys of other purposes."""
         seed = self._key.private_bytes_raw()
         return HKDF(algorithm=hashes.SHA256(), length=32, salt=None, info=purpose.encode()).derive(seed)
 
@@ -135,7 +135,7 @@ class TokenSigner:
         try:
             jwt.decode(token, self._public, algorithms=[ALGORITHM], options=_SIGNATURE_ONLY)
         except Exception as error:
-            # A token of another fabric fails here too: say so, which its own claims can tell without being trusted.
+            # A token of another fabric also fails here. Its unverified claims suffice to give that as the reason.
             if header.get("kid") != self.key_id:
                 _check_addressee(claims, audience=audience, issuer=issuer)
             raise TokenRefused(
@@ -145,7 +145,8 @@ class TokenSigner:
             ) from error
         _check_addressee(claims, audience=audience, issuer=issuer)
         if now_ms >= claims.expires_at_ms:
-            fresh = "token create" if claims.node_pattern else "cluster add"  # a coordinator's names no nodes
+            # a coordinator's token has no node pattern
+            fresh = "token create" if claims.node_pattern else "cluster add"
             raise TokenRefused(
                 f"the join token {claims.id} has expired",
                 reason="TokenExpired",
@@ -154,7 +155,7 @@ class TokenSigner:
         return claims
 
 
-# Audience, issuer and expiry are checked by us: against an injected time, and with reasons of our own.
+# Audience, issuer and expiry are checked here, against an injected time and with specific reasons.
 _SIGNATURE_ONLY: Any = {
     "verify_signature": True,
     "verify_exp": False,
@@ -169,8 +170,8 @@ _NOTHING_CHECKED: Any = {**_SIGNATURE_ONLY, "verify_signature": False}
 
 
 def peek(token: str) -> TokenClaims:
-    """What a token says, its signature unchecked: a device reads where to enrol and which root to expect, and the
-    coordinator judges the rest. Raises TokenRefused with reason `TokenAltered` for what is no token at all."""
+    """A token's claims, without verifying its signature. A device reads where to enroll and which root to expect; the
+    coordinator verifies the rest. Raises TokenRefused with reason `TokenAltered` if it is malformed."""
     return _read(token)[1]
 
 
@@ -201,7 +202,7 @@ def _read(token: str) -> tuple[dict[str, Any], TokenClaims]:
         parts = jwt.api_jwt.decode_complete(token, options=_NOTHING_CHECKED)
         return parts["header"], _claims(parts["payload"])
     except Exception as error:
-        # JWT, base64, JSON and our own shape checks each have errors of their own; none matters to the caller.
+        # JWT, base64, JSON and the shape checks each raise their own errors; the caller needs no distinction.
         raise TokenRefused(
             "this is not a join token", reason="TokenAltered", remedy="copy the whole token, or create a new one"
         ) from error

@@ -30,7 +30,8 @@ class Exchange:
         self._http, self.scheme = http, http.scheme
         self.connection = cast(connections.Connection, http.protocol)
         self.request_id = os.urandom(8).hex().upper()
-        # Of any response. SDKs correct their clock by Date, so it is the time that signatures are judged by.
+        # Sent with every response. SDKs correct their clock by Date, so it is the time that signatures are checked
+        # against.
         self.headers = {"Server": "Cloudless", "Date": http_date(now_ms // 1000), "x-amz-request-id": self.request_id}
         self.response: web.StreamResponse | None = None  # once its head is sent
         self.status = 0  # for the metrics; a failure after the head changes it

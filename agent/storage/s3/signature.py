@@ -47,7 +47,7 @@ _V2_SIGNED: Final = re.compile(
 
 @dataclass(slots=True)
 class Claim:
-    """What a request says about its signature."""
+    """The signature fields of a request, not yet verified."""
 
     key_id: str
     signature: str

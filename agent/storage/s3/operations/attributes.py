@@ -1,4 +1,4 @@
-"""What a client says about an object (headers, metadata and tags), from a request and into a response."""
+"""Reads an object's attributes (headers, metadata and tags) from a request, and writes them to a response."""
 
 from __future__ import annotations
 
