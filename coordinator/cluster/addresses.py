@@ -13,11 +13,10 @@ from cloudless.core.model import Coordinator
 
 
 class Directory:
-    """Reads the newest state at each call and keeps what it found for as long as the coordinators stay the same: an
-    answer that is equal to the one before is the same object. Event loop only.
+    """Reads the newest state on each call, and caches the results while the coordinators are unchanged. An unchanged
+    result is the same object. Event loop only.
 
-    Who wants to hear of changes follows the store, looks here whenever a batch has a change of the kind "coordinator",
-    and compares with `is`.
+    To detect changes, watch the store, call again after each change of kind "coordinator", and compare with `is`.
     """
 
     def __init__(self, coordinator_id: str, state: Callable[[], State]) -> None:
@@ -32,7 +31,7 @@ class Directory:
         self._enroll: tuple[str, ...] = ()
 
     def listening(self, *, api: tuple[str, ...], enroll: tuple[str, ...], member: str = "") -> None:
-        """Says where this coordinator itself is reached (host:port), once its listeners have their ports."""
+        """Sets this coordinator's own addresses (host:port), once its listeners are bound."""
         self.own_api, self.own_enroll, self.own_member = api, enroll, member
         self._seen = None
 
@@ -65,7 +64,7 @@ class Directory:
         )
         api = _unique(self.own_api, *(other.api_addresses for other in self._others))
         enroll = _unique(self.own_enroll, *(other.enroll_addresses for other in self._others))
-        # Equal answers stay the same objects: a coordinator's new version is no reason to tell every agent.
+        # Keep the same objects if they are equal, so that a coordinator's new version does not notify every agent.
         self._api = self._api if api == self._api else api
         self._enroll = self._enroll if enroll == self._enroll else enroll
 

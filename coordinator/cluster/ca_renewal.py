@@ -31,8 +31,8 @@ log = structlog.get_logger(__name__)
 
 
 class IssuingKeeper:
-    """`others`: host:port of the other coordinators' enrolment listeners, as of now. `on_renewed` is told when there is
-    a new issuing certificate, so that what this coordinator presents shows it to the others."""
+    """`others` returns the current host:port of the other coordinators' enrolment listeners. `on_renewed` is called for
+    a new issuing certificate, so that this coordinator presents it to the others."""
 
     def __init__(
         self,
@@ -46,17 +46,17 @@ class IssuingKeeper:
         self._others = others
         self._on_renewed = on_renewed
         self._clock = clock
-        self._warned: tuple[str, int] | None = None  # of what, and when by the monotonic clock
+        self._warned: tuple[str, int] | None = None  # the last warning's cause and monotonic time
 
     async def run(self) -> None:
-        """Looks for ever; ends only by cancellation."""
+        """Runs until cancelled."""
         while True:
             await self.look()
             await asyncio.sleep(LOOK_INTERVAL_S)
 
     async def look(self) -> None:
-        """Renews the certificate where that is due and possible. Where it is not, warns: once a day from 90 days before
-        its end, and from the first day on where the root key is here and cannot be used."""
+        """Renews the certificate if that is due and possible. Otherwise warns once a day: from 90 days before its
+        expiry, or from the first day if the root key is present but unusable."""
         cause = ""
         if self._authority.issuing_is_due():
             try:
@@ -76,7 +76,7 @@ class IssuingKeeper:
             try:
                 chain = await asyncio.to_thread(fetch_chain, address, self._authority.trust_domain)
             except CloudlessError:
-                continue  # it is asked again
+                continue  # retried in the next round
             if await asyncio.to_thread(self._authority.adopt_issuing, b"".join(chain)):
                 return True
         return False

@@ -64,10 +64,10 @@ class RotationFollower:
         self._recorder = recorder
         self._on_changed = on_changed
         self._folder = config.data_dir / join.AUTHORITY
-        self._followed = Authority()  # completely, by this process
+        self._followed = Authority()  # the last step that this process has completed
 
     async def run(self) -> None:
-        """Ends only by cancellation."""
+        """Runs until cancelled."""
         delay_s = LOOK_INTERVAL_S
         while True:
             try:
@@ -79,7 +79,7 @@ class RotationFollower:
             await asyncio.sleep(delay_s)
 
     async def look(self) -> None:
-        """One round. Raises CloudlessError, OSError, TimeoutError: repeat."""
+        """Runs one round. Raises CloudlessError, OSError or TimeoutError, after which it should be retried."""
         wanted = authority_of(self._store.snapshot.state)
         if not wanted.step or wanted.step < self._authority.rotation.step:
             return  # never rotated, or the log is still being replayed

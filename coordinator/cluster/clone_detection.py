@@ -32,8 +32,7 @@ _PATIENCE_S: Final = 5.0
 
 
 def remember_own(config: CoordinatorConfig, addresses: Sequence[str]) -> None:
-    """Keeps where this coordinator is reached (host:port of its mTLS listener), for the next start. Blocks. Raises
-    OSError."""
+    """Stores this coordinator's mTLS addresses (host:port) for the next start. Blocks. Raises OSError."""
     path = _path(config)
     wanted = json.dumps(list(addresses)).encode()
     if not path.exists() or path.read_bytes() != wanted:
@@ -41,9 +40,12 @@ def remember_own(config: CoordinatorConfig, addresses: Sequence[str]) -> None:
 
 
 async def refuse_second(config: CoordinatorConfig) -> None:
-    """For a start, before anything listens: whoever answers where this coordinator was reached last is another process.
-    Raises FailedPrecondition (CoordinatorIdInUse) if it has this id; Corrupt (CaDamaged)."""
-    with contextlib.suppress(TimeoutError):  # names may not be known yet, after a power cut
+    """Probes this coordinator's last addresses. Call it before binding, so that any response comes from another
+    process.
+
+    Raises FailedPrecondition (CoordinatorIdInUse) if that has this id; Corrupt (CaDamaged).
+    """
+    with contextlib.suppress(TimeoutError):  # DNS may not work yet after a power failure
         async with asyncio.timeout(_PATIENCE_S):
             await asyncio.to_thread(_look_for_second, config)
 
@@ -67,8 +69,8 @@ def _look_for_second(config: CoordinatorConfig) -> None:
 
 
 async def refuse_older(others: Iterable[str], credentials: Credentials, own_id: str, status: Callable[[], Any]) -> None:
-    """For a member that hears of a leader and does not catch up. `others`: host:port; `status`: the engine's, as of the
-    call. Raises Corrupt (LogOutdated) when the leader has had this member's word for more than its log holds."""
+    """Checks a member that knows a leader but does not catch up. `others`: host:port. `status` returns the engine's
+    current status. Raises Corrupt (LogOutdated) if this member has acknowledged more entries than its log holds."""
     for address in others:
         async with open_channel(address, credentials) as channel:
             stub: Any = control_pb2_grpc.ClusterServiceStub(channel)  # type: ignore[no-untyped-call]
@@ -78,7 +80,7 @@ async def refuse_older(others: Iterable[str], credentials: Credentials, own_id: 
                 continue
         promised = max((view.match_index for view in answer.coordinators if view.coordinator.id == own_id), default=0)
         own = status()
-        # Only within one term: a new leader may have taken back what was never committed.
+        # Only within one term: a new leader may have truncated uncommitted entries.
         if answer.role == "leader" and answer.term == own.term and promised > own.last_index:
             raise Corrupt(
                 f"the log of coordinator {own_id} ends at entry {own.last_index}, but it had acknowledged entries up "

@@ -82,7 +82,8 @@ log = structlog.get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Joining:
-    """A join under way: `coordinators` are the mTLS listeners (host:port) of the fabric, `root_sha256` is its root."""
+    """A join in progress: `coordinators` are the mTLS listeners (host:port) of the fabric, `root_sha256` is its
+    root."""
 
     coordinators: tuple[str, ...]
     root_sha256: str
@@ -93,7 +94,7 @@ def directory(config: CoordinatorConfig) -> Path:
 
 
 def check_id(config: CoordinatorConfig) -> None:
-    """Raises InvalidArgument (WrongCoordinatorId) for a data folder of another coordinator."""
+    """Raises InvalidArgument (WrongCoordinatorId) for a data directory of another coordinator."""
     try:
         owner = (directory(config) / _ID_FILE).read_text().strip()
     except FileNotFoundError:
@@ -107,8 +108,8 @@ def check_id(config: CoordinatorConfig) -> None:
 
 
 def claim_id(config: CoordinatorConfig) -> None:
-    """Writes down whose data folder this is; one from before ids were kept becomes that of the configured id. May be
-    repeated."""
+    """Records which coordinator owns the data directory. One from before ids were stored gets the configured id.
+    Idempotent."""
     path = directory(config) / _ID_FILE
     if not path.exists():
         make_private_directory(path.parent)
@@ -116,7 +117,7 @@ def claim_id(config: CoordinatorConfig) -> None:
 
 
 def joined(config: CoordinatorConfig) -> bool:
-    """Whether this folder's identity was fetched from another coordinator: then its log is never begun anew."""
+    """Whether this directory's identity was fetched from another coordinator. If so, it never bootstraps a new log."""
     try:
         return (config.data_dir / DONE_FILE).read_text().startswith(_JOINED)
     except FileNotFoundError:
@@ -124,14 +125,14 @@ def joined(config: CoordinatorConfig) -> bool:
 
 
 def log_begun(config: CoordinatorConfig) -> bool:
-    """Whether this coordinator has had a log: then it may have acknowledged something."""
+    """Whether this coordinator has ever had a log, and so may have acknowledged entries."""
     return (directory(config) / _LOG_FILE).exists() or (
         (config.data_dir / DONE_FILE).exists() and under_way(config) is None
     )
 
 
 def mark_log_begun(config: CoordinatorConfig) -> None:
-    """May be repeated."""
+    """Idempotent."""
     path = directory(config) / _LOG_FILE
     if not path.exists():
         write_private(path, b"")
@@ -154,7 +155,7 @@ def under_way(config: CoordinatorConfig) -> Joining | None:
 
 
 def completed(config: CoordinatorConfig) -> None:
-    """Forgets what only the join needed. May be repeated."""
+    """Deletes the files that only the join needed. Idempotent."""
     for name in (_PLAN_FILE, stored.FILE_NAME, _KEY_FILE):
         (directory(config) / name).unlink(missing_ok=True)
 
@@ -165,7 +166,7 @@ def remember_others(config: CoordinatorConfig, addresses: Sequence[str]) -> None
 
 
 def remembered_others(config: CoordinatorConfig) -> tuple[str, ...]:
-    """What was kept last; what cannot be read says nothing."""
+    """The addresses stored last; empty if they cannot be read."""
     try:
         return tuple(map(str, json.loads((directory(config) / _OTHERS_FILE).read_bytes())))
     except (OSError, ValueError, TypeError):
@@ -173,10 +174,10 @@ def remembered_others(config: CoordinatorConfig) -> tuple[str, ...]:
 
 
 async def join_if_asked(config: CoordinatorConfig, clock: Clock, *, jitter: Callable[[], float]) -> bool:
-    """Obtains the fabric's identity with the join token, where the data folder has none; False: there is nothing to
-    join, because the folder is somebody already or no token is given. Goes on trying while no coordinator answers.
+    """Obtains the fabric's identity with the join token, and retries while no coordinator responds. Returns False if
+    the data directory already has an identity or no token is given.
 
-    Raises what the other coordinators refuse with (TokenRefused, PermissionDenied), InvalidArgument (BadSetting,
+    Raises the other coordinators' errors (TokenRefused, PermissionDenied), InvalidArgument (BadSetting,
     WrongTrustDomain, WrongEngine), FailedPrecondition (DataDirNotEmpty, JoinNotCompleted, MemberLostDisk), Corrupt.
     """
     if (config.data_dir / DONE_FILE).exists():
@@ -212,7 +213,7 @@ async def _join(config: CoordinatorConfig, clock: Clock, retries: _Retries) -> N
 
 
 async def _admission(config: CoordinatorConfig, clock: Clock, retries: _Retries) -> tuple[Joining, Credentials]:
-    """What the token was given for, now or before."""
+    """Exchanges the token for a join plan and credentials, or returns those from an earlier attempt."""
     folder = directory(config)
     known_plan, known_credentials = under_way(config), _stored_credentials(folder, clock)
     if known_plan is not None and known_credentials is not None:
@@ -222,7 +223,7 @@ async def _admission(config: CoordinatorConfig, clock: Clock, retries: _Retries)
     credentials, plan = await retries.run(
         "join.not_admitted_yet", lambda: _ask_to_join(config, token, claims), of=config.id
     )
-    claim_id(config)  # not before: who started with a wrong id may start again
+    claim_id(config)  # only now, so that a start with a wrong id can be corrected
     credentials.save(folder)
     document = {"coordinators": plan.coordinators, "root_sha256": plan.root_sha256}
     write_private(folder / _PLAN_FILE, json.dumps(document).encode())
@@ -251,7 +252,7 @@ def _unreadable(config: CoordinatorConfig, error: OSError | ValueError) -> Inval
     path = config.join_token_file
     cause = error.strerror if isinstance(error, OSError) else "it is not a text file"
     remedy = "write the token from `cloudlessctl cluster add` into it"
-    if isinstance(error, FileNotFoundError):  # a token that was used is deleted, so that a lost disk looks like this
+    if isinstance(error, FileNotFoundError):  # a used token is deleted, so a lost disk looks like this
         remedy += "; if this was a member that lost its disk, `cloudlessctl cluster remove` it first, and use a new id"
     elif isinstance(error, PermissionError):
         remedy = f"give it the owner of the data directory: chown --reference={config.data_dir} {path}"
@@ -306,8 +307,8 @@ async def first_answer(
     *,
     stub: Callable[[grpc.aio.Channel], Any] = member_pb2_grpc.MemberServiceStub,
 ) -> T:
-    """Makes one call of MemberService (or of another `stub`) at the first coordinator that answers, in order. Raises
-    its refusal, or Unavailable when none answers: repeat."""
+    """Calls MemberService (or another `stub`) on the first coordinator that responds, in order. Raises its error, or a
+    retryable Unavailable if none responds."""
     failure: CloudlessError = Unavailable(
         "no other coordinator is known",
         reason="NoCoordinators",
@@ -326,7 +327,7 @@ async def first_answer(
 
 
 def read_identity(data_dir: Path) -> dict[str, bytes]:
-    """What every coordinator of a fabric holds, by path below the data folder. Blocks. Raises OSError."""
+    """The identity files that all coordinators share, by path within the data directory. Blocks. Raises OSError."""
     found: dict[str, bytes] = {}
     for name in IDENTITY_FILES:
         with contextlib.suppress(FileNotFoundError):
@@ -335,7 +336,7 @@ def read_identity(data_dir: Path) -> dict[str, bytes]:
 
 
 def _store_identity(config: CoordinatorConfig, plan: Joining, files: dict[str, bytes], clock: Clock) -> None:
-    """All of the authority appears in one step, and the mark that the folder is whole comes last."""
+    """Installs the CA's files atomically, and writes the completion marker last."""
     data = config.data_dir
     draft = data / f".{AUTHORITY}.fetched"
     shutil.rmtree(draft, ignore_errors=True)
@@ -346,7 +347,7 @@ def _store_identity(config: CoordinatorConfig, plan: Joining, files: dict[str, b
     authority = CertificateAuthority.load(draft, clock)
     if plan.root_sha256 not in (authority.root_sha256, *(root.sha256 for root in authority.rotation.roots)):
         raise Corrupt("the fetched CA does not match the join token", reason="CaDamaged")
-    shutil.rmtree(data / AUTHORITY, ignore_errors=True)  # of a try that was cut off
+    shutil.rmtree(data / AUTHORITY, ignore_errors=True)  # left by an interrupted attempt
     draft.rename(data / AUTHORITY)
     sync_directory(data)
     if TOKEN_KEY_FILE not in files:
@@ -363,9 +364,9 @@ async def become_learner(
     member_address: str,
     jitter: Callable[[], float],
 ) -> None:
-    """Asks the other coordinators to take this one in, until one of them says that it is.
+    """Asks the other coordinators to add this one as a learner, until one confirms it.
 
-    Raises what they refuse for good: Unauthenticated (CoordinatorRemoved), PermissionDenied, FailedPrecondition.
+    Raises their permanent errors: Unauthenticated (CoordinatorRemoved), PermissionDenied, FailedPrecondition.
     """
     await _Retries(jitter).run(
         "join.not_added_yet",
@@ -377,10 +378,12 @@ async def become_learner(
 
 
 async def find_others(addresses: Sequence[str], credentials: Credentials, *, member_address: str) -> None:
-    """For a member that hears of no leader: perhaps it moved, and the others look for it where it was. Tells them,
-    once; that nobody answers, or takes it now, says nothing. `member_address` "": the engine has no members of its own.
+    """Announces this member's address once, when it knows no leader: it may have moved, and the others may still dial
+    its old address. No response, or a temporary refusal, is ignored. `member_address` is "" if the engine does not
+    manage members.
 
-    Raises FailedPrecondition (MemberRemoved) when another coordinator says that this one was removed."""
+    Raises FailedPrecondition (MemberRemoved) if another coordinator reports that this one was removed.
+    """
     try:
         if member_address:
             await _add(addresses, credentials, member_address)
@@ -393,10 +396,11 @@ async def find_others(addresses: Sequence[str], credentials: Credentials, *, mem
 
 
 async def check_not_left_behind(addresses: Iterable[str], credentials: Credentials) -> None:
-    """Asks each of these coordinators (host:port) whether this one is still one of them; who does not answer says
-    nothing.
+    """Asks each of these coordinators (host:port) whether this one is still a member, ignoring those that do not
+    respond.
 
-    Raises FailedPrecondition (MemberRemoved) when one of them says that it was removed."""
+    Raises FailedPrecondition (MemberRemoved) when one of them says that it was removed.
+    """
     for refusal in await asyncio.gather(*(_refusal(address, credentials) for address in addresses)):
         if refusal is not None and refusal.reason == "CoordinatorRemoved":
             raise _removed(refusal) from refusal
@@ -430,13 +434,13 @@ async def _check_health(stub: Any, options: dict[str, Any]) -> Any:
 
 
 class _Retries:
-    """Repeats what another coordinator may do later, with growing delays."""
+    """Retries calls to other coordinators with exponential backoff."""
 
     def __init__(self, jitter: Callable[[], float]) -> None:
         self._jitter = jitter
 
     async def run(self, event: str, work: Callable[[], Awaitable[T]], *, of: str, also: tuple[str, ...] = ()) -> T:
-        """`also`: reasons of refusals that a repeat may overcome."""
+        """`also`: further error reasons to retry."""
         delay_s = _RETRY_DELAY_S_MIN
         while True:
             try:

@@ -32,7 +32,7 @@ class RootKey:
     _key: bytes = field(repr=False)
 
     def derive(self, purpose: str) -> bytes:
-        """32 bytes for this purpose, from which neither the key nor those of another purpose follow (HKDF)."""
+        """32 bytes for this purpose (HKDF). They reveal neither the key nor the bytes of another purpose."""
         return HKDF(hashes.SHA256(), length=KEY_BYTES, salt=None, info=purpose.encode()).derive(self._key)
 
     @property

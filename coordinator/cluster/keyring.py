@@ -149,7 +149,7 @@ class Keyring:
         return complete
 
     async def run(self) -> None:
-        """Never returns. Retries a failed source with backoff."""
+        """Runs until cancelled. Retries a failed source with backoff."""
         delay_s = _LOOK_INTERVAL_S
         while True:
             await asyncio.sleep(delay_s)
@@ -170,5 +170,5 @@ class Keyring:
 
 
 def key_id(key: ExternalKey) -> str:
-    """A name for people. It is taken from the salt, so that it lets nobody test a passphrase."""
+    """A display name for the key. It comes from the salt, so that it cannot be used to test a passphrase."""
     return key.salt[:4].hex()

@@ -37,24 +37,25 @@ async def keep(
     credentials: Callable[[], Credentials],
     jitter: Callable[[], float],
 ) -> None:
-    """Completes a join, then never returns: while no leader is heard, tells the others where this coordinator is now,
-    and hears from them whether it was removed, for members do not talk to who was.
+    """Completes a join, then runs until cancelled. While there is no leader, it announces this coordinator's address to
+    the others and learns whether it was removed, because members do not contact a removed one.
 
-    `credentials` returns those that are valid now; `jitter` a random number from 0 to 1. Raises as
-    `join.become_learner` and `join.find_others`."""
+    `credentials` returns the current credentials, and `jitter` a random number from 0 to 1. Raises as
+    `join.become_learner` and `join.find_others`.
+    """
 
     def elsewhere() -> list[str]:
         return [address for other in directory.others() for address in other.api_addresses]
 
     if (plan := join.under_way(config)) is not None:
-        if directory.own_member:  # else the engine has no members of its own
+        if directory.own_member:  # otherwise the engine does not manage members
             await join.become_learner(
                 lambda: [*elsewhere(), *plan.coordinators],
                 credentials,
                 member_address=directory.own_member,
                 jitter=jitter,
             )
-        await presence.wait_ready()  # its own log says by now that it is one of them
+        await presence.wait_ready()  # its own log then lists it as a member
         await asyncio.to_thread(join.remember_others, config, elsewhere() or plan.coordinators)
         join.completed(config)
     kept = join.remembered_others(config)
@@ -67,7 +68,7 @@ async def keep(
             try:
                 await asyncio.to_thread(join.remember_others, config, others)
                 kept = others
-            except OSError as error:  # a full disk must not end a coordinator that can still be read from
+            except OSError as error:  # a full disk must not stop a coordinator that can still serve reads
                 log.warning("member.others_not_noted", cause=str(error))
                 note_at_ms = now_ms + _NOTE_RETRY_MS
         if min(presence.leaderless_ms, now_ms - asked_at_ms) >= _ALONE_MS:
@@ -84,11 +85,12 @@ async def examine(
     credentials: Callable[[], Credentials],
     jitter: Callable[[], float],
 ) -> None:
-    """Never returns. That this coordinator hears of a leader does not say that it belongs to the fabric: it may have
-    come back together with others whom a restored one has left behind. So it asks each of them now and then.
+    """Periodically asks each other coordinator whether this one is still a member, until cancelled. Knowing a leader
+    does not prove that: it may have restarted together with other members that a restore has left behind.
 
-    `status`: the engine's, as of the call; the others as for `keep`. Raises as `join.check_not_left_behind` and
-    `clone_detection.refuse_older`."""
+    `status` returns the engine's current status; the other arguments are as for `keep`. Raises as
+    `join.check_not_left_behind` and `clone_detection.refuse_older`.
+    """
     interval_s = _BEHIND_INTERVAL_S
     while True:
         await asyncio.sleep(interval_s * (0.75 + 0.5 * jitter()))

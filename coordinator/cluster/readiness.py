@@ -32,8 +32,8 @@ log = structlog.get_logger(__name__)
 
 
 class Presence:
-    """`log_schema` is the newest of log entries that this coordinator's machine understands. `on_ready` is told each
-    change of readiness. Event loop only."""
+    """`log_schema` is the newest log schema that this coordinator understands. `on_ready` is called whenever readiness
+    changes. Event loop only."""
 
     def __init__(
         self,
@@ -62,14 +62,14 @@ class Presence:
         return 0 if self._store.leader_id else self._clock.monotonic_ms() - self._leader_seen_at_ms
 
     async def wait_ready(self) -> None:
-        """Returns once it was ready for the first time."""
+        """Waits until this coordinator is ready for the first time."""
         await self._first.wait()
 
     async def run(self) -> None:
-        """Runs for ever. Raises FailedPrecondition: WrongTrustDomain (the log is of another fabric), CoordinatorTooOld
-        (the log may hold what this version does not understand), CoordinatorRemoved."""
+        """Runs until cancelled. Raises FailedPrecondition: WrongTrustDomain (the log is of another fabric),
+        CoordinatorTooOld (the log may hold what this version does not understand), CoordinatorRemoved."""
         await self._catch_up()
-        await self._announce()  # first, so that nothing is written behind the back of who waited for it to be ready
+        await self._announce()  # before readiness, so that a caller that waited for it sees no further startup write
         await self._set(True)
         self._first.set()
         while True:
@@ -103,7 +103,7 @@ class Presence:
             )
 
     def _check_not_removed(self) -> None:
-        """Not every engine has members of its own."""
+        """Checks the state for this coordinator's removal, because not every engine manages members."""
         own = self._store.snapshot.state.coordinators.get(self._directory.coordinator_id)
         if own is not None and own.removed:
             raise FailedPrecondition(
@@ -123,7 +123,7 @@ class Presence:
         await self._on_ready(ready)
 
     def _announcement(self) -> AnnounceCoordinator | None:
-        """What the log does not know yet; None: it does."""
+        """The announcement to propose; None if the log's record is current."""
         directory = self._directory
         wanted = AnnounceCoordinator(
             coordinator_id=directory.coordinator_id,

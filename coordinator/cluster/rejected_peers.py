@@ -32,8 +32,8 @@ log = structlog.get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """`who` is what the certificate says (a SPIFFE id, or empty), `peer` the address it came from, `reason` CamelCase.
-    `before` counts those that were refused since the last one that was recorded."""
+    """`who`: the certificate's SPIFFE id, or empty. `peer`: the remote address. `reason` is CamelCase. `before`: how
+    many rejections were suppressed since the last recorded one."""
 
     peer: str
     who: str
@@ -49,13 +49,12 @@ class MemberRefusals:
         self._coordinator_id = coordinator_id
         self._clock = clock
         self._recorded_at_ms: deque[int] = deque(maxlen=EVENTS_PER_MINUTE_MAX)  # monotonic
-        self._repeated: dict[tuple[str, str, str], int] = {}  # when this one was recorded for this reason
+        self._repeated: dict[tuple[str, str, str], int] = {}  # when each (host, identity, reason) was last recorded
         self._passed_over = 0
         self._waiting: asyncio.Queue[Refusal] = asyncio.Queue(EVENTS_PER_MINUTE_MAX)
 
     def refused(self, *, peer: str, who: str, reason: str, detail: str) -> None:
-        """Counts it; records it, unless the same was in the last minute, as one who goes on knocking makes it, or too
-        many were."""
+        """Counts a rejection and records it, unless the same one, or too many, were recorded in the last minute."""
         REFUSED.labels(reason).inc()
         now_ms = self._clock.monotonic_ms()
         times = self._recorded_at_ms
@@ -74,7 +73,7 @@ class MemberRefusals:
         self._passed_over = 0
 
     async def record(self, store: Store[State]) -> None:
-        """Brings them into the log, for ever. One that cannot be written now, because there is no leader, waits."""
+        """Writes the queued rejections to the log until cancelled. Retries while there is no leader."""
         refusal = await self._waiting.get()
         while True:
             if await self._written(store, refusal):

@@ -23,15 +23,15 @@ from cloudless.identity.spiffe import server_name
 
 _ANSWER_S: Final = 3.0
 _ASKED_TOGETHER: Final = 16
-_NO_CHECK_TIME: Final = 0x200000  # X509_V_FLAG_NO_CHECK_TIME: after a power cut, clocks may be anywhere
+_NO_CHECK_TIME: Final = 0x200000  # X509_V_FLAG_NO_CHECK_TIME: clocks may be wrong after a power failure
 
 log = structlog.get_logger(__name__)
 
 
 def refuse_running(state: State, data_dir: Path, *, root: Path, instead: str = "") -> None:
-    """Looks for each coordinator that `state` knows at its addresses; `root`: the certificate of their authority.
-    Blocks, for seconds where they are gone. Raises FailedPrecondition (OldCoordinatorsRun) when one answers, unless
-    somebody has made the file `restore.force` in `data_dir`. `instead`: what else may be done."""
+    """Probes the addresses of each coordinator in `state`. `root` is their CA's certificate. Blocks, for seconds if
+    they are gone. Raises FailedPrecondition (OldCoordinatorsRun) if one responds, unless the file `restore.force`
+    exists in `data_dir`. `instead`: an alternative to add to the remedy."""
     records = [record for _, record in sorted(state.coordinators.items()) if not record.removed]
     addresses = [address for record in records for address in record.api_addresses]
     with ThreadPoolExecutor(_ASKED_TOGETHER) as pool:
@@ -52,9 +52,10 @@ def refuse_running(state: State, data_dir: Path, *, root: Path, instead: str = "
 
 
 def who_listens(root: Path, trust_domain: str, address: str) -> str:
-    """The id of the coordinator of this authority at host:port; "" where there is none. Blocks."""
+    """The id of this CA's coordinator at host:port; "" if there is none. Blocks."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.minimum_version = ssl.TLSVersion.TLSv1_3  # with it, the other side shows itself before it asks who we are
+    # in TLS 1.3, the handshake completes here before the server checks for a client certificate
+    context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.load_verify_locations(root)
     context.verify_flags |= _NO_CHECK_TIME
     context.set_alpn_protocols(["h2"])
