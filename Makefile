@@ -23,7 +23,7 @@ COORDINATORS ?= 1
 CONTAINERD ?= $(CONTAINERD_SERIES)
 export CONTAINERD_SERIES := $(CONTAINERD)
 
-.PHONY: help demo demo-down test test-hosts test-pipeline lint sim fuzz soak chaos bench docs console proto clean setup-dev
+.PHONY: help demo demo-down test test-hosts test-pipeline lint sim fuzz soak chaos bench docs site console proto clean setup-dev
 
 help: ## Show this list
 	@grep -hE '^[a-z-]+:.*## ' Makefile | sort | awk -F':.*## ' '{printf "  \033[1m%-10s\033[0m %s\n", $$1, $$2}'
@@ -85,6 +85,10 @@ bench: setup-dev ## Figures beside a peer or the raw limit, as ratios [ONLY="nam
 docs: setup-dev ## Regenerate what is derived from the code: CLI reference, settings, examples
 	@scripts/docs
 
+site: ## Serve the manual, with search, on http://localhost:8000
+	@scripts/setup --dev
+	@.venv/bin/zensical serve
+
 console: setup-dev ## Rebuild the web console's client and pages from console/
 	@scripts/console build
 
@@ -92,4 +96,4 @@ proto: setup-dev ## Regenerate the code of every .proto
 	@scripts/proto
 
 clean: ## Remove what was built (not a running demo)
-	@rm -rf build dist node_modules .mypy_cache .ruff_cache .pytest_cache .import_linter_cache .hypothesis .venv
+	@rm -rf build dist node_modules .cache .mypy_cache .ruff_cache .pytest_cache .import_linter_cache .hypothesis .venv

@@ -1,4 +1,4 @@
-# A fabric on this machine: a coordinator and three devices, each with its own containerd. See docs/compose.md.
+# A fabric on this machine: a coordinator and three devices, each with its own containerd. See docs/demo-in-docker.md.
 #
 #   docker compose up -d --build
 #   docker compose exec coordinator cloudlessctl get nodes -o wide

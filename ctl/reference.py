@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import html
 import inspect
 from collections.abc import Iterator
 
@@ -82,12 +83,19 @@ def _text(help: str) -> str:
     return "\n\n".join(made) + "\n"
 
 
+def _code_cell(text: str) -> str:
+    """Code in a table cell. Within backticks, GitHub needs a backslash before a pipe, and the site would show it."""
+    if "|" not in text:
+        return f"`{text}`"
+    return f"<code>{html.escape(text).replace('|', '&#124;')}</code>"
+
+
 def _options(params: list[Parameter], context: Context) -> Iterator[str]:
     rows = []
     for param in params:
         record = param.get_help_record(context) if isinstance(param, TyperOption) and not param.hidden else None
         if record is not None:
-            cells = (f"`{record[0]}`", " ".join(record[1].split()))
+            cells = (_code_cell(record[0]), " ".join(record[1].split()))
             rows.append("| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |")
     if rows:
         yield "| Flag | Description |\n|---|---|"

@@ -1,4 +1,4 @@
-"""Every relative link in the Markdown files leads to a file, and its anchor to a heading."""
+"""Every relative link in the Markdown files leads to a file, and its anchor to a heading. The site has every page."""
 
 import re
 from pathlib import Path
@@ -7,6 +7,7 @@ import pytest
 
 ROOT = Path(__file__).parents[3]
 DOCUMENTS = sorted([*ROOT.glob("*.md"), *ROOT.glob("deployments/*.md"), *ROOT.glob("docs/**/*.md")])
+DOCS = ROOT / "docs"
 
 
 def prose(document):
@@ -30,3 +31,27 @@ def test_links_resolve(document):
         if not target.exists() or (anchor and anchor not in anchors(target)):
             broken.append(link)
     assert broken == []
+
+
+def test_no_link_leaves_the_site():
+    """The site contains only docs/, and its build checks only the links to pages."""
+    leaving = [
+        f"{page.relative_to(ROOT)}: {link}"
+        for page in DOCS.rglob("*.md")
+        for link in re.findall(r"\]\((\.\./[^)#]+)", prose(page))
+        if not (page.parent / link).resolve().is_relative_to(DOCS.resolve())
+    ]
+    assert leaving == [], "name these files by their path, without a link"
+
+
+def test_named_example_files_exist():
+    pattern = r"`((?:config|deployments|examples|proto|sdk)/[\w./-]+)`"
+    named = {path for page in DOCS.glob("*.md") for path in re.findall(pattern, prose(page))}
+    assert len(named) > 10
+    assert [path for path in named if not (ROOT / path).exists()] == []
+
+
+def test_the_navigation_has_every_page():
+    listed = re.findall(r"^ +- (?:.*: )?(\S+\.md)$", (ROOT / "mkdocs.yml").read_text(), flags=re.MULTILINE)
+    pages = [page for page in DOCS.rglob("*.md") if not page.match("adr/[0-9]*")]  # adr/README.md lists the records
+    assert sorted(listed) == sorted(str(page.relative_to(DOCS)) for page in pages)

@@ -1,0 +1,105 @@
+# The manual as a site, built by Zensical. `make site` serves it, and scripts/lint builds it strictly.
+site_name: Cloudless
+site_description: One compute fabric from the devices that you already own
+site_dir: build/site
+
+theme:
+  font: false  # no requests to a font service
+  features:
+    - content.code.copy
+    - navigation.footer
+    - navigation.sections
+    - navigation.tabs
+    - search.highlight
+  palette:
+    - media: "(prefers-color-scheme: light)"
+      scheme: default
+    - media: "(prefers-color-scheme: dark)"
+      scheme: slate
+
+# The pages are also read on GitHub, so the site follows its Markdown.
+markdown_extensions:
+  - tables
+  - toc:
+      permalink: true
+      slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}}
+  - pymdownx.highlight
+  - pymdownx.superfences:
+      relaxed_headers: true  # for `sh run`
+      custom_fences:
+        - name: mermaid
+          class: mermaid
+          format: !!python/name:pymdownx.superfences.fence_code_format
+
+nav:
+  - Get started:
+      - Overview: README.md
+      - tutorial.md
+      - install.md
+      - Try it in Docker: demo-in-docker.md
+      - Coming from Nomad, k3s or Swarm: comparison.md
+  - Guides:
+      - Deploy applications:
+          - Deploy a Compose file: compose-files.md
+          - Deploy Kubernetes manifests: kubernetes.md
+          - Pull and import images: images.md
+          - Configure an application: configuration.md
+          - Use secrets: secrets.md
+          - Update, roll back and drain: rollouts.md
+          - Scale automatically: autoscaling.md
+          - Debug a replica: debugging.md
+      - Connect them:
+          - Reach a service: services.md
+          - Publish with a host name and HTTPS: ingress.md
+      - Store data:
+          - Keep data in volumes: volumes.md
+          - Snapshot, restore and move volumes: volume-snapshots.md
+          - Store objects: storage.md
+      - Automate work:
+          - Run a workflow: workflows.md
+          - Write and test workflows: workflow-authoring.md
+          - Schedule data pipelines: pipelines.md
+          - Run BPMN processes: bpmn.md
+          - Operate workflows: workflow-operations.md
+      - Operate a fabric:
+          - Use the web console: console.md
+          - Use the terminal dashboard: dashboard.md
+          - Find problems: problems.md
+          - Configure and troubleshoot nodes: operations.md
+          - Replicate, back up and upgrade: cluster.md
+          - Monitor: monitoring.md
+      - Control access:
+          - Issue tokens: authentication.md
+          - Set up single sign-on: oidc.md
+          - Enforce policies: policy.md
+          - Set quotas: quotas.md
+          - Protect the master key: master-key.md
+          - Read the audit log: audit.md
+  - Concepts:
+      - Nodes, workloads and replicas: concepts.md
+      - placement.md
+      - runtimes.md
+      - network.md
+      - data-safety.md
+      - security.md
+  - Reference:
+      - cli.md
+      - gRPC and HTTP API: api.md
+      - python-client.md
+      - compose-fields.md
+      - kubernetes-fields.md
+      - workflow-steps.md
+      - s3.md
+      - airflow.md
+      - Camunda's REST API: camunda.md
+      - alerts.md
+      - performance.md
+      - nomenclature.md
+  - Contributing:
+      - Tests and check lists: contributing/README.md
+      - architecture.md
+      - contributing/console-pages.md
+      - contributing/console-server.md
+      - requirements.md
+      - contributing/targets.md
+      - Design decisions: adr/README.md
