@@ -79,6 +79,7 @@ from cloudless.testing.golden import master_keys as golden_master_keys
 from cloudless.testing.golden import node_ports as golden_node_ports
 from cloudless.testing.golden import objects as golden_objects
 from cloudless.testing.golden import repair as golden_repair
+from cloudless.testing.golden import schema_17 as golden_schema_17
 from cloudless.testing.golden import secret_versions as golden_secret_versions
 from cloudless.testing.golden import step_jobs as golden_step_jobs
 from cloudless.testing.golden import storage_nodes as golden_storage_nodes
@@ -190,6 +191,7 @@ LOGS: Final[Mapping[str, Callable[[], list[bytes]]]] = {
     "node_ports": lambda: _encoded(golden_node_ports.commands()),
     "repair": lambda: _encoded(golden_repair.commands()),
     "objects": lambda: _encoded(golden_objects.commands()),
+    "schema_17": lambda: _encoded(golden_schema_17.commands()),
     **{kind.plural: partial(kind_entries, kind) for kind in KINDS},
 }
 

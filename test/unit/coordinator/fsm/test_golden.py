@@ -1,14 +1,23 @@
 """What the log led to once, it leads to for ever: entries that are committed keep their bytes and their effect."""
 
+import contextlib
+import dataclasses
+from collections.abc import Mapping
+from enum import Enum
 from pathlib import Path
 
 import pytest
 
+from cloudless.api.v1 import log_pb2
+from cloudless.coordinator.core.commands import NoOp
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.fsm import log_entry, machine
-from cloudless.coordinator.fsm.registry import COMMANDS
+from cloudless.coordinator.fsm import log_entry, machine, snapshot
+from cloudless.coordinator.fsm.registry import COMMANDS, TABLES
 from cloudless.coordinator.fsm.snapshot import state_hash
+from cloudless.core.since import LAST_BY_FUNCTION, declared_fields
 from cloudless.testing.golden import logs as golden_log
+from cloudless.testing.golden import schema_17, stored_fields
+from cloudless.workflow.engine import run as runs
 
 GOLDEN = Path(__file__).parents[3] / "golden" / "core"
 LOGS = {
@@ -52,3 +61,64 @@ def test_software_of_schema_1_reads_its_log_as_ever():
     for index, data in enumerate(LOGS["log"], 1):
         before = machine.apply(before, data, index=index, term=1, known=1).state
     assert state_hash(before) == (GOLDEN / "log.hashes").read_text().splitlines()[-1]
+
+
+def _fields_set(value):
+    """The names, as in the inventory, of the enum members in `value` and of its fields that are not at the default."""
+    if isinstance(value, Enum):
+        yield f"{type(value).__name__}.{value.name}"
+    elif isinstance(value, tuple | list | Mapping):
+        for each in value.values() if isinstance(value, Mapping) else value:
+            yield from _fields_set(each)
+    elif dataclasses.is_dataclass(value):
+        for field in declared_fields(type(value)):
+            if (part := getattr(value, field.name)) != field.default:
+                yield f"{type(value).__name__}.{field.name}"
+                yield from _fields_set(part)
+
+
+def test_every_declared_field_is_set_in_a_golden_log():
+    """By an entry, or by `apply` in a record. Runs are text in an entry, and have the next test."""
+    declared = {name for name, field in stored_fields.inventory().items() if field.schema > LAST_BY_FUNCTION}
+    found = {"json:Origin.utc_offset_ms", "json:Header.undelivered"}
+    for log in LOGS.values():
+        for data, state in zip(log, golden_log.replay(log), strict=True):
+            found.update(_fields_set([list(state.table(table.record).values()) for table in TABLES]))
+            with contextlib.suppress(ValueError):
+                found.update(_fields_set(log_entry.decode(data)))
+    assert sorted(declared - found) == [], "set each in the log of its schema, in test/support/golden"
+
+
+def test_a_stored_run_of_schema_17_keeps_its_fields():
+    header = runs.decode(schema_17.RUN_PARTS).header
+    assert (header.origin.utc_offset_ms, header.undelivered) == (7_200_000, (runs.Failure("Refused", node="a"),))
+
+
+def _snapshot_schema(data):
+    return log_pb2.StateSnapshot.FromString(data).schema
+
+
+def test_the_golden_snapshot_of_schema_11_holds_the_state_of_its_log():
+    data = bytes.fromhex((GOLDEN.parent / "state" / "snapshot-11.hex").read_text())
+    state, index, term = snapshot.decode(data)
+    state.validate()
+    assert _snapshot_schema(data) == 11
+    assert state_hash(state) == (GOLDEN / "schema_17.hashes").read_text().splitlines()[index - 1]
+    assert snapshot.encode(state, index=index, term=term) == data
+
+
+# The entries of the log `schema_17` that leave something of that schema in the state.
+NEW_IN_STATE = {
+    "node ports": 5, "role": 6, "requested volumes": 9, "found copy": 14, "repository": 16, "rotation": 19, "quota": 22,
+    "ingress hosts": 23,
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("kept", [None, *NEW_IN_STATE])
+def test_a_snapshot_has_schema_11_only_if_the_state_needs_it(kept):
+    log, nothing = LOGS["schema_17"][:23], log_entry.encode(log_entry.Entry(1, "", 0, "", NoOp()))
+    for name, index in NEW_IN_STATE.items():
+        if name != kept:
+            log[index - 1] = nothing
+    *_, state = golden_log.replay(log)
+    assert _snapshot_schema(snapshot.encode(state, index=23, term=1)) == (11 if kept else 10)
