@@ -23,12 +23,15 @@ from cloudless.coordinator.core.commands import RecordEvent, ReportedReplica, Re
 from cloudless.coordinator.core.health.liveness import news
 from cloudless.coordinator.core.health.records import SKEW_STEP_MS, recordable, skew_to_record, with_health
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.network.core import port_reports, subnets
 from cloudless.coordinator.sessions.egress_events import EgressDenials
 from cloudless.coordinator.sessions.overlay_map import NetworkMaps
 from cloudless.coordinator.sessions.tracing import reporting
 from cloudless.coordinator.sessions.volume_recorder import VolumeRecorder
 from cloudless.core.model import DeviceInfo, NodeState, ReplicaStatus, Severity
+from cloudless.core.replacing import replace
+from cloudless.core.translated import image_volumes
 from cloudless.errors import CloudlessError, InvalidArgument, NotFound, PermissionDenied, Unavailable
 
 log = structlog.get_logger(__name__)
@@ -187,6 +190,7 @@ class Recorder:
 
     def look_again(self) -> None:
         """Wakes the recorder, because the log may now accept more of the node's reports."""
+        self._compare_due = True
         self._due.set()
 
     def replicas_changed(self) -> None:
@@ -204,7 +208,7 @@ class Recorder:
             if replica is None or replica.node_id != self._node_id:
                 del self._said[replica_id]
                 self._sizes.pop(replica_id, None)
-            elif replica.status != said.status or said.gone:
+            elif replica.status != _storable(said, self._store.snapshot.state).status or said.gone:
                 self._reports.setdefault(replica_id, said)
                 self._due.set()
 
@@ -349,7 +353,8 @@ class Recorder:
         traceparents, self._traceparents = self._traceparents, {}
         sequence = self._report_sequence
         try:
-            worthwhile = news(self._store.snapshot.state, self._node_id, reports.values())
+            state = self._store.snapshot.state
+            worthwhile = news(state, self._node_id, (_storable(each, state) for each in reports.values()))
             REPORTS.labels("unchanged").inc(len(reports) - len(worthwhile))
             await self._record_unsigned(worthwhile)
             for batch in self._entries(worthwhile):
@@ -395,6 +400,15 @@ class Recorder:
                 await self._store.propose(command, actor=f"node/{self._node_id}")
         except TimeoutError:
             raise Unavailable("the report was not committed in time", reason="NotRecordedInTime") from None
+
+
+def _storable(report: ReportedReplica, state: State) -> ReportedReplica:
+    """Without what an older coordinator would drop: one refused report would hold back all others of the node."""
+    containers = report.status.containers
+    if not any(each.requested_volumes for each in containers) or schema_of_all(state) >= image_volumes.SCHEMA:
+        return report
+    containers = tuple(replace(each, requested_volumes=()) for each in containers)
+    return replace(report, status=replace(report.status, containers=containers))
 
 
 def _nothing(sequence: int) -> None:
