@@ -1,11 +1,14 @@
 """Data, and the keys to it, go only to nodes that the rules of all its users permit."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from cloudless.api.v1 import workflow_pb2
 from cloudless.api.v1.convert import encode
 from cloudless.coordinator.core.commands import DeleteWorkload, RemoveNode, UpdateNode
 from cloudless.coordinator.volumes.core.tasks import assigned_tasks, jobs_of
+from cloudless.coordinator.volumes.snapshots import task_api
 from cloudless.coordinator.volumes.snapshots.commands import DeleteVolumeSnapshot
 from cloudless.coordinator.volumes.snapshots.key_holders import require_trusted
 from cloudless.coordinator.workflows.definitions.state import PutWorkflow
@@ -130,3 +133,22 @@ def test_after_its_node_is_removed_only_a_permitted_node_prunes(fabric, user):
     fabric.do(UpdateNode("c", set_labels={"trusted": "no"}))
     with pytest.raises(FailedPrecondition, match="may no longer prune"):
         require_trusted(fabric.state, "c", job)
+
+
+async def test_a_node_that_is_no_longer_permitted_is_refused_the_key_of_its_task(fabric, monkeypatch):
+    scaled_to_zero(fabric)
+    fabric.holds = lambda task: True
+    fabric.do(RemoveNode("a", force=True, abandon_volumes=True))
+    fabric.do(DeleteVolumeSnapshot("default", "first"))
+    (task,) = assigned_tasks(fabric.state, "c")
+    fabric.apply(UpdateNode("c", set_labels={"trusted": "no"}))
+
+    async def open_bucket(*_):
+        return "key id", "secret", bytes(32)
+
+    monkeypatch.setattr(task_api, "internal_bucket", open_bucket)
+    monkeypatch.setattr(task_api.Envelope, "of", lambda keyring: None)
+    monkeypatch.setattr(task_api, "current", lambda: SimpleNamespace(caller=SimpleNamespace(name="c")))
+    service = task_api.VolumeTasks(SimpleNamespace(state=fabric.state, keyring=None))
+    with pytest.raises(FailedPrecondition, match="may no longer prune"):
+        await service.OpenVolumeTask(SimpleNamespace(task_id=task.id), None)

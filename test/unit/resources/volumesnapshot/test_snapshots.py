@@ -3,7 +3,7 @@
 import pytest
 
 from cloudless.coordinator.access.quotas.state import PutQuota
-from cloudless.coordinator.core.commands import DeleteWorkload, RemoveNode, RestartWorkload
+from cloudless.coordinator.core.commands import AnnounceCoordinator, DeleteWorkload, RemoveNode, RestartWorkload
 from cloudless.coordinator.metrics.volume_snapshots import samples
 from cloudless.coordinator.volumes.core.inventory import assigned_volumes
 from cloudless.coordinator.volumes.core.tasks import assigned_tasks, bucket_grants
@@ -282,3 +282,15 @@ def test_the_password_of_an_external_bucket_is_read_as_it_was_typed_and_is_not_w
     for weak, cause in ((b"\n", "has no PASSWORD"), (b"hunter2", "at least 16"), (b"k" * 40, "differ from")):
         with pytest.raises(FailedPrecondition, match=cause):
             read(weak)
+
+
+def test_a_namespace_gets_only_its_share_of_the_snapshots_once_all_coordinators_agree(fabric, monkeypatch):
+    monkeypatch.setattr(captures, "SNAPSHOTS_MAX", 8)
+    fabric.do(AnnounceCoordinator("c1", "0.1.0", 16))
+    for number in range(7):
+        fabric.snapshot("data", f"s{number}")
+    fabric.do(DeleteVolumeSnapshot("default", "s0"))
+    fabric.do(AnnounceCoordinator("c1", "0.2.0", 17))
+    assert "has its share" in fabric.apply(_ask("more")).result.message
+    fabric.do(DeleteVolumeSnapshot("default", "s1"))
+    fabric.snapshot("data", "more")
