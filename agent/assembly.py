@@ -490,7 +490,7 @@ def _connection(session: Session | None) -> Connection:
 
 
 class _Holder:
-    """The present credentials."""
+    """The current credentials."""
 
     def __init__(self, credentials: Credentials) -> None:
         self.credentials = credentials

@@ -58,8 +58,8 @@ def measure(directory: Path, *, budget_s: float = _BUDGET_S) -> float:
 
 
 def iops_class(directory: Path, *, now_ms: int) -> str:
-    """low (< 100), medium (< 500), high (< 3000) or premium; from the last week's measurement of the same file
-    system where there is one. "" when the folder cannot be written."""
+    """low (< 100), medium (< 500), high (< 3000) or premium; from the last week's measurement of the same file system
+    where there is one. "" when the directory cannot be written."""
     cache = directory / "iops.json"
     try:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -43,7 +43,7 @@ class TrustFollower:
         connected: Callable[[], bool],
         jitter: Callable[[], float],
     ) -> None:
-        """Ends only by cancellation."""
+        """Runs until cancelled."""
         delay_s = LOOK_INTERVAL_S
         while True:
             try:

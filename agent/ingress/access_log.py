@@ -31,7 +31,7 @@ def open_pipe(memory: Path) -> int:
 
 
 async def keep(memory: Path, directory: Path, *, bytes_max: int) -> None:
-    """Ends by cancellation. Raises OSError."""
+    """Runs until cancelled. Raises OSError."""
     pipe, readable, loop = open_pipe(memory), asyncio.Event(), asyncio.get_running_loop()
     try:
         while True:

@@ -41,7 +41,7 @@ _SERVER_COLUMNS: Final = ("pxname", "svname", "status", "addr", "uweight", "scur
 
 
 def remove(directory: Path) -> None:
-    """Stops the proxy of a directory, and deletes its routes, keys and logs. Repeatable. Blocks."""
+    """Stops the proxy of a directory, and deletes its routes, keys and logs. Idempotent. Blocks."""
     if (root := memory.find(directory)) is not None:
         while pids := processes.running(root):  # a launch may have forked meanwhile
             processes.stop(pids)

@@ -22,7 +22,7 @@ from cloudless.agent.logs.run_index import runs_of
 
 log = structlog.get_logger(__name__)
 
-FOLDER: Final = "kept-logs"  # below the agent's data folder
+FOLDER: Final = "kept-logs"  # below the agent's data directory
 _ABOUT: Final = "about"
 _MS_PER_HOUR: Final = 3_600_000
 _BLOCK_BYTES: Final = 4096  # files take whole blocks, which dominate the size of short jobs' logs

@@ -159,7 +159,7 @@ class FastPath:
             session.channel.name(name)
 
     def remove(self, session: Session) -> None:
-        """Repeatable."""
+        """Idempotent."""
         if session.channel is not None:
             del self._sessions[session.channel.handle]
             session.channel.close()

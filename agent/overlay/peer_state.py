@@ -65,7 +65,7 @@ class Neighbour:
         self.current: Session | None = None  # of these, the one that packets are sent on
         self.attempts: list[Session] = []
         self.to_try: list[Path] = []
-        self.trying: asyncio.TimerHandle | None = None  # the next step of the present round of attempts
+        self.trying: asyncio.TimerHandle | None = None  # the next step of the current round of attempts
         self.relays_at = self.give_up_at = 0.0  # when that round tries the relays, and when it ends
         self.calling: asyncio.TimerHandle | None = None  # when the peer is asked to begin a session itself
         self.worked: Endpoint | None = None

@@ -64,7 +64,7 @@ class ServiceProxy:
         return {HTTP_PROXY: f"http://{place}", SOCKS_PROXY: f"socks5h://{place}"}
 
     async def serve(self, *, home: Callable[[str], str], reach: Reach, roads: Roads) -> None:
-        """`home`: the namespace of a replica of this node; empty for others. Ends by cancellation."""
+        """`home`: the namespace of a replica of this node; empty for others. Runs until cancelled."""
         assert self._listening is not None
         self._home, self._reach, self._roads = home, reach, roads
         server = await asyncio.start_server(self._connection, sock=self._listening, limit=protocol.HEAD_BYTES_MAX)

@@ -60,7 +60,7 @@ class ParentCgroup:
         return sum(int(value) for key, _, value in (line.partition(" ") for line in lines) if key in keys)
 
     def limit_memory(self, limit_bytes: int) -> None:
-        """Swap counts against the limit. Raises OSError, on cgroup v1 also for a limit below the present use."""
+        """Swap counts against the limit. Raises OSError, on cgroup v1 also for a limit below the current use."""
         self._create(self._memory, "memory")
         if self._is_unified:
             self._memory_limit.write_text(str(limit_bytes))

@@ -64,7 +64,7 @@ class ServiceAccounts:
         return account is None or account.renewal is None or account.bundle != self.fabric.credentials().bundle_pem
 
     async def prepare(self, replica_id: str, directory: Path, *, network_namespace: Path | None = None) -> None:
-        """Repeatable. Needs a coordinator only if the directory has no token yet. Raises FailedPrecondition
+        """Idempotent. Needs a coordinator only if the directory has no token yet. Raises FailedPrecondition
         (ServiceAccountUnavailable), NotFound (ServiceAccountMissing), PermissionDenied."""
         fabric = self._fabric()
         try:

@@ -53,7 +53,7 @@ def with_volume(sandbox: Sandbox, *, mounted: bool) -> Sandbox:
 
 
 async def prepared(sandbox: Sandbox, directory: StepDirectory, read_input: ReadInput) -> Sandbox:
-    """Repeatable; needs a coordinator only the first time. Raises FailedPrecondition (StepInputUnavailable)."""
+    """Idempotent; needs a coordinator only the first time. Raises FailedPrecondition (StepInputUnavailable)."""
     step = sandbox.spec.step
     assert step is not None
     try:

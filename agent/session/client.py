@@ -59,7 +59,7 @@ class _Live:
 class Session:
     """One per agent. `addresses` returns the known coordinator addresses; `jitter` returns numbers in [0, 1).
 
-    `connect` opens a stream to one address with the present credentials, and raises a CloudlessError or OSError.
+    `connect` opens a stream to one address with the current credentials, and raises a CloudlessError or OSError.
     """
 
     def __init__(

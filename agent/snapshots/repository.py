@@ -209,7 +209,7 @@ class SnapshotWriter:
 
     def build_on(self, parent: Reference, *, compact: bool) -> None:
         """Reuses the chunks of `parent`, except in packs that the bucket has lost. With `compact` also not in packs of
-        which the parent uses less than half, so that a few old chunks do not keep a whole pack for ever."""
+        which the parent uses less than half, so that a few old chunks do not keep a whole pack forever."""
         root = self._repository.root(parent)
         self._repository.entries(root)
         present = self._repository.objects.sizes(PACKS)

@@ -41,7 +41,7 @@ class Prober:
         return [node_id for node_id in doubted if self._failures.get(node_id) == 0 and self._recent(node_id)]
 
     async def run(self) -> None:
-        """Ends by cancellation."""
+        """Runs until cancelled."""
         loop = asyncio.get_running_loop()
         while True:
             probe = self._view.probe

@@ -53,7 +53,7 @@ class StorageSession:
         self._closing: set[asyncio.Task[None]] = set()
 
     async def run(self) -> None:
-        """Ends by cancellation."""
+        """Runs until cancelled."""
         failed: list[str] = []  # in this round
         delay_s, last_cause = _RETRY_DELAY_S_MIN, ""
         while True:

@@ -20,7 +20,7 @@ _INTERVAL_S: Final = 1.0
 
 
 async def follow_config(running: Callable[[], Mapping[str, Assignment]], runtime: Runtime) -> None:
-    """Level-triggered, so it also repairs a container that started from an older assignment. Ends by cancellation."""
+    """Level-triggered, so it also repairs a container that started from an older assignment. Runs until cancelled."""
     failing: dict[str, str] = {}
     while True:
         before, failing = failing, {}

@@ -1,6 +1,6 @@
 """Keeps the parent cgroup at what the node's owner lends.
 
-Lowering a memory limit below the present use would have the kernel kill at once (cgroup v2) or refuse (v1). So the
+Lowering a memory limit below the current use would have the kernel kill at once (cgroup v2) or refuse (v1). So the
 limit first only stops growth, and replicas are evicted gracefully until the rest fits.
 """
 

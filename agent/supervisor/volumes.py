@@ -32,7 +32,7 @@ class VolumeDisk(Protocol):
     sample_interval_s: float  # between two scans while a replica uses a volume
 
     async def scan(self) -> Sequence[StoredVolume]:
-        """Every volume, with its present use."""
+        """Every volume, with its current use."""
         ...
 
     async def create(self, volume: AssignedVolume) -> None:

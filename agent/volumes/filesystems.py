@@ -84,7 +84,7 @@ def mount(kind: str, device: str, target: Path) -> None:
 
 
 def unmount(target: Path, *, detach: bool = False) -> None:
-    """`detach`: also while files are open in it. Repeatable."""
+    """`detach`: also while files are open in it. Idempotent."""
     while is_mounted(target):
         _checked(_libc.umount2(os.fsencode(target), _MNT_DETACH if detach else 0))
 
@@ -101,7 +101,7 @@ def is_mounted(target: Path) -> bool:
 
 
 def grow_mounted(kind: str, device: str, target: Path) -> None:
-    """To the size of the device. Repeatable."""
+    """To the size of the device. Idempotent."""
     if kind == XFS:
         _run("xfs_growfs", "-d", str(target))
     else:

@@ -179,7 +179,7 @@ class VolumeStore:
                     target.rmdir()
 
     def remove(self, uid: str) -> None:
-        """Destroys a volume. Repeatable. Raises OSError."""
+        """Destroys a volume. Idempotent. Raises OSError."""
         with self._locks[uid]:
             directory, doomed = self._directory(uid), self.root / f"{_UNFINISHED}{uid}"
             _remove(doomed)

@@ -118,7 +118,7 @@ class Renewer:
 
     async def renew_now(self) -> Credentials:
         """One renewal: request, verify, save, notify. Raises what `renew` and `save` raise, and Unauthenticated when
-        the answer is for another id or key; the present credentials then stay."""
+        the answer is for another id or key; the current credentials then stay."""
         key = load_key_pem(self.credentials.key_pem)
         chain_pem, _ = await self._renew(make_csr(key, self.credentials.spiffe_id))
         self._unsaved = fresh = self.credentials.renewed(chain_pem)

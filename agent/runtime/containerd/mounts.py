@@ -35,7 +35,7 @@ class Rooms:
     def __init__(self, storage: Storage, sub_paths: SubPaths) -> None:
         self._storage = storage
         self._sub_paths = sub_paths
-        self._shown: dict[str, dict[str, object]] = {}  # by replica and container: the sources of its present files
+        self._shown: dict[str, dict[str, object]] = {}  # by replica and container: the sources of its current files
 
     async def make(self, sandbox: Sandbox, container: Container, facts: ReplicaFacts, *, owner: int) -> Room:
         """Ephemeral volumes as they were left, the sources of `copyFrom`, and an empty layer for this attempt if that

@@ -43,7 +43,7 @@ class FifoReader:
         return b""
 
     def close(self) -> None:
-        """Repeatable."""
+        """Idempotent."""
         self.release()
         if self._reader >= 0:
             asyncio.get_running_loop().remove_reader(self._reader)
@@ -56,7 +56,7 @@ class FifoWriter:
     """The agent's end of a process's stdin.
 
     The shim opens its end in the background, at times after it has reported the start. Until then a write would fail,
-    and a close would leave the shim waiting for a writer for ever, so both wait for it.
+    and a close would leave the shim waiting for a writer forever, so both wait for it.
     """
 
     def __init__(self, path: Path) -> None:
@@ -107,7 +107,7 @@ class FifoWriter:
             self._writer = -1
 
     def close(self) -> None:
-        """Repeatable."""
+        """Idempotent."""
         self.release()
         self._close_writer()
         self._path.unlink(missing_ok=True)

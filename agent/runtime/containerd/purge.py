@@ -28,7 +28,7 @@ _ROUNDS_MAX = 600
 
 
 async def purge_namespace(client: Client) -> bool:
-    """Kills and deletes everything in the client's namespace, then the namespace. Repeatable. False: containerd has no
+    """Kills and deletes everything in the client's namespace, then the namespace. Idempotent. False: containerd has no
     such namespace. Raises Unavailable if it does not answer."""
     await client.call(client.version.Version, empty_pb2.Empty())
     known = await client.call(client.namespaces.List, namespaces_pb2.ListNamespacesRequest())

@@ -21,7 +21,7 @@ _NO_STORE = "unknown service"  # gRPC's text for UNIMPLEMENTED
 
 
 async def pin(client: Client, container_id: str, *, runtime: str) -> None:
-    """Repeatable. A daemon that refuses the record does not fail the start. Raises Unavailable."""
+    """Idempotent. A daemon that refuses the record does not fail the start. Raises Unavailable."""
     # containerd dereferences `runtime` without checking that it is set.
     record = sandbox_store_pb2.Sandbox(sandbox_id=container_id, runtime=sandbox_store_pb2.Sandbox.Runtime(name=runtime))
     try:
@@ -34,7 +34,7 @@ async def pin(client: Client, container_id: str, *, runtime: str) -> None:
 
 
 async def unpin(client: Client, container_id: str) -> None:
-    """Repeatable. Raises Unavailable."""
+    """Idempotent. Raises Unavailable."""
     # Internal: 1.6 has no store, and 1.7 has no status for a record that is missing.
     with contextlib.suppress(NotFound, Internal):
         await client.call(client.sandbox_store.Delete, sandbox_store_pb2.StoreDeleteRequest(sandbox_id=container_id))

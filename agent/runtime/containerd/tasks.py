@@ -173,7 +173,7 @@ class Tasks:
             raise DeadlineExceeded(f"{container_id} did not exit after it was killed")
 
     async def delete_task(self, container_id: str) -> None:
-        """Deletes a task that has exited, with its cgroup, once its output is written. Repeatable."""
+        """Deletes a task that has exited, with its cgroup, once its output is written. Idempotent."""
         request = tasks_pb2.DeleteTaskRequest(container_id=container_id)
         with contextlib.suppress(NotFound):
             await self._client.call(self._client.tasks.Delete, request, timeout=TASK_TIMEOUT_S)

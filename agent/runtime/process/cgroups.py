@@ -104,7 +104,7 @@ class Cgroups:
         return {controller: parent / group for controller, parent in self.parents.items()}
 
     def folders(self, group: str) -> list[str]:
-        """Every folder that a process of the group joins."""
+        """Every directory that a process of the group joins."""
         return sorted({str(path) for path in self._paths(group).values()})
 
     def shim_folders(self) -> list[str]:
@@ -193,7 +193,7 @@ class Cgroups:
             _remove(path)
 
     def existing(self) -> list[str]:
-        """Folders of groups that exist now."""
+        """Directories of groups that exist now."""
         found = set()
         for parent in self.parents.values():
             if parent.is_dir():

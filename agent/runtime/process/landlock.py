@@ -35,7 +35,7 @@ def handled(abi: int) -> tuple[int, int, int, int]:
     """
     files = (1 << 13) - 1
     if abi >= 2:
-        files |= 1 << 13  # rename and link across folders
+        files |= 1 << 13  # rename and link across directories
     if abi >= 3:
         files |= _TRUNCATE
     if abi >= 5:
@@ -45,7 +45,7 @@ def handled(abi: int) -> tuple[int, int, int, int]:
 
 
 def rules(abi: int, *, own: tuple[str, ...]) -> list[str]:
-    """`rights:path` for the launcher; a path that does not exist is skipped. `own`: the replica's folders."""
+    """`rights:path` for the launcher; a path that does not exist is skipped. `own`: the replica's directories."""
     everything = handled(abi)[0]
     found = [f"{rights & everything}:{path}" for rights, paths in _RULES for path in paths]
     return [*found, *(f"{everything}:{path}" for path in own)]

@@ -139,7 +139,7 @@ def restrict_files(record: Record) -> None:
         try:
             beneath = os.open(path, os.O_PATH | os.O_CLOEXEC)
         except OSError:
-            continue  # a device lacks some of the usual folders, or this user may not see them anyway
+            continue  # a device lacks some of the usual directories, or this user may not see them anyway
         _allow(ruleset, beneath=beneath, rights=int(rights_text) & handled, name=path)
     if "landlock_loader" in record:
         _allow(ruleset, beneath=_open_loader(), rights=number(record, "landlock_loader"), name="proot's loader")

@@ -1,6 +1,6 @@
 """A replica's directory for files that must not reach the disk.
 
-It is on /dev/shm, which also an agent without root can write to. A link in the replica's folder records its random
+It is on /dev/shm, which also an agent without root can write to. A link in the replica's directory records its random
 name. Where replicas have their own mounts, `launch.py` shows it read-only at `MOUNTED_AT`.
 """
 
@@ -21,7 +21,7 @@ _LINK: Final = "memory"
 
 
 def find(folder: Path) -> Path | None:
-    """The directory of the replica with this folder; None if it has none, as after a reboot."""
+    """The directory of the replica with this directory; None if it has none, as after a reboot."""
     try:
         directory = (folder / _LINK).readlink()
         found = directory.parent.lstat()
@@ -31,7 +31,7 @@ def find(folder: Path) -> Path | None:
 
 
 def ensure(folder: Path, *, other_user: bool) -> Path:
-    """Repeatable. `other_user`: the replica reaches it by its real path as another user than the agent's, so only the
+    """Idempotent. `other_user`: the replica reaches it by its real path as another user than the agent's, so only the
     random name protects it. Raises FailedPrecondition (FeatureMissing)."""
     if (directory := find(folder)) is not None:
         return directory

@@ -75,7 +75,7 @@ class ReplicaSecrets:
 
     def keep(self, folder: ReplicaFolder, container: Container, fetched: Fetched, *, gid: int, by_path: bool) -> None:
         """`gid`: the container's group. `by_path`: it reaches the memory directory as another user, without a mount.
-        Repeatable. Blocks. Raises FailedPrecondition (StorageUnavailable), InvalidArgument (BadFileName)."""
+        Idempotent. Blocks. Raises FailedPrecondition (StorageUnavailable), InvalidArgument (BadFileName)."""
         if _values_file(folder, container.name) is not None:
             return
         in_memory = memory.ensure(folder.path, other_user=by_path)

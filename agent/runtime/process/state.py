@@ -85,7 +85,7 @@ class Attempt:
 
 
 class ReplicaFolder:
-    """Raises InvalidArgument for a name that would leave the folder."""
+    """Raises InvalidArgument for a name that would leave the directory."""
 
     def __init__(self, root: Path, replica_id: str) -> None:
         self.replica_id = _checked(replica_id)

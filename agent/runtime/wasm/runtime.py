@@ -42,7 +42,7 @@ from cloudless.errors import FailedPrecondition, InvalidArgument
 
 # The host process's overhead beyond the module's memory: the interpreter, the engine and the compiled code.
 HOST_BYTES: Final = 96 * 2**20
-MODULE: Final = ".module.wasm"  # in the replica's folder
+MODULE: Final = ".module.wasm"  # in the replica's directory
 HOST_PIDS: Final = 32  # threads of the engine while it compiles
 _IDENTITY: Final = "module"  # in an attempt's record
 _PARTIAL_KEPT_S: Final = 24 * 3600.0

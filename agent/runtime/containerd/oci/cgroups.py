@@ -14,7 +14,7 @@ def unified(root: Path = ROOT) -> bool:
 
 
 def hybrid(root: Path = ROOT) -> bool:
-    """True: version 2 is mounted inside of version 1's folder, as older systemd does it."""
+    """True: version 2 is mounted inside of version 1's directory, as older systemd does it."""
     return not unified(root) and (root / "unified" / "cgroup.controllers").exists()
 
 
@@ -57,7 +57,7 @@ def processes(path: str, root: Path = ROOT) -> list[int]:
 
 
 def remove(path: str, root: Path = ROOT) -> None:
-    """Removes an empty cgroup, with its empty children, in every hierarchy. Repeatable; one in use stays."""
+    """Removes an empty cgroup, with its empty children, in every hierarchy. Idempotent; one in use stays."""
     relative = path.strip("/")
     if not relative:
         return

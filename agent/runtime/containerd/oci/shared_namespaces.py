@@ -48,7 +48,7 @@ def ensure(shared: Shared, *, shm_size_bytes: int, users: Users | None) -> None:
 
 
 def remove(shared: Shared) -> None:
-    """Repeatable. The kernel frees the memory when the last container has exited."""
+    """Idempotent. The kernel frees the memory when the last container has exited."""
     namespaces.remove(shared.ipc)
     namespaces.remove(shared.uts)
     while _libc.umount2(os.fsencode(shared.shm), _MNT_DETACH) == 0:

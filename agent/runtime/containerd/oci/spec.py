@@ -428,7 +428,7 @@ def _mounts(
     of_host = {volume.name for volume in sandbox.spec.volumes if volume.host_path is not None}
     targets = {mount_target(wanted.mount_path): wanted for wanted in container.volume_mounts}
     mounts = [each for each in mounts if each["destination"] not in targets]
-    for target, wanted in sorted(targets.items()):  # a folder before those in it
+    for target, wanted in sorted(targets.items()):  # a directory before those in it
         if why := volume_mount_problem(wanted.mount_path, is_host_path=wanted.name in of_host):
             raise InvalidArgument(f"the mount path {wanted.mount_path!r} {why}", reason="BadMountPath")
         source = surroundings.mounts.get(target) or surroundings.volumes[wanted.name]

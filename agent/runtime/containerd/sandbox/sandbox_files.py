@@ -87,7 +87,7 @@ class Folders:
         return shared_namespaces.Shared(own / "ipc", own / "uts", own / "shm")
 
     def known(self) -> set[str]:
-        """Replicas that have a folder."""
+        """Replicas that have a directory."""
         found: set[str] = set()
         for directory in (self._logs, self._replicas):
             if directory.is_dir():
@@ -95,7 +95,7 @@ class Folders:
         return found
 
     def remove(self, replica_id: str) -> None:
-        """Repeatable."""
+        """Idempotent."""
         users = self.users(replica_id, 0)
         idmap.release(users.layers)
         shared_namespaces.remove(self.shared(replica_id))

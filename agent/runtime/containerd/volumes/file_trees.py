@@ -1,7 +1,7 @@
 """Writes the files of one mount of a file volume, and replaces them atomically while the container runs.
 
 Files that cannot change are plain files. The others have the layout of Kubernetes, which programs that reload their
-configuration watch for: each name is a link into `..data`, itself a link to the present version, which one rename
+configuration watch for: each name is a link into `..data`, itself a link to the current version, which one rename
 replaces. A tree is written again at each start of its container, so nothing here needs to survive a power cut.
 Containers mount it read-only and cannot plant links in it. All functions block, and raise OSError.
 """
@@ -79,7 +79,7 @@ def update(folder: Path, files: Files, owner: Ownership, *, mountpoints: Collect
 
 
 def _publish(root: Path, files: Files, owner: Ownership, mountpoints: Collection[Parts]) -> bool:
-    """Repeatable, also after an interruption at any point."""
+    """Idempotent, also after an interruption at any point."""
     if any(parts[0].startswith("..") for parts in files):
         raise OSError(errno.EINVAL, "a file name that begins with .. cannot be in a volume that follows changes")
     version, link = _version(files), root / _DATA

@@ -87,7 +87,7 @@ class Storage:
 
     def image_volume(self, replica_id: str, container: str, path: str, *, owner: int) -> tuple[Path, Path]:
         """The directory for the image's VOLUME at `path`, and its seed marker. It is inside the container's `layer`,
-        which comes first, so that one limit covers both. Repeatable. Raises as `volume` does."""
+        which comes first, so that one limit covers both. Idempotent. Raises as `volume` does."""
         name = hashlib.sha256(path.encode(errors="surrogatepass")).hexdigest()[:32]
         folder = self._root / replica_id / "layers" / container / "volumes" / name
         marker = self.seed_marker(replica_id, f"{container}.{name}")
@@ -142,7 +142,7 @@ class Storage:
         self._redact_secrets(replica_id)
 
     def account(self, replica_id: str) -> Path:
-        """The directory in memory for the files of the service account. Repeatable. Raises as `volume` does."""
+        """The directory in memory for the files of the service account. Idempotent. Raises as `volume` does."""
         self.keep_secret(replica_id, _ACCOUNT, {}, kind=_ACCOUNT)
         directory = self.secret(replica_id, _ACCOUNT, kind=_ACCOUNT)
         assert directory is not None
@@ -195,7 +195,7 @@ class Storage:
         return set(os.listdir(self._root)) if self._root.is_dir() else set()
 
     def remove(self, replica_id: str) -> None:
-        """Wipes what a replica wrote. Repeatable."""
+        """Wipes what a replica wrote. Idempotent."""
         own = self._root / replica_id
         for kind in ("layers", "volumes", "configs", VOLUMES, VARIABLES, _ACCOUNT):
             if (own / kind).is_dir():

@@ -53,7 +53,7 @@ class SubPaths:
             raise FailedPrecondition(f"{what}: {error.strerror}", reason="BadSubPath") from None
 
     def release(self, replica_id: str) -> None:
-        """Repeatable. Containers keep what they have mounted. Raises OSError."""
+        """Idempotent. Containers keep what they have mounted. Raises OSError."""
         own = self._folder / replica_id
         if not own.is_dir():
             return
