@@ -1,4 +1,4 @@
-"""A gRPC server over HTTP/2 that runs on the event loop, for clients with a verified TLS certificate.
+"""The API listener's gRPC server: HTTP/2 over TLS, on the event loop.
 
     http2.c        HTTP/2 through nghttp2, and gRPC message framing
     session        its Python interface: bytes in, records out; responses in, bytes out
