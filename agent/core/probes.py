@@ -20,7 +20,7 @@ DEFAULT_TIMEOUT_MS: Final = 1_000
 DEFAULT_SUCCESS_THRESHOLD: Final = 1
 DEFAULT_FAILURE_THRESHOLD: Final = 3
 HOOK_TIMEOUT_MS: Final = 600_000
-_HOOK_RETRY_MS: Final = 1_000  # of a hook that the runtime could not run
+_HOOK_RETRY_MS: Final = 1_000  # the retry delay of a hook that the runtime could not run
 
 
 class ProbeKind(StrEnum):

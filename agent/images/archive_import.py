@@ -13,7 +13,7 @@ from typing import Final
 from cloudless.agent.core import pressure
 from cloudless.errors import ResourceExhausted
 
-# The free space that an import must leave: the larger of these, which is at least the disk pressure threshold.
+# An import must leave the largest of these two and the default disk pressure threshold free.
 _FREE_BYTES_MIN: Final = 256 * 2**20
 _FREE_SHARE_MIN: Final = 0.03
 _CHECK_EVERY_BYTES: Final = 16 * 2**20

@@ -44,7 +44,7 @@ class Platform:
 
 @dataclass(frozen=True, slots=True)
 class ImageManifest:
-    """An image's documents, whichever way they are stored."""
+    """An image's parsed config and layer digests, independent of how they are stored."""
 
     config: Mapping[str, Any]
     diff_ids: tuple[str, ...]  # of the unpacked layers, the lowest first

@@ -107,7 +107,7 @@ class Pulls:
 
     @property
     def under_way(self) -> frozenset[Reference]:
-        """What is being pulled."""
+        """The references that are being pulled."""
         return frozenset(self._flights)
 
     async def close(self) -> None:

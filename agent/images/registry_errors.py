@@ -20,7 +20,7 @@ PAUSE_S_MAX: Final = 3600.0
 _BODY_BYTES_MAX: Final = 8192
 _BODY_TIMEOUT_S: Final = 2.0
 _TEXT_CHARS_MAX: Final = 300
-_PIECE_CHARS: Final = 12  # of a credential that a registry repeats in part
+_PIECE_CHARS: Final = 12  # the shortest part of a credential that counts as repeated
 _URL_SECRETS: Final = re.compile(r"(https?://)(?:[^\s/]*@)?([^\s?#]*)\S*")  # a user, and a query that may be signed
 
 

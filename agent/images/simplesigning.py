@@ -41,7 +41,7 @@ class Signed:
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """What a document says is signed. `reference` is the image's name as the signer knew it."""
+    """The image that a signed document claims to cover. `reference` is its name as the signer knew it."""
 
     digest: str
     reference: str

@@ -58,7 +58,8 @@ _WITHDRAWAL_S: Final = 2.0
 
 
 class ServiceNetwork:
-    """`open` before there are replicas, then `run`; `close` leaves the kernel as it is, so that connections go on."""
+    """Call `open` before any replica starts, then `run`. `close` leaves the kernel unchanged, so that connections
+    survive."""
 
     def __init__(self, *, bridge: str, node_id: str, path: Path, fabric: str, ipv6: Embedding | None = None) -> None:
         """`path` is where the catalogue is kept. `ipv6`: None where this node has none."""
@@ -126,7 +127,7 @@ class ServiceNetwork:
             group.create_task(self._program(lambda: reports if all_known.is_set() else None))
 
     def current(self) -> Mapping[tuple[str, str], CatalogueService]:
-        """What `seen` will be once the kernel has it."""
+        """The services as this node sees them now; `seen` has them once the kernel is updated."""
         return self._look(self._reports)
 
     async def withdrawn(self, replica_id: str) -> None:

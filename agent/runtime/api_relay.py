@@ -18,7 +18,7 @@ from typing import Final
 from cloudless.agent.network import namespaces
 
 HOST: Final = "127.0.0.1"
-CONNECTIONS_MAX: Final = 32  # of one replica
+CONNECTIONS_MAX: Final = 32  # per replica
 # Above Linux's ephemeral ports, so that no outgoing connection takes the port while the agent restarts.
 _PORTS: Final = range(61_000, 65_536)
 _ATTEMPTS: Final = 20

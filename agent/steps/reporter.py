@@ -97,7 +97,7 @@ class StepReporter:
             result.problem, result.problem_message = error.reason, mask(error.message)
         except (CloudlessError, OSError) as error:
             result.problem, result.problem_message = "OutputNotStored", mask(str(error))
-        except Exception:  # what one step has written must not end the agent, again at each start
+        except Exception:  # one step's output must not crash the agent, which would repeat at each start
             log.exception("step.output_unreadable", replica=replica_id)
             result.problem, result.problem_message = "OutputNotStored", "the agent failed to read it; see its log"
         try:

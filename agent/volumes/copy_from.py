@@ -38,7 +38,7 @@ _Ledger = dict[str, dict[str, str]]
 
 
 class Verdict(enum.Enum):
-    """What becomes of a file that is new or has changed in the source."""
+    """The action for a file that is new or has changed in the source."""
 
     CREATE = "create"
     REPLACE = "replace"

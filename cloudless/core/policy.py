@@ -23,7 +23,7 @@ from cloudless.core.spec import Metadata, ResourceAmounts
 
 
 class PolicyEffect(StrEnum):
-    """Values are the words of the manifest; names are those of the proto enum."""
+    """Values are as spelled in the manifest; names are those of the proto enum."""
 
     ALLOW = "allow"
     DENY = "deny"

@@ -43,7 +43,7 @@ def addresses_overlap(one: str, other: str) -> bool:
 
 
 class SessionAffinity(StrEnum):
-    """Values are the words of the manifest; names are those of the proto enum."""
+    """Values are as spelled in the manifest; names are those of the proto enum."""
 
     NONE = "None"
     CLIENT_IP = "ClientIP"

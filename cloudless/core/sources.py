@@ -28,13 +28,13 @@ PREFERENCE: Final = (Source.IMAGE, Source.MODULE, Source.PROCESS)  # the most is
 
 
 def sources_of(container: Container) -> tuple[Source, ...]:
-    """Those that it names, by preference."""
+    """The sources that the container names, in order of preference."""
     return tuple(source for source in PREFERENCE if getattr(container, source))
 
 
 def sources_for(spec: WorkloadSpec) -> tuple[Source, ...]:
-    """Those that every container names and that the runtime classes allow, by preference: containers of one replica
-    share a runtime."""
+    """The sources that every container names and that the runtime classes allow, by preference: containers of one
+    replica share a runtime."""
     contexts = (spec.security_context, *(container.security_context for container in all_containers(spec)))
     classes = {context.runtime_class_name for context in contexts if context is not None}
     return tuple(

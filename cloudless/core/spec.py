@@ -19,7 +19,7 @@ from cloudless.core.since import Since
 
 
 class WorkloadType(StrEnum):
-    """Values are the words of the manifest; names are those of the proto enum."""
+    """Values are as spelled in the manifest; names are those of the proto enum."""
 
     SERVICE = "service"
     SYSTEM = "system"

@@ -20,8 +20,8 @@ def kept(
     stored: WorkloadSpec,
     stored_metadata: Metadata | None = None,
 ) -> WorkloadSpec:
-    """The spec that replaces `stored`: `filled` (`asked` with the current defaults), but with the earlier defaults that
-    `stored` has."""
+    """The spec that replaces `stored`: `filled` (`asked` with the current defaults), but keeping the earlier defaults,
+    translation and image volumes that `stored` has."""
     had_fixed_grace = stored.disruption.offline_grace_ms == defaults.DISRUPTION.offline_grace_ms
     if had_fixed_grace and not asked.disruption.offline_grace_ms:
         filled = with_fixed_grace(filled)

@@ -79,7 +79,7 @@ def is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> boo
 
 
 def sha256_of(certificate: x509.Certificate) -> str:
-    """Of its DER form, in hex."""
+    """The SHA-256 of its DER form, in hex."""
     return hashlib.sha256(certificate.public_bytes(serialization.Encoding.DER)).hexdigest()
 
 

@@ -18,7 +18,7 @@ from cloudless.core.rules.file import is_file_volume, path_parts
 from cloudless.core.spec import Container, Volume, VolumeMount
 from cloudless.errors import FailedPrecondition
 
-# Of one container. Items and mounts can repeat a value, so the limits of the sources do not bound this.
+# The limit per container. Items and mounts can repeat a value, so the limits of the sources do not bound this.
 BYTES_MAX: Final = 64 * 2**20
 _FILE_BYTES: Final = 512  # counted for each file besides its data
 _OF_THE_SANDBOX: Final = tuple(map(path_parts, MOUNTED_FILES))

@@ -36,7 +36,7 @@ _PROFILES = ("", "RuntimeDefault")
 
 @dataclass(frozen=True, slots=True)
 class Abilities:
-    """What this device lets the agent do."""
+    """The confinement features available to the agent on this device."""
 
     root: bool
     arch: str

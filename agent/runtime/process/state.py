@@ -32,7 +32,7 @@ ADDRESS = "127.0.0.1"  # the device's own network: every container port is a por
 
 
 def boot_id(root: Path = Path("/")) -> str:
-    """Changes with every boot; empty where the kernel does not tell."""
+    """Changes with every boot; empty if the kernel provides none."""
     try:
         return (root / "proc/sys/kernel/random/boot_id").read_text().strip()
     except OSError:

@@ -20,7 +20,7 @@ class Shelf:
         return bool(await self.target(reference))
 
     async def target(self, reference: str) -> str:
-        """Of an imported module, the file's own digest."""
+        """For an imported module, this is the file's own digest."""
         try:
             return (await asyncio.to_thread(self._modules.find, reference))[1].identity
         except FailedPrecondition:

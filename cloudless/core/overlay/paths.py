@@ -103,8 +103,8 @@ def _changed(seen: Iterable[Endpoint], *, own: Collection[str], port: int) -> li
 
 def in_order(endpoints: Iterable[Endpoint], *, own: Collection[str], worked: Endpoint | None = None) -> list[Endpoint]:
     """A peer's endpoints in dial order: the one that worked last, those on a network of this device, public ones, then
-    the rest (mostly networks inside the peer). Each group keeps the peer's order. An address that this device also has
-    would only reach this device."""
+    the rest (mostly networks inside the peer). Each group keeps the peer's order. Addresses that this device has itself
+    are omitted."""
     near = [ip_network((address, 64 if ":" in address else 24), strict=False) for address in own]
 
     def rank(endpoint: Endpoint) -> int:

@@ -91,7 +91,7 @@ def _taken(taken: dict[tuple[Protocol, int], str], port: ContainerPort, number: 
 
 
 def container_violations(container: Container, path: str) -> Iterator[Violation]:
-    """Rules of one container by itself."""
+    """Rules of a single container."""
     if not is_dns_label(container.name):
         what = f"{container.name!r} is not a valid name" if container.name else "a name is required"
         yield Violation(f"{path}.name", what, "use at most 63 of a-z, 0-9 and -, with a letter or digit at both ends")

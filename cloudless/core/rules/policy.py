@@ -214,7 +214,7 @@ def _context(condition: SecurityContextCondition, path: str) -> Iterator[Violati
 
 
 def _words(words: Sequence[str], known: Iterable[str], path: str, *, starred: bool = True) -> Iterator[Violation]:
-    """Each of them is known, or (with `starred`) a pattern that at least one known word matches."""
+    """Each value must be known, or (with `starred`) be a pattern that matches at least one known value."""
     have = [str(word) for word in known]
     for index, word in enumerate(words):
         fits = word in have or (starred and "*" in word and (word == "*" or _could_match(word, have)))

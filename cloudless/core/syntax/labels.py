@@ -24,7 +24,7 @@ _SUBDOMAIN: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]*[a-z0-9])?(?:\.[a-z0-9](?:
 _PART: Final = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?")
 
 # Names and keys recur, so recently validated ones are cached. A lookup costs a tenth of a validation.
-_KEPT: Final = 4096  # of each
+_KEPT: Final = 4096  # entries per cache
 _names: Final[set[str]] = set()
 _keys: Final[set[str]] = set()
 
