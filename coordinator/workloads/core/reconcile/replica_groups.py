@@ -8,6 +8,7 @@ from operator import attrgetter
 from typing import Final
 
 from cloudless.coordinator.core.fabric_time import Steadiness
+from cloudless.coordinator.core.failing import CRASH_LOOP
 from cloudless.coordinator.core.state import State, spec_of_generation
 from cloudless.coordinator.volumes.core.transfers import awaits_move
 from cloudless.coordinator.workloads.core.reconcile.offline_grace import grace_ms
@@ -21,6 +22,8 @@ from cloudless.core.spec import Backoff, TaintEffect, WorkloadSpec
 SETTLE_MS: Final = 3_000
 # A stamp that is further ahead than this was made by a clock that was wrong then, and has been set back since.
 AHEAD_MS: Final = 60_000
+# How long a replica that has restarted must be ready to replace a healthy one. Agents report only a second crash.
+RESTARTED_READY_MS: Final = 10_000
 
 _MASS_DISCONNECT_POLL_MS: Final = 5_000
 _ATTEMPTS_MAX: Final = 32  # more would not lengthen any delay
@@ -120,6 +123,10 @@ def take(state: State, record: WorkloadRecord, deadlines: Deadlines) -> Census:
             (census.pending if current else census.outdated_pending).append(replica)
         else:
             _placed(census, replica, node, state, record, deadlines)
+    # Only beside a healthy older version: a program that exits regularly in every version must remain updatable.
+    older = (*census.outdated, *census.outdated_leaving)
+    if any(replica.id in census.ready and replica.status.reason != CRASH_LOOP for replica in older):
+        census.available -= {r.id for r in census.current if r.id in census.available and _is_unproven(r, deadlines)}
     successors = [replica for replica in census.current if replica.replaces]
     for replica in census.current:
         insort(steady, replica, key=attrgetter("id"))
@@ -141,8 +148,18 @@ def _is_steady(replica: Replica, state: State, record: WorkloadRecord, deadlines
         return False
     if replica.assigned_at_ms < node.state_since_ms and not deadlines.long_past(node.state_since_ms, SETTLE_MS):
         return False
-    ready = phase is ReplicaPhase.READY
-    return not ready or deadlines.long_past(replica.phase_since_ms, record.spec.rollout.min_ready_ms)
+    if phase is not ReplicaPhase.READY:
+        return True
+    ready_ms = max(record.spec.rollout.min_ready_ms, RESTARTED_READY_MS if replica.status.restart_count else 0)
+    return replica.status.reason != CRASH_LOOP and deadlines.long_past(replica.phase_since_ms, ready_ms)
+
+
+def _is_unproven(ready: Replica, deadlines: Deadlines) -> bool:
+    """Whether it may only be between two crashes."""
+    if ready.status.reason == CRASH_LOOP:
+        return True
+    restarted = ready.status.restart_count > 0
+    return restarted and not deadlines.passed(deadlines.since(ready.phase_since_ms) + RESTARTED_READY_MS)
 
 
 def _follow_moves(census: Census, successors: list[Replica]) -> None:

@@ -15,6 +15,7 @@ from cloudless.core.model import (
     NodeState,
     OwnerTerms,
     ReplicaPhase,
+    ReplicaStatus,
     RolloutAction,
     RolloutPhase,
     RolloutProgress,
@@ -561,6 +562,46 @@ def test_a_drain_during_a_rollout_moves_the_old_version_once():
     assert node not in web.fabric.places("web")
     web.advance(5_000)
     assert (web.of(2), web.least) == (1, 1)
+
+
+def report(web, generation, phase, reason="", restarts=0):
+    for replica in web.fabric.replicas("web"):
+        if replica.generation == generation and not replica.stopping:
+            status = ReplicaStatus(phase, reason, restart_count=restarts)
+            web.fabric.apply(c.ReportReplicas(replica.node_id, (c.ReportedReplica(replica.id, status),)))
+    web.fabric.settle()
+
+
+def with_a_new_replica_that_crashed():
+    web = Web(Rollout(ROLLING, 1, progress_deadline_ms=10 * MINUTE), replicas=2)
+    web.fabric.put("web", service(replicas=2, image="web:2", rollout=web.rollout))
+    web.fabric.reconcile_dirty()
+    report(web, 2, ReplicaPhase.RUNNING, "Restarting")
+    return web
+
+
+def test_a_replica_that_is_ready_between_crashes_replaces_no_healthy_one():
+    web = with_a_new_replica_that_crashed()
+    for restarts, reason, ready_ms in ((1, "", 9_000), (2, "CrashLoopBackOff", 11 * MINUTE)):
+        report(web, 2, ReplicaPhase.READY, reason, restarts)
+        web.advance(ready_ms)
+        assert (web.of(1), web.of(2)) == (2, 1)
+        report(web, 2, ReplicaPhase.RUNNING, "CrashLoopBackOff", restarts)
+    assert web.phase is RolloutPhase.FAILED
+
+
+def test_a_rollout_goes_on_once_a_restarted_replica_stays_ready():
+    web = with_a_new_replica_that_crashed()
+    report(web, 2, ReplicaPhase.READY, restarts=1)
+    web.advance(10_000)
+    assert (web.phase, web.images) == (RolloutPhase.COMPLETE, ["web:2"])
+
+
+def test_a_program_that_exits_regularly_in_every_version_can_be_updated():
+    web = with_a_new_replica_that_crashed()
+    report(web, 1, ReplicaPhase.READY, "CrashLoopBackOff", 50)
+    report(web, 2, ReplicaPhase.READY, "CrashLoopBackOff", 2)
+    assert (web.phase, web.images) == (RolloutPhase.COMPLETE, ["web:2"])
 
 
 def test_a_change_that_scales_up_as_well_begins_with_new_ones():
