@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Iterator
-from io import BytesIO
 from itertools import islice
 from types import GenericAlias
 from typing import Any, Final, get_args
@@ -36,6 +35,7 @@ _BEHIND_LOG: Final = 6
 SCHEMA: Final = max(schemas.SCHEMA - _BEHIND_LOG, *(table.since for table in TABLES))
 
 _WRITE_OBJECTS: Final = 16  # at once
+_WRITE_BYTES: Final = 2**20  # the record that crosses it is the last: encoding a chunk cannot be interrupted
 _READ_BYTES: Final = 16 * 2**10
 
 Between = Callable[[], None]
@@ -72,8 +72,13 @@ _Part: Final[Any] = quick_frozen(
 
 def encode(state: State, *, index: int, term: int, between: Between = lambda: None) -> bytes:
     """The snapshot of `state` as of log index `index`, whose entry was of `term`."""
-    out = BytesIO()
-    _write(out, _Part(schema=_schema_of(state, between), index=index, term=term, trust_domain=state.trust_domain))
+    # `join` copies without the GIL. A growing buffer needs less memory, but holds the GIL each time it is moved.
+    return b"".join(_chunks(state, index=index, term=term, between=between))
+
+
+def _chunks(state: State, *, index: int, term: int, between: Between) -> Iterator[bytes]:
+    yield _encoded(schema=_schema_of(state, between), index=index, term=term, trust_domain=state.trust_domain)
+    sizes = {table.field: table.size_bytes for table in TABLES}
     repeated = _records(state)
     epochs = {table.epoch_field: state.epoch(table.record) for table in TABLES if table.epoch_field}
     epochs["rows_index"], epochs["audit_sequence"] = state.rows_index, state.audit_sequence
@@ -81,12 +86,22 @@ def encode(state: State, *, index: int, term: int, between: Between = lambda: No
     numbers = log_pb2.StateSnapshot.DESCRIPTOR.fields_by_name
     for field in sorted((*repeated, *epochs), key=lambda name: numbers[name].number):
         if field in epochs:
-            _write(out, _Part(**{field: epochs[field]}))
+            yield _encoded(**{field: epochs[field]})
             continue
-        while some := tuple(islice(repeated[field], _WRITE_OBJECTS)):
-            _write(out, _Part(**{field: some}))
+        while some := _next_records(repeated[field], sizes.get(field)):
+            yield _encoded(**{field: some})
             between()
-    return out.getvalue()
+
+
+def _next_records(records: Iterator[Any], size_bytes: Callable[[Any], int] | None) -> tuple[Any, ...]:
+    if size_bytes is None:
+        return tuple(islice(records, _WRITE_OBJECTS))
+    some, total_bytes = [], 0
+    for record in islice(records, _WRITE_OBJECTS):
+        some.append(record)
+        if (total_bytes := total_bytes + size_bytes(record)) >= _WRITE_BYTES:
+            break
+    return tuple(some)
 
 
 def _records(state: State) -> dict[str, Iterator[Any]]:
@@ -109,8 +124,8 @@ def _by_key(objects: Map[Any, Any]) -> Iterator[Any]:
         yield objects[key]
 
 
-def _write(out: BytesIO, part: Any) -> None:
-    out.write(convert.encode(part, log_pb2.StateSnapshot))
+def _encoded(**fields: Any) -> bytes:
+    return convert.encode(_Part(**fields), log_pb2.StateSnapshot)
 
 
 def decode(data: bytes, *, between: Between = lambda: None) -> tuple[State, int, int]:
@@ -208,4 +223,7 @@ def _built_in_schema(state: State) -> int:
 
 def state_hash(state: State) -> str:
     """SHA-256 (hex) of the state, without the index and term at which it was reached."""
-    return hashlib.sha256(encode(state, index=0, term=0)).hexdigest()
+    digest = hashlib.sha256()
+    for chunk in _chunks(state, index=0, term=0, between=lambda: None):
+        digest.update(chunk)
+    return digest.hexdigest()

@@ -63,6 +63,7 @@ VERSIONS: Final = Table(
     record=WorkflowVersion,
     field="workflow_versions",
     since=SNAPSHOT_SCHEMA,
+    size_bytes=lambda each: len(each.graph) + len(each.spec),
     metadata=lambda each: Metadata(f"{each.name}/{each.uid}" if each.retired else each.name, each.namespace),
 )
 RUNS: Final = Table(
@@ -72,6 +73,7 @@ RUNS: Final = Table(
     since=SNAPSHOT_SCHEMA,
     epoch_field="live_run_bytes",
     invariants=_check_total,
+    size_bytes=lambda each: each.size_bytes,
     metadata=lambda each: Metadata(str(each.id), each.namespace),
 )
 RECORDS: Final = Table(

@@ -1,4 +1,5 @@
 import dataclasses
+import hashlib
 
 import pytest
 
@@ -6,6 +7,8 @@ from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine, snapshot
+from cloudless.coordinator.fsm.snapshot_builder import StateBuilder
+from cloudless.coordinator.workflows.core.records import RUNS, LiveRun
 from cloudless.core.spec import Metadata
 from cloudless.errors import Corrupt
 from cloudless.testing.fakes.fabric_model import Fabric, service
@@ -16,6 +19,17 @@ def test_a_state_survives_its_snapshot_at_every_step_of_the_golden_log():
     for index, state in enumerate(golden_log.replay(golden_log.entries()), 1):
         data = snapshot.encode(state, index=index, term=3)
         assert snapshot.decode(data) == (state, index, 3)
+
+
+def test_large_runs_are_encoded_one_at_a_time():
+    builder, size = StateBuilder(), 2**20
+    runs = [LiveRun("a", number, "w", 1, {"part": "x" * size}, size) for number in range(1, 9)]
+    builder.add_table(RUNS, runs, epoch=8 * size)
+    state, pauses = builder.finish("test.local"), []
+    data = snapshot.encode(state, index=0, term=0, between=lambda: pauses.append("written"))
+    assert len(pauses) >= len(runs)
+    assert snapshot.decode(data)[0] == state
+    assert snapshot.state_hash(state) == hashlib.sha256(data).hexdigest()
 
 
 def test_a_large_state_is_written_and_read_in_small_pieces():
