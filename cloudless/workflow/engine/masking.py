@@ -56,6 +56,7 @@ class Mask:
             return text
         if self._copies_bytes > _COPIES_BYTES_MAX:
             return MASKED
+        allowance.spend(len(text) // 4)
         if self._pattern is None:
             self._pattern = _any_of(self._copies)
         return str(self._pattern.sub(MASKED, text))
@@ -64,6 +65,7 @@ class Mask:
         return json_values.encode(self.value(json_values.decode(text))) if self._names and text else text
 
     def value(self, value: Any) -> Any:
+        allowance.spend(1)
         if isinstance(value, dict):
             return {
                 self.text(name): MASKED if name.casefold() in self._names else self.value(each)

@@ -4,8 +4,10 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from functools import partial
 from typing import Any, Final
 
+from cloudless.aio import work_pool
 from cloudless.api.v1 import ingress_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.access.core.policy.messages import denied
@@ -33,6 +35,7 @@ from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.coordinator.rpc.request_reading import read_manifest
 from cloudless.coordinator.rpc.services.admission import Admissions, role_in
+from cloudless.core import allowance
 from cloudless.core.policy import PolicyFinding
 from cloudless.core.replacing import replace
 from cloudless.core.rules.validation import validate_metadata
@@ -52,11 +55,16 @@ class Ingresses:
         self._admissions = Admissions(backend)
         self._writing: list[tuple[Key, IngressSpec]] = []  # not in the state yet, but they count against the shares
 
-    def _to_proto(self, state: State, ingress: Ingress) -> Any:
+    def _statuses_of(self, state: State) -> Statuses:
         now_ms = self._backend.clock.now_ms()
+        if allowance.is_background():  # their caches are not for several threads
+            return Statuses(state, self._users, now_ms=now_ms)
         if self._statuses is None or self._statuses[0] != now_ms // 1000 or self._statuses[1].state is not state:
             self._statuses = now_ms // 1000, Statuses(state, self._users, now_ms=now_ms)
-        return to_proto(replace(ingress, status=self._statuses[1].of(ingress)), ingress_pb2.Ingress)
+        return self._statuses[1]
+
+    async def _shown(self, state: State, ingress: Ingress) -> Any:
+        return await work_pool.compute(ingress.metadata.namespace, lambda: _to_proto(self._statuses_of(state), ingress))
 
     async def _admit(self, metadata: Metadata, spec: IngressSpec, *, dry_run: bool) -> tuple[PolicyFinding, ...]:
         """Returns what audit rules found. Raises PermissionDenied (PolicyDenied)."""
@@ -91,26 +99,31 @@ class Ingresses:
                 await self._admissions.tell_audits(f"ingress/{key[0]}/{key[1]}", key[0], audits)
         # Another call may have deleted it already.
         ingress = state.table(Ingress).get(key) or Ingress(metadata, spec, result.revision)
-        return ingress_pb2.PutIngressResponse(ingress=self._to_proto(state, ingress), changed=result.changed)
+        return ingress_pb2.PutIngressResponse(ingress=await self._shown(state, ingress), changed=result.changed)
 
     async def GetIngress(self, request: Any, context: Any) -> Any:
         namespace, name = key = _key(request)
         ingress = self._backend.state.table(Ingress).get(key)
         if ingress is None:
             raise NotFound(f"ingress {name!r} was not found in namespace {namespace}", reason="IngressNotFound")
-        return ingress_pb2.GetIngressResponse(ingress=self._to_proto(self._backend.state, ingress))
+        return ingress_pb2.GetIngressResponse(ingress=await self._shown(self._backend.state, ingress))
 
     async def ListIngresses(self, request: Any, context: Any) -> Any:
         snapshot, options = self._backend.store.snapshot, request.options
-        page = listing.page(
-            _INGRESSES,
-            snapshot.state,
-            index=snapshot.index,
-            query=listing.query(current(), options),
-            page_size=options.page_size,
-            page_token=options.page_token,
-            render=lambda ingress: self._to_proto(snapshot.state, ingress),
-        )
+        query = listing.query(current(), options)
+
+        def read() -> listing.Page:
+            return listing.page(
+                _INGRESSES,
+                snapshot.state,
+                index=snapshot.index,
+                query=query,
+                page_size=options.page_size,
+                page_token=options.page_token,
+                render=partial(_to_proto, self._statuses_of(snapshot.state)),
+            )
+
+        page = await work_pool.compute(current().caller.share, read)
         return ingress_pb2.ListIngressesResponse(
             ingresses=page.items, next_page_token=page.next_page_token, revision=page.revision
         )
@@ -120,7 +133,7 @@ class Ingresses:
         async for event in watching.watch(self._backend.store, _INGRESSES, query, from_revision=request.from_revision):
             response = ingress_pb2.WatchIngressesResponse(revision=event.revision)
             if isinstance(event, watching.Present):
-                response.ingress.CopyFrom(self._to_proto(event.state, event.item))
+                response.ingress.CopyFrom(await self._shown(event.state, event.item))
             elif isinstance(event, watching.Gone):
                 response.deleted_namespace, response.deleted_name = event.key[0], event.key[1]
             else:
@@ -131,6 +144,10 @@ class Ingresses:
         # The apply function decides whether the ingress exists, so a retry gets the result of the first attempt.
         await self._backend.write(DeleteIngress(*_key(request)))
         return ingress_pb2.DeleteIngressResponse()
+
+
+def _to_proto(statuses: Statuses, ingress: Ingress) -> Any:
+    return to_proto(replace(ingress, status=statuses.of(ingress)), ingress_pb2.Ingress)
 
 
 def _key(request: Any) -> tuple[str, str]:

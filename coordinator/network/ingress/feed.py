@@ -1,16 +1,19 @@
 """Sends the route table to the ingress nodes that have a session here, and records their reports.
 
-Each coordinator builds the table from its own state, and only while such a node is connected to it.
+Each coordinator builds the table from its own state, and only while such a node is connected to it. A large
+table is built in the work pool.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final
 
 import structlog
 
+from cloudless.aio import work_pool
 from cloudless.aio.clock import Clock
 from cloudless.api.v1 import ingress_table_pb2 as pb
 from cloudless.coordinator.access.secrets.encryption import Envelope
@@ -25,7 +28,9 @@ from cloudless.coordinator.network.ingress.state import SCHEMA, IngressNode
 from cloudless.coordinator.network.ingress.users import Users
 from cloudless.coordinator.network.ingress.wanted import is_ingress_node
 from cloudless.coordinator.sessions.ingress_link import IngressPeer
+from cloudless.coordinator.store.snapshotter import Snapshot
 from cloudless.coordinator.store.store import Store
+from cloudless.core.allowance import Allowance, Exceeded
 from cloudless.errors import CloudlessError
 from cloudless.resources.ingress.model import Ingress
 
@@ -35,7 +40,10 @@ GATHER_S: Final = 0.02  # so that the ingresses of one `apply` make few tables
 RECORD_PAUSE_S: Final = 0.2  # between two entries of one node
 RETRY_S: Final = 1.0
 TOKENS_MAX: Final = 1024
+_SHARE: Final = "system/ingress"
 _SOURCES: Final = frozenset({"ingress", "certificate", "secret", "policy"})
+
+_Result = tuple[table.Built, list[pb.IngressTable] | None]
 
 
 class Feed:
@@ -53,6 +61,7 @@ class Feed:
         self._parts: list[pb.IngressTable] = []
         self._stale = True
         self._index = 0  # of the state that it was last compared with
+        self._building: asyncio.Task[None] | None = None
         self._pause_s = GATHER_S
         self._gathering: asyncio.TimerHandle | None = None
         self._deadline: asyncio.TimerHandle | None = None
@@ -70,11 +79,17 @@ class Feed:
         if changes is None or any(change.kind in _SOURCES for change in changes):
             if not self.labelled:
                 self._built, self._parts, self._stale = None, [], True  # they hold keys
+                if self._building is not None:
+                    self._building.cancel()
+                    self._building = None
             elif self._gathering is None:
                 self._gathering = asyncio.get_running_loop().call_later(self._pause_s, self._outdate)
 
     def _outdate(self) -> None:
         self._gathering, self._stale = None, True
+        self._wake()
+
+    def _wake(self) -> None:
         for link in self.labelled:
             link.peer.wake()
 
@@ -83,27 +98,61 @@ class Feed:
         """Whether the last table lacks its certificates, because this coordinator has no master key."""
         return self._built is not None and self._built.locked
 
-    def parts(self, *, current: bool) -> list[pb.IngressTable]:
-        """The table, as the same list until it changes. `current`: it may not lag behind the state at all."""
-        snapshot = self.store.snapshot
-        if self._stale or (current and self._index != snapshot.index):
-            began_ms = self._clock.monotonic_ms()
-            envelope = self._envelope()
+    def parts(self, *, index_min: int) -> list[pb.IngressTable] | None:
+        """The table, as the same list until it changes. None: that of a state since `index_min` is still being built,
+        and the links are woken when it is done."""
+        if self._building is None and (self._stale or self._index < index_min):
+            snapshot, envelope = self.store.snapshot, self._envelope()
             self._users = self._users or Users(envelope)
-            built = table.build(snapshot.state, envelope, self._users, now_ms=self._clock.now_ms())
-            ingresses = snapshot.state.table(Ingress)
             # A status compares the revision with its ingress's, so a change of labels makes a new table too.
-            if self._built is None or built.table != self._built.table or ingresses is not self._ingresses:
-                self._parts = table.parts_of(built.table, snapshot.index)
-            if self._deadline is not None:
-                self._deadline.cancel()
-            if built.stale_at_ms is not None:
-                delay_s = max((built.stale_at_ms - self._clock.now_ms()) / 1000, GATHER_S)
-                self._deadline = asyncio.get_running_loop().call_later(delay_s, self.changed, None)
-            self._built, self._ingresses, self._index, self._stale = built, ingresses, snapshot.index, False
-            # Building takes at most a quarter of the coordinator's time.
-            self._pause_s = min(max(GATHER_S, 3 * (self._clock.monotonic_ms() - began_ms) / 1000), 2.0)
-        return self._parts
+            before = self._built if snapshot.state.table(Ingress) is self._ingresses else None
+            build = partial(_build, snapshot, envelope, self._users, before, self._clock.now_ms())
+            began_ms = self._clock.monotonic_ms()
+            try:
+                result = Allowance().call(build)
+            except Exceeded:
+                self._stale = False
+                self._building = asyncio.create_task(self._build_in_pool(snapshot, build), name="ingress-table")
+            else:
+                self._stale = False
+                self._keep(snapshot, *result, began_ms=began_ms)
+        return self._parts if self._built is not None and self._index >= index_min else None
+
+    async def _build_in_pool(self, snapshot: Snapshot[State], build: Callable[[], _Result]) -> None:
+        began_ms = self._clock.monotonic_ms()
+        try:
+            self._keep(snapshot, *await work_pool.run(_SHARE, build), began_ms=began_ms)
+        except Exception as error:  # no session is there to fail, and the nodes must not keep an old table for good
+            log.error("ingress.table_failed", exc_info=error)
+            await asyncio.sleep(RETRY_S)
+            self._stale = True
+        self._building = None
+        self._wake()
+
+    def _keep(
+        self, snapshot: Snapshot[State], built: table.Built, parts: list[pb.IngressTable] | None, *, began_ms: float
+    ) -> None:
+        if self._deadline is not None:
+            self._deadline.cancel()
+        if built.stale_at_ms is not None:
+            delay_s = max((built.stale_at_ms - self._clock.now_ms()) / 1000, GATHER_S)
+            self._deadline = asyncio.get_running_loop().call_later(delay_s, self.changed, None)
+        self._built, self._parts = built, parts or self._parts
+        self._ingresses, self._index = snapshot.state.table(Ingress), snapshot.index
+        self._pause_s = min(max(GATHER_S, 3 * (self._clock.monotonic_ms() - began_ms) / 1000), 2.0)
+        # Building takes at most a quarter of the coordinator's time, also if a change came meanwhile.
+        if self._stale:
+            self._stale = False
+            self.changed(None)
+
+
+def _build(
+    snapshot: Snapshot[State], envelope: Envelope, users: Users, before: table.Built | None, now_ms: int
+) -> _Result:
+    """Without parts if the table is that of `before`."""
+    built = table.build(snapshot.state, envelope, users, now_ms=now_ms)
+    same = before is not None and built.table == before.table
+    return built, None if same else table.parts_of(built.table, snapshot.index)
 
 
 class Link:
@@ -113,6 +162,7 @@ class Link:
         self.peer = peer
         self._feed = feed
         self._sent: list[pb.IngressTable] | None = None
+        self._index_min = 0  # of its first table; 0: it has not asked for one
         self._running = peer.running
         self._report: pb.IngressReport | None = None
         self._recording: asyncio.Task[None] | None = None
@@ -129,12 +179,15 @@ class Link:
         feed = self._feed
         if not self._is_labelled():
             feed.labelled.discard(self)
-            running, self._running, self._sent = self._running, False, None
+            running, self._running, self._sent, self._index_min = self._running, False, None, 0
             return [pb.IngressTable(revision=feed.store.snapshot.index)] if running else ()
         feed.labelled.add(self)
         # The node may come from a coordinator that has shown it a later state than the last table here.
-        parts = feed.parts(current=self._sent is None)
-        if parts is self._sent or (feed.locked and self._running):  # older routes are better than no HTTPS
+        self._index_min = self._index_min or feed.store.snapshot.index
+        parts = feed.parts(index_min=self._index_min)
+        if parts is None or parts is self._sent:
+            return ()
+        if feed.locked and self._running:  # older routes are better than no HTTPS
             return ()
         if self._sent is None:
             log.info("security.ingress_keys_given", node=self.peer.node_id)

@@ -15,6 +15,7 @@ from cloudless.coordinator.network.ingress.policies import decide_hosts
 from cloudless.coordinator.network.ingress.state import NODES, IngressNode
 from cloudless.coordinator.network.ingress.users import Users
 from cloudless.coordinator.network.ingress.wanted import is_ingress_node, is_present
+from cloudless.core import allowance
 from cloudless.core.access.certificate import READY, CertificateStatus
 from cloudless.core.model import Node
 from cloudless.core.replacing import replace
@@ -33,6 +34,7 @@ from cloudless.resources.ingress.model import (
 
 PROBLEMS_MAX: Final = 32
 _DENIALS_MAX: Final = 5
+_RULE_UNITS: Final = 10  # of the allowance, with the conversion to a message
 _REMEDIES: Final = {
     "ProxyMissing": "install haproxy on node {node}",
     "PortTaken": "free the port on node {node}, or change ingress.listen in its agent's settings",
@@ -52,6 +54,7 @@ class Statuses:
         self._endpoints: dict[Key, tuple[ServiceEndpoint, ...]] = {}
 
     def of(self, ingress: Ingress) -> IngressStatus:
+        allowance.spend(_RULE_UNITS * (len(ingress.spec.rules) + 1 + len(self._nodes)))
         key = (ingress.metadata.namespace, ingress.metadata.name)
         reports = {node.id: _report(self.state, node) for node in self._nodes}
         faults = {node.id: _node_problem(node, reports[node.id], ingress) for node in self._nodes}

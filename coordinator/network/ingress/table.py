@@ -15,6 +15,8 @@ from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.network.certificates import serving
 from cloudless.coordinator.network.ingress.policies import may_serve_any_host
 from cloudless.coordinator.network.ingress.users import UNREADABLE, Users
+from cloudless.core import allowance
+from cloudless.core.access.certificate import HostCertificate
 from cloudless.core.replacing import replace
 from cloudless.core.secret import SecretRecord
 from cloudless.core.syntax.host_names import parse_network
@@ -27,6 +29,7 @@ log = structlog.get_logger(__name__)
 
 PART_BYTES: Final = 2**20  # the transport takes four times as much
 RETRY_MS: Final = 5_000  # after a secret could not be decrypted
+_ENTRY_UNITS: Final = 8  # of the allowance, for one route or certificate
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +96,8 @@ def _routes(
 
 
 def build(state: State, envelope: Envelope, users: Users, *, now_ms: int) -> Built:
+    rules = sum(len(each.spec.rules) + 1 + len(each.spec.allow_from) for each in state.table(Ingress).values())
+    allowance.spend(_ENTRY_UNITS * (rules + len(state.table(HostCertificate))))
     table = pb.IngressTable(enabled=True)
     deadlines: list[int] = []
     locked = False

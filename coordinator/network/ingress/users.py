@@ -8,6 +8,7 @@ from cloudless.coordinator.access.secrets import consumers
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
+from cloudless.core import allowance
 from cloudless.core.secret import SecretRecord, is_expired
 from cloudless.errors import CloudlessError
 from cloudless.resources.ingress import passwords
@@ -15,6 +16,7 @@ from cloudless.resources.ingress.model import IngressProblem
 
 UNREADABLE = "SecretUnreadable"
 _KEPT_MAX = 8192
+_SECRET_UNITS = 2000  # of the allowance: a plain password is hashed 5,000 times
 
 
 class Users:
@@ -39,6 +41,7 @@ class Users:
             return IngressProblem("SecretExpired", f"secret {name} has expired", "write it again with a later expiry")
         if (known := self._known.get(key)) is not None and known[0] is record:
             return known[1]
+        allowance.spend(_SECRET_UNITS)
         found: Mapping[str, str] | IngressProblem
         try:
             seed = f"{key[0]}/{name}/{record.secret.created_at_ms}/{record.secret.version}"

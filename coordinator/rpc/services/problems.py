@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from google.protobuf.message_factory import GetMessageClass
 
+from cloudless.aio import work_pool
 from cloudless.api.v1 import control_pb2, problem_pb2
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.rpc.access import in_filter, namespace_or_default, view_visible
@@ -30,17 +31,18 @@ class Problems:
         self._backend = backend
         self._servicers = {method.name: servicer for servicer in servicers for method in servicer.methods}
         self._handlers: dict[str, Any] = {}
-        self._gathering = asyncio.Lock()  # every viewer may ask, and each call walks through the state
+        # Each call walks through the state. One lock for all would let a share that waits for the pool stall the rest.
+        self._gathering = work_pool.Turns()
 
     async def ListProblems(self, request: Any, context: Any) -> Any:
         caller = current().caller
         namespace = None if request.all_namespaces else namespace_or_default(request.namespace)
         sees_fabric = caller.may(Role.VIEWER, EVERYWHERE)
         coordinators = await self._statuses(context) if sees_fabric else []
-        async with self._gathering:
+        async with self._gathering.take(caller.share):
             found = {source.field: await self._read(source, namespace, context) for source in SOURCES}
             facts = Facts(self._backend.clock.now_ms(), coordinators, **found)
-            problems = await asyncio.to_thread(find_problems, facts)
+            problems = await work_pool.run(caller.share, find_problems, facts)
 
         def visible(of: str) -> bool:
             return namespace in (None, of) and caller.may(Role.VIEWER, of) if of else sees_fabric
@@ -64,13 +66,13 @@ class Problems:
         while True:
             request = source.request(request_class, namespace=namespace, page_size=_PAGE_SIZE, page_token=token)
             response = await self._handler(source.method)(request, context)
+            await asyncio.sleep(0)
             if not source.items:
                 return response
             items += getattr(response, source.items)
             token, pages = response.next_page_token, pages + 1
             if not token or pages == source.pages_max:
                 return items
-            await asyncio.sleep(0)
 
     def _handler(self, method: str) -> Any:
         if method not in self._handlers:

@@ -6,7 +6,7 @@ import heapq
 import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from cloudless.coordinator.tables.view import View
 from cloudless.coordinator.workflows.core.records import live_run
@@ -17,8 +17,6 @@ from cloudless.coordinator.workflows.runs.engine import Engine
 from cloudless.errors import InvalidArgument
 from cloudless.workflow.engine.graph import Graph
 from cloudless.workflow.engine.run import Phase, Run, Token
-
-T = TypeVar("T")
 
 PAGE_SIZE_MAX: Final = 1000
 COUNT_MAX: Final = 10_000
@@ -115,15 +113,15 @@ def count(view: View, wanted: RunFilter) -> int:
 async def tokens(
     engine: Engine,
     kind: str,
-    show: Callable[[Graph, Run, Token], T | None],
     *,
+    where: Callable[[Run, Token], bool] = lambda run, token: True,
     visible: Callable[[str], bool],
     workflow: str = "",
     run_id: int = 0,
     limit: int,
     page_token: str = "",
-) -> tuple[list[T], str]:
-    """One page of the tokens in the index buckets (kind, namespace) for which `show` gives something."""
+) -> tuple[list[tuple[Graph, Run, Token]], str]:
+    """One page of the tokens in the index buckets (kind, namespace) that `where` accepts."""
     after = position(page_token, 2)
     await engine.index.settle()
     state = engine.store.snapshot.state
@@ -139,7 +137,7 @@ async def tokens(
         for namespace, run, token in engine.index.members(bucket)
         if (run, token) > after and wanted(namespace, run)
     )
-    found: list[T] = []
+    found: list[tuple[Graph, Run, Token]] = []
     last, last_run, masked_bytes = "", 0, 0
     for seen, (run, token, namespace) in enumerate(heapq.nsmallest(_TOKENS_SEEN_MAX + 1, members)):
         if len(found) == limit or seen == _TOKENS_SEEN_MAX or (run != last_run and masked_bytes > MASKED_BYTES_MAX):
@@ -148,7 +146,7 @@ async def tokens(
         assert live is not None, "the index matches the state"
         if run != last_run and graph_of(live[0]).definition.mask and (stored := live_run(state, namespace, run)):
             masked_bytes += stored.size_bytes
-        if (shown := show(graph_of(live[0]), live[1], live[1].tokens[token])) is not None:
-            found.append(shown)
+        if where(live[1], live[1].tokens[token]):
+            found.append((graph_of(live[0]), live[1], live[1].tokens[token]))
         last, last_run = f"{run}.{token}", run
     return found, ""

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
+from cloudless.aio import work_pool
 from cloudless.coordinator.tables.view import View
 from cloudless.coordinator.workflows.api.progress import Progress
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
@@ -14,6 +15,8 @@ from cloudless.coordinator.workflows.runs import tables
 from cloudless.coordinator.workflows.runs.commands import StoredRun
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.core import allowance
+from cloudless.core.syntax.bounded_json import CHARS_PER_UNIT
 from cloudless.errors import NotFound
 from cloudless.workflow.engine import run as runs
 from cloudless.workflow.engine.history import HistoryRecord
@@ -21,6 +24,7 @@ from cloudless.workflow.engine.run import Run
 
 _PAGE_BYTES_MAX: Final = 2**20  # the record that crosses it is the last
 _FOLDED_AT_ONCE: Final = 2000
+_RECORD_UNITS: Final = 3  # of the allowance
 _COLUMNS: Final = "sequence, time_ms, type, node, token, parent, item, attempt, since_ms, actor"
 _WITHOUT_OUTPUT: Final = (
     "CASE WHEN type = 'step.succeeded' AND detail != '' THEN json_remove(detail, '$.output') ELSE detail END"
@@ -76,16 +80,23 @@ async def load_with_progress(
     version, run = await load(engine, namespace, run_id)
     folded = progress or Progress(graph_of(version))
 
-    def read(view: View) -> list[tuple[object, ...]]:
+    def read(view: View) -> list[tuple[Any, ...]]:
         return view.query(
             f"SELECT {_COLUMNS}, {_WITHOUT_OUTPUT} FROM workflow_history "  # noqa: S608  constants
             "WHERE run = ? AND sequence > ? AND sequence <= ? ORDER BY sequence LIMIT ?",
             (run_id, folded.sequence, run.header.sequence, _FOLDED_AT_ONCE),
         )
 
-    while folded.sequence < run.header.sequence and (rows := await engine.store.tables.read(read)):
+    def fold(rows: list[tuple[Any, ...]]) -> None:
         for row in rows:
-            folded.add(HistoryRecord(*row))  # type: ignore[arg-type]
+            folded.add(HistoryRecord(*row))
+
+    while folded.sequence < run.header.sequence and (rows := await engine.store.tables.read(read)):
+        # Folding cannot be abandoned and repeated, so its work is counted first.
+        if sum(_RECORD_UNITS + len(row[-1]) // CHARS_PER_UNIT for row in rows) > allowance.UNITS:
+            await work_pool.run(namespace, fold, rows)
+        else:
+            fold(rows)
     return run, folded
 
 

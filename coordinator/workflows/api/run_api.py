@@ -23,9 +23,7 @@ from cloudless.errors import InvalidArgument
 from cloudless.identity.channel import IDEMPOTENCY_KEY_METADATA
 from cloudless.observe import tracing
 from cloudless.workflow.engine import events, limits
-from cloudless.workflow.engine.graph import Graph
-from cloudless.workflow.engine.masking import Mask, mask_of
-from cloudless.workflow.engine.run import ROOT_TOKEN, Phase, Run, Token
+from cloudless.workflow.engine.run import ROOT_TOKEN, Phase
 
 _DATE_MS_MAX: Final = 253_402_214_400_000  # in the year 9999
 _PHASES: Final = {phase.value.lower(): phase for phase in Phase}
@@ -43,8 +41,8 @@ def _few(values: Sequence[Any], field: str) -> tuple[Any, ...]:
     return tuple(dict.fromkeys(values))
 
 
-def _brief(done: operations.Done) -> pb.WorkflowRun:
-    return views.brief(done.graph, done.run)
+async def _brief(done: operations.Done) -> pb.WorkflowRun:
+    return await work_pool.compute(done.run.header.origin.namespace, views.brief, done.graph, done.run)
 
 
 class RunService:
@@ -70,7 +68,7 @@ class RunService:
         )
         repeat = None if start.key else callers.repeat_of(self._engine, request)
         done = await operations.start(self._engine, start, version=request.version, repeat=repeat)
-        return pb.StartWorkflowRunResponse(run=_brief(done), created=not (start.key and done.repeated))
+        return pb.StartWorkflowRunResponse(run=await _brief(done), created=not (start.key and done.repeated))
 
     async def GetWorkflowRun(self, request: pb.GetWorkflowRunRequest, _: Any) -> pb.GetWorkflowRunResponse:
         namespace = namespace_or_default(request.namespace)
@@ -118,7 +116,8 @@ class RunService:
             return
         async with aclosing(self._watches.states(namespace, request.id)) as states:
             async for run, progress in states:
-                yield pb.WatchWorkflowRunResponse(run=views.detailed(progress.graph, run, progress))
+                shown = await work_pool.compute(namespace, views.detailed, progress.graph, run, progress)
+                yield pb.WatchWorkflowRunResponse(run=shown)
 
     async def ListWorkflowRunHistory(
         self, request: pb.ListWorkflowRunHistoryRequest, _: Any
@@ -150,12 +149,12 @@ class RunService:
         target = self._target(request)
         phase = _phase(request.phase or Phase.CANCELLED, [each for each in Phase if each.finished])
         event = events.Cancel(request.reason, phase, actor=target.actor)
-        return pb.CancelWorkflowRunResponse(run=_brief(await operations.cancel(self._engine, target, event)))
+        return pb.CancelWorkflowRunResponse(run=await _brief(await operations.cancel(self._engine, target, event)))
 
     async def RerunWorkflowRun(self, request: pb.RerunWorkflowRunRequest, _: Any) -> pb.RerunWorkflowRunResponse:
         target = self._target(request)
         event = events.Rerun(_few(request.steps, "steps"), not request.only, actor=target.actor)
-        return pb.RerunWorkflowRunResponse(run=_brief(await operations.rerun(self._engine, target, event)))
+        return pb.RerunWorkflowRunResponse(run=await _brief(await operations.rerun(self._engine, target, event)))
 
     async def DeleteWorkflowRun(self, request: pb.DeleteWorkflowRunRequest, _: Any) -> pb.DeleteWorkflowRunResponse:
         namespace = namespace_or_default(request.namespace)
@@ -163,17 +162,9 @@ class RunService:
         return pb.DeleteWorkflowRunResponse()
 
     async def ListIncidents(self, request: pb.ListIncidentsRequest, _: Any) -> pb.ListIncidentsResponse:
-        masks: dict[int, Mask] = {}
-
-        def show(graph: Graph, run: Run, token: Token) -> pb.Incident:
-            if run.id not in masks:
-                masks[run.id] = mask_of(graph, run)
-            return views.incident(run, token, masks[run.id])
-
         found, next_page_token = await listing.tokens(
             self._engine,
             index.INCIDENT,
-            show,
             visible=lambda each: callers.is_listed(
                 each, asked=request.namespace, all_namespaces=request.all_namespaces
             ),
@@ -182,7 +173,8 @@ class RunService:
             limit=listing.page_size(request.page_size),
             page_token=request.page_token,
         )
-        return pb.ListIncidentsResponse(incidents=found, next_page_token=next_page_token)
+        shown = await work_pool.compute(current().caller.share, views.incidents, found)
+        return pb.ListIncidentsResponse(incidents=shown, next_page_token=next_page_token)
 
     async def ResolveIncident(self, request: pb.ResolveIncidentRequest, _: Any) -> pb.ResolveIncidentResponse:
         action: Any = request.action or "retry"
@@ -196,7 +188,7 @@ class RunService:
             step=request.step,
             sequence=request.sequence,
         )
-        return pb.ResolveIncidentResponse(run=_brief(done), resolved=int(done.answer))
+        return pb.ResolveIncidentResponse(run=await _brief(done), resolved=int(done.answer))
 
     async def SetWorkflowRunVariables(
         self, request: pb.SetWorkflowRunVariablesRequest, _: Any
@@ -204,7 +196,7 @@ class RunService:
         target = self._target(request)
         variables = await payloads.canonical(request.namespace, request.variables_json, "the variables")
         event = events.SetVariables(variables, request.token or ROOT_TOKEN, request.local, actor=target.actor)
-        return pb.SetWorkflowRunVariablesResponse(run=_brief(await operations.send(self._engine, target, event)))
+        return pb.SetWorkflowRunVariablesResponse(run=await _brief(await operations.send(self._engine, target, event)))
 
     async def MoveWorkflowRun(self, request: pb.MoveWorkflowRunRequest, _: Any) -> pb.MoveWorkflowRunResponse:
         if not (request.cancel_tokens or request.cancel_steps or request.start_steps):
@@ -220,4 +212,4 @@ class RunService:
             variables=request.variables_json
             and await payloads.canonical(request.namespace, request.variables_json, "the variables"),
         )
-        return pb.MoveWorkflowRunResponse(run=_brief(done))
+        return pb.MoveWorkflowRunResponse(run=await _brief(done))

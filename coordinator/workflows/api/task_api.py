@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from cloudless.aio import work_pool
@@ -42,14 +43,26 @@ def _choice(request: Any) -> people.Choice:
     return people.Choice(request.token, request.step, request.key)
 
 
-def _shown(graph: Graph, run: Run, token: Token, *, whole: bool, masks: dict[int, Mask] | None = None) -> pb.HumanTask:
-    """`masks` keeps the mask of each run for its other tasks: making one reads all the run's values."""
-    person, masks = person_in(run.header.origin.namespace), {} if masks is None else masks
-    may_complete = person.may_complete(token)
-    if not may_complete and run.id not in masks:
-        masks[run.id] = mask_of(graph, run)
-    task = views.human_task(graph, run, token, whole=whole, mask=None if may_complete else masks[run.id])
-    task.may_complete, task.may_release = may_complete, bool(token.holder) and person.may_release(graph, token)
+def _tasks(
+    found: Sequence[tuple[Graph, Run, Token]], persons: Mapping[str, people.Person], whole: bool
+) -> list[pb.HumanTask]:
+    """`persons`: the caller in each namespace."""
+    masks: dict[int, Mask] = {}  # making one reads all the run's values
+    tasks = []
+    for graph, run, token in found:
+        person = persons[run.header.origin.namespace]
+        may_complete = person.may_complete(token)
+        if not may_complete and run.id not in masks:
+            masks[run.id] = mask_of(graph, run)
+        task = views.human_task(graph, run, token, whole=whole, mask=None if may_complete else masks[run.id])
+        task.may_complete, task.may_release = may_complete, bool(token.holder) and person.may_release(graph, token)
+        tasks.append(task)
+    return tasks
+
+
+async def _shown(graph: Graph, run: Run, token: Token) -> pb.HumanTask:
+    namespace = run.header.origin.namespace
+    (task,) = await work_pool.compute(namespace, _tasks, [(graph, run, token)], {namespace: person_in(namespace)}, True)
     return task
 
 
@@ -72,10 +85,10 @@ def _process(version: WorkflowVersion) -> pb.HumanTaskProcess:
     )
 
 
-def _task_of(done: Done) -> pb.HumanTask | None:
+async def _task_of(done: Done) -> pb.HumanTask | None:
     """None: it has ended since an earlier copy of the request."""
     token = done.run.tokens.get(int(done.answer.partition(" ")[0]))
-    return None if token is None else _shown(done.graph, done.run, token, whole=True)
+    return None if token is None else await _shown(done.graph, done.run, token)
 
 
 class HumanTaskService:
@@ -87,31 +100,20 @@ class HumanTaskService:
         return target, _choice(request), person_in(target.namespace)
 
     async def ListHumanTasks(self, request: pb.ListHumanTasksRequest, _: Any) -> pb.ListHumanTasksResponse:
-        masks: dict[int, Mask] = {}
-        processes: dict[int, pb.HumanTaskProcess] = {}
+        persons: dict[str, people.Person] = {}
 
-        def show(graph: Graph, run: Run, token: Token) -> pb.HumanTask | None:
-            origin, work = run.header.origin, graph.nodes[token.node].work
+        def wanted(run: Run, token: Token) -> bool:
             if request.undelivered and not views.undelivered_code(run, token):
-                return None
-            person = person_in(origin.namespace)
-            if not (person.may_complete(token) if request.mine else person.may_see(token)):
-                return None
-            task = _shown(graph, run, token, whole=False, masks=masks)
-            if request.with_process:
-                if origin.version not in processes:
-                    state = self._engine.store.snapshot.state
-                    if (version := find_version(state, origin.namespace, origin.workflow, origin.version)) is None:
-                        return None  # its last run has ended meanwhile
-                    processes[origin.version] = _process(version)
-                task.process.CopyFrom(processes[origin.version])
-                task.headers.update(work.headers if work else {})
-            return task
+                return False
+            namespace = run.header.origin.namespace
+            if namespace not in persons:
+                persons[namespace] = person_in(namespace)
+            return persons[namespace].may_complete(token) if request.mine else persons[namespace].may_see(token)
 
         found, next_page_token = await listing.tokens(
             self._engine,
             index.HUMAN,
-            show,
+            where=wanted,
             visible=lambda each: callers.is_listed(
                 each, asked=request.namespace, all_namespaces=request.all_namespaces, role=Role.TASKS
             ),
@@ -120,12 +122,24 @@ class HumanTaskService:
             limit=listing.page_size(request.page_size),
             page_token=request.page_token,
         )
-        return pb.ListHumanTasksResponse(tasks=found, next_page_token=next_page_token)
+        state = self._engine.store.snapshot.state  # that of the page, so it has the version of each run
+        tasks = await work_pool.compute(current().caller.share, _tasks, found, persons, False)
+        if request.with_process:
+            processes: dict[int, pb.HumanTaskProcess] = {}
+            for task, (graph, _run, token) in zip(tasks, found, strict=True):
+                if task.version not in processes:
+                    version = find_version(state, task.namespace, task.workflow, task.version)
+                    assert version is not None, "a live run keeps its version"
+                    processes[task.version] = _process(version)
+                work = graph.nodes[token.node].work
+                task.process.CopyFrom(processes[task.version])
+                task.headers.update(work.headers if work else {})
+        return pb.ListHumanTasksResponse(tasks=tasks, next_page_token=next_page_token)
 
     async def GetHumanTask(self, request: pb.GetHumanTaskRequest, _: Any) -> pb.GetHumanTaskResponse:
         version, run = await reading.load(self._engine, namespace_or_default(request.namespace), request.run_id)
         graph = graph_of(version)
-        task = _shown(graph, run, _choice(request).of(graph, run, person_in(version.namespace)), whole=True)
+        task = await _shown(graph, run, _choice(request).of(graph, run, person_in(version.namespace)))
         if task.type == "user" and task.headers:  # an embedded form needs the whole file parsed
             task.schema_json = await work_pool.run(version.namespace, _camunda_schema, version.spec, dict(task.headers))
         if request.with_process:
@@ -135,10 +149,11 @@ class HumanTaskService:
 
     async def ClaimHumanTask(self, request: pb.ClaimHumanTaskRequest, _: Any) -> pb.ClaimHumanTaskResponse:
         done = await people.claim(self._engine, *self._acting(request), assignee=request.assignee, force=request.force)
-        return pb.ClaimHumanTaskResponse(task=_task_of(done))
+        return pb.ClaimHumanTaskResponse(task=await _task_of(done))
 
     async def ReleaseHumanTask(self, request: pb.ReleaseHumanTaskRequest, _: Any) -> pb.ReleaseHumanTaskResponse:
-        return pb.ReleaseHumanTaskResponse(task=_task_of(await people.release(self._engine, *self._acting(request))))
+        done = await people.release(self._engine, *self._acting(request))
+        return pb.ReleaseHumanTaskResponse(task=await _task_of(done))
 
     async def CompleteHumanTask(self, request: pb.CompleteHumanTaskRequest, _: Any) -> pb.CompleteHumanTaskResponse:
         output = await payloads.canonical(request.namespace, request.output_json, "the output")

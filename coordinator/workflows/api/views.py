@@ -11,6 +11,7 @@ from cloudless.coordinator.workflows.runs.commands import StoredRun
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.polling import Leased
 from cloudless.coordinator.workflows.runs.summaries import NOT_DELIVERED
+from cloudless.core import allowance
 from cloudless.errors import NotFound
 from cloudless.workflow.engine.graph import ROOT, Graph, Node
 from cloudless.workflow.engine.history import HistoryRecord
@@ -39,6 +40,7 @@ from cloudless.workflow.engine.variables import run_facts
 _TITLE_CHARS_MAX: Final = 500
 _LISTED_MESSAGE_CHARS_MAX: Final = 500  # a run may show a thousand errors; the history has them whole
 _NO_MASK: Final = Mask(())
+MESSAGE_UNITS: Final = 5  # of the allowance, for the message of one step, token or task
 
 
 def listed(row: StoredRun) -> run_pb2.WorkflowRun:
@@ -106,6 +108,7 @@ def detailed(graph: Graph, run: Run, progress: Progress | None) -> run_pb2.Workf
     if run.header.phase is Phase.SUCCEEDED:
         shown.output_json = mask.json(output_of(run))
     if progress is not None:
+        allowance.spend(MESSAGE_UNITS * (len(graph.nodes) + len(run.tokens)))
         shown.steps.extend(_step(node, step, mask) for node, step in progress.steps(run))
         live = (token for token in run.tokens.values() if token.node != ROOT or token.status is Status.INCIDENT)
         shown.tokens.extend(_token(graph, run, token, mask) for token in live)
@@ -236,6 +239,15 @@ def _result(run: Run, owner: int, node: Node, mask: Mask) -> dict[str, Any]:
     return {"state": state, "output": value(STEP_OUTPUT), "error": value(STEP_ERROR)}
 
 
+def incidents(found: Sequence[tuple[Graph, Run, Token]]) -> list[run_pb2.Incident]:
+    allowance.spend(MESSAGE_UNITS * len(found))
+    masks: dict[int, Mask] = {}
+    for graph, run, _ in found:
+        if run.id not in masks:
+            masks[run.id] = mask_of(graph, run)
+    return [incident(run, token, masks[run.id]) for _, run, token in found]
+
+
 def incident(run: Run, token: Token, mask: Mask) -> run_pb2.Incident:
     origin = run.header.origin
     return run_pb2.Incident(
@@ -259,6 +271,7 @@ def human_task(graph: Graph, run: Run, token: Token, *, whole: bool, mask: Mask 
     """Without a `mask`, it has the real values."""
     origin, node = run.header.origin, graph.nodes[token.node]
     assert node.work is not None
+    allowance.spend(MESSAGE_UNITS)
     mask = mask or _NO_MASK
     task = task_pb2.HumanTask(
         namespace=origin.namespace,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import importlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Final, TypeVar
 from weakref import WeakValueDictionary
@@ -13,6 +13,7 @@ from weakref import WeakValueDictionary
 import structlog
 from prometheus_client import Counter
 
+from cloudless.aio import work_pool
 from cloudless.coordinator.access.secrets import proposals
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.access.secrets.state import PutSecret
@@ -58,6 +59,9 @@ _RETRY_MS: Final = 60_000  # of a local step; nothing is written unless the outc
 _POLL_DELAYS_MS: Final = (250, 500, 1_000, 2_000, 4_000, 8_000, *(15_000,) * 40)
 _ACME_THREADS: Final = 4
 _WRITES_MAX: Final = 16
+_STARTS_AT_ONCE: Final = 100  # tasks in one turn of the event loop
+
+_Work = tuple[Step, HostCertificate, Wanted | None]  # the step, the stored record, and what is wanted
 
 log = structlog.get_logger(__name__)
 
@@ -104,7 +108,7 @@ class _Term:
                 if self._is_due():
                     try:
                         await self._store.read_barrier()  # a new leader may not have applied its predecessor's orders
-                        self._look()
+                        await self._look()
                     except CloudlessError as error:
                         self._wake_at_ms = 0
                         log.info("certificate.postponed", cause=error.message)
@@ -127,37 +131,54 @@ class _Term:
             return True
         return self._backend.state.nodes is not self._nodes and now_ms >= self._looked_at_ms + _NODES_INTERVAL_MS
 
-    def _look(self) -> None:
+    async def _look(self) -> None:
         state, now_ms = self._backend.state, self._store.now_ms()
         self._seen, self._nodes, self._looked_at_ms = self._inputs(), state.nodes, now_ms
-        wake_at_ms = now_ms + _RETRY_MS  # for the names of S3 gateways
-        wanted, issuers = _wanted(state), self._issuers(state)
+        self._wake_at_ms = now_ms + _RETRY_MS  # for the names of S3 gateways; a task that ends meanwhile lowers it
+        held = dict(self._held)
+        hosts, work, wake_at_ms = await work_pool.run(
+            ACTOR, self._plan, state, self._issuers(state), set(self._tasks), held, now_ms
+        )
+        self._wake_at_ms = min(self._wake_at_ms, wake_at_ms)
+        for host in held.keys() - hosts:
+            self._held.pop(host, None)
+        for number, (step, before, wanted) in enumerate(work, 1):
+            self._tasks[step.record.host] = asyncio.create_task(self._work(step, before, wanted))
+            if number % _STARTS_AT_ONCE == 0:
+                await asyncio.sleep(0)
+
+    def _plan(
+        self, state: State, issuers: Issuers, busy: Collection[str], holds: Mapping[str, tuple[Step, int]], now_ms: int
+    ) -> tuple[set[str], list[_Work], int]:
+        """All hosts, the work for those that are not `busy`, and when to look again. It runs in a thread, because a
+        fabric may have thousands of hosts; nothing else uses the pacer."""
+        wanted, wake_at_ms = _wanted(state), now_ms + _RETRY_MS
+        work: list[_Work] = []
         hosts = {*wanted, *(host for _, host in state.table(HostCertificate))}
-        self._held = {host: held for host, held in self._held.items() if host in hosts}
         due: list[Step] = []
         orders: list[Step] = []
-        for host in sorted(hosts - self._tasks.keys()):
+        for host in sorted(hosts.difference(busy)):
             record = find(state, host) or HostCertificate(host)
             if record.stored is not None and stored_secret(state, record) is None:
                 record = replace(record, stored=None)
             if record.order is not None and (NAMESPACE, order_secret(host)) not in state.table(SecretRecord):
                 record = replace(record, order=None)
             step = decisions.next_step(record, wanted.get(host), issuers, now_ms=now_ms)
-            held, until_ms = self._held.get(host, (None, 0))
+            held, until_ms = holds.get(host, (None, 0))
             is_held = held is not None and now_ms < until_ms and _same_work(held, step)
             (orders if step.action is Action.ORDER and not is_held else due).append(step)
         self._pacer = self._pacer or OrderPacer(state.table(HostCertificate).values(), issuers.directory_url)
         for step in (*self._pacer.admit(orders, now_ms=now_ms), *due):
             host = step.record.host
             before = find(state, host) or HostCertificate(host)
-            held, until_ms = self._held.get(host, (None, 0))
+            held, until_ms = holds.get(host, (None, 0))
             if step.record == before and step.action is Action.WAIT:
                 wake_at_ms = min(wake_at_ms, step.wake_at_ms or wake_at_ms)
             elif held is not None and now_ms < until_ms and _same_work(held, step):
                 wake_at_ms = min(wake_at_ms, until_ms)
             else:
-                self._tasks[host] = asyncio.create_task(self._work(step, before, wanted.get(host)))
-        self._wake_at_ms = wake_at_ms
+                work.append((step, before, wanted.get(host)))
+        return hosts, work, wake_at_ms
 
     def _issuers(self, state: State) -> Issuers:
         config, authority = self._backend.config, self._backend.authority

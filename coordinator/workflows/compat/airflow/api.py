@@ -4,8 +4,10 @@
 from __future__ import annotations
 
 import itertools
+from collections.abc import Iterator
 from typing import Any, Final
 
+from cloudless.aio import work_pool
 from cloudless.api.v1 import airflow_pb2 as pb
 from cloudless.api.v1 import workflow_pb2
 from cloudless.coordinator.rpc.access import in_namespace, namespace_or_default, view
@@ -21,6 +23,7 @@ from cloudless.coordinator.workflows.runs import starts
 from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.coordinator.workflows.runs.engine import engine_of
 from cloudless.coordinator.workflows.triggers.api import triggers_of
+from cloudless.core import allowance
 from cloudless.errors import InvalidArgument, NotFound
 from cloudless.workflow.engine.graph import Executor, Graph
 from cloudless.workflow.engine.masking import mask_of
@@ -73,7 +76,7 @@ class Airflow:
             shown = views.listed(found.row)
             shown.uid = run.header.origin.uid
             if request.with_input:
-                shown.input_json = mask_of(graph_of(version), run).json(run.value(ROOT_TOKEN, INPUT) or "null")
+                shown.input_json = await work_pool.compute(namespace, _input, graph_of(version), run)
             if (size_bytes := size_bytes + shown.ByteSize()) > PAGE_BYTES_MAX:
                 cause = "the inputs of these runs exceed 3 MiB"
                 raise InvalidArgument(cause, reason="PageTooLarge", remedy=f"set limit to {len(response.runs)}")
@@ -92,25 +95,44 @@ class Airflow:
         folded = Instances(graph_of((await reading.load(self._engine, namespace, request.run))[0]))
         run, _ = await reading.load_with_progress(self._engine, namespace, request.run, folded)
         if request.step:
-            named = [x for x in folded.of(run) if (x.node.id, x.map_index) == (request.step, request.map_index)]
+            named = await work_pool.compute(namespace, _named, folded, run, request.step, request.map_index)
             return pb.ListTaskInstancesResponse(instances=[await self._whole(folded.graph, run, x) for x in named])
-        found = list(itertools.islice(folded.of(run), INSTANCES_MAX + 1))
-        if len(found) > INSTANCES_MAX:
-            raise InvalidArgument(f"the run has more than {INSTANCES_MAX:,} task instances", reason="PageTooLarge")
-        return pb.ListTaskInstancesResponse(instances=map(_instance, found))
+        return await work_pool.compute(namespace, _all_instances, folded, run)
 
     async def _whole(self, graph: Graph, run: Run, instance: Instance) -> pb.TaskInstance:
-        shown, failure = _instance(instance), instance.step.failure
+        shown, failure, namespace = _instance(instance), instance.step.failure, run.header.origin.namespace
         shown.tries.extend(pb.TaskTry(token=token, attempt=attempt) for token, attempt in instance.tries)
         if failure is not None:
-            shown.error = f"{failure.code}: {mask_of(graph, run).text(failure.message)}"
+            message = await work_pool.compute(namespace, lambda: mask_of(graph, run).text(failure.message))
+            shown.error = f"{failure.code}: {message}"
         if instance.state == "success":
             records, _ = await self._backend.store.tables.read(
                 lambda view: reading.history_page(view, run.id, after=instance.success - 1, step="", limit=1)
             )
-            for record in views.history(graph, run, records):
+            for record in await work_pool.compute(namespace, views.history, graph, run, records):
                 shown.output_json = json_values.encode(json_values.decode(record.detail_json).get("output"))
         return shown
+
+
+def _input(graph: Graph, run: Run) -> str:
+    return mask_of(graph, run).json(run.value(ROOT_TOKEN, INPUT) or json_values.NULL)
+
+
+def _counted(folded: Instances, run: Run) -> Iterator[Instance]:
+    for instance in folded.of(run):
+        allowance.spend(views.MESSAGE_UNITS)
+        yield instance
+
+
+def _named(folded: Instances, run: Run, step: str, map_index: int) -> list[Instance]:
+    return [each for each in _counted(folded, run) if (each.node.id, each.map_index) == (step, map_index)]
+
+
+def _all_instances(folded: Instances, run: Run) -> pb.ListTaskInstancesResponse:
+    found = list(itertools.islice(_counted(folded, run), INSTANCES_MAX + 1))
+    if len(found) > INSTANCES_MAX:
+        raise InvalidArgument(f"the run has more than {INSTANCES_MAX:,} task instances", reason="PageTooLarge")
+    return pb.ListTaskInstancesResponse(instances=map(_instance, found))
 
 
 def _instance(instance: Instance) -> pb.TaskInstance:

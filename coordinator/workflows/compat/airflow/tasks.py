@@ -6,6 +6,7 @@ import json
 from contextlib import aclosing
 from typing import Any, Final
 
+from cloudless.aio import work_pool
 from cloudless.api.v1 import airflow_pb2, step_job_pb2
 from cloudless.coordinator.rpc.gateway.foreign import Exchange, Reply
 from cloudless.coordinator.workflows.compat.airflow import dag_runs, parameters, views
@@ -14,6 +15,7 @@ from cloudless.coordinator.workflows.compat.airflow.instances import UNMAPPED
 from cloudless.coordinator.workflows.compat.airflow.parameters import (
     ALL,
     Listing,
+    Query,
     equal,
     integer,
     one_of,
@@ -21,6 +23,7 @@ from cloudless.coordinator.workflows.compat.airflow.parameters import (
     ranges,
 )
 from cloudless.coordinator.workflows.compat.airflow.refusals import Refusal, invalid, unsupported
+from cloudless.core import allowance
 from cloudless.workflow.engine.values import json_values
 
 XCOM_KEY: Final = "return_value"
@@ -28,6 +31,7 @@ NDJSON: Final = "application/x-ndjson"
 LOG_LINES_MAX: Final = 50_000  # the last ones
 LOG_BYTES_MAX: Final = 8 * 2**20
 ROWS_MAX: Final = 50_000  # that one list looks at
+_ROW_UNITS: Final = 3  # of the allowance
 
 _STATES: Final = (
     *("removed", "scheduled", "queued", "running", "success", "restarting", "failed", "up_for_retry"),
@@ -73,12 +77,20 @@ async def list_instances(exchange: Exchange) -> Reply:
         runs = await dag_runs.several(exchange, [each for each in query.conditions if each.field in _OF_RUN])
     else:
         runs = [await dag_runs.one(exchange)]
-    rows: list[dict[str, Any]] = []
+    instances: list[tuple[Any, list[Any]]] = []
+    count = 0
     for found in runs:
-        rows += [_row(found, each, len(rows) + at) for at, each in enumerate(await instances_of(exchange, found))]
-        if len(rows) > ROWS_MAX:
+        instances.append((found, await instances_of(exchange, found)))
+        if (count := count + len(instances[-1][1])) > ROWS_MAX:
             raise Refusal(400, f"The runs have more than {ROWS_MAX} task instances; narrow the dates")
-    page, total = query.page(rows)
+    return await work_pool.compute(exchange.namespace, _page, query, instances)
+
+
+def _page(query: Query, instances: list[tuple[Any, list[Any]]]) -> Reply:
+    """`instances`: those of each run."""
+    allowance.spend(sum(len(some) for _, some in instances) * (_ROW_UNITS + len(query.conditions)))
+    pairs = ((found, each) for found, some in instances for each in some)
+    page, total = query.page([_row(found, each, position) for position, (found, each) in enumerate(pairs)])
     listed = [views.instance(*row["of"]) for row in page]
     return Reply({"task_instances": listed, "total_entries": total, **views.NO_CURSORS})
 
