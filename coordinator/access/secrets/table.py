@@ -31,7 +31,7 @@ TABLE: Final[Table[SecretRecord]] = Table(
     since=5,
     needs=lambda record: 9 if record.history or has_fields_of_15(record.secret) else 5,
     invariants=_invariants,
-    size_bytes=lambda record: sum(len(each.sealed.data) for each in (record, *record.history)),
+    size_bytes=lambda record: len(record.sealed.data) + sum(len(each.sealed.data) for each in record.history),
     metadata=lambda record: record.secret.metadata,
     with_revision=lambda record, revision: replace(record, secret=replace(record.secret, revision=revision)),
 )
