@@ -37,7 +37,7 @@ from cloudless.testing.ctl import here
 
 SAMPLES = Path(__file__).parents[1] / "unit" / "resources"
 # Released without a watch RPC. The store's watch, which such an RPC would read, is tested for every kind.
-MORE_GOLDEN_LOGS = {"Secret": ("secret_versions", "master_keys")}
+MORE_GOLDEN_LOGS = {"Secret": ("secret_versions", "master_keys"), "Service": ("node_ports",)}
 WITHOUT_WATCH_RPC = {"Policy", "Secret"}
 
 

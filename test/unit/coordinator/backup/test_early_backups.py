@@ -85,7 +85,8 @@ def test_constant_changes_space_them_out_and_a_quiet_time_starts_afresh() -> Non
     assert pace.after_backup(now_ms=later_ms, took_ms=60_000).not_before_ms == later_ms + 20 * 60_000
 
 
-def test_a_busy_hour_does_not_displace_the_backups_of_earlier_days(tmp_path: Path) -> None:
+def test_a_busy_hour_does_not_displace_the_backups_of_earlier_days(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("cloudless.coordinator.backup.directory._founded_at_ms", lambda path: 0)  # only names exist
     folder = BackupFolder(tmp_path, "c1", keep=4, ahead_ms=12 * 3_600_000)
     names = [f"fabric-202701{day}T080000Z-c1.backup" for day in (12, 13, 14)]
     for minute in range(10, 20):

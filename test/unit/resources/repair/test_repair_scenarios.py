@@ -431,12 +431,12 @@ async def test_a_batch_is_repeated_when_its_report_is_lost(fabric):
 @scenario("ab")
 async def test_more_chunks_than_a_page_a_queue_or_a_comparison_holds(fabric, monkeypatch):
     for limit in (
-        "coordinator.resources.repair.queries.PAGE_ROWS",
-        "coordinator.resources.repair.survey.QUEUE_MAX",
-        "coordinator.resources.repair.controller.BATCH_TASKS_MAX",
+        "coordinator.storage.repair.queries.PAGE_ROWS",
+        "coordinator.storage.repair.survey.QUEUE_MAX",
+        "coordinator.storage.repair.controller.BATCH_TASKS_MAX",
     ):
         monkeypatch.setattr(f"cloudless.{limit}", 2 if "BATCH" in limit else 7)
-    for limit in ("coordinator.resources.repair.holder_calls", "agent.storage.repair.comparison"):
+    for limit in ("coordinator.storage.repair.holder_calls", "agent.storage.repair.comparison"):
         monkeypatch.setattr(f"cloudless.{limit}.COMPARED_MAX", 2)
     await fabric.fill(150)
     await fabric.join("c")

@@ -93,8 +93,9 @@ import cloudless.ctl.client.client
 assert not {"cloudless.core.model", "cloudless.client._client", "cloudless.client._calls.steps"} & set(sys.modules)
 for name in "jwt OpenSSL numpy aiohttp httpx psutil opentelemetry prometheus_client grpc_health immutables".split():
     sys.modules[name] = None
-from cloudless.client import AsyncClient, Client, FakeTasks, Worker, _rpcs, _writes
-_rpcs.rpcs()
+from cloudless.client import AsyncClient, Client, FakeTasks, Worker, _writes
+from cloudless.client._calls import rpcs
+rpcs.rpcs()
 _writes.read(["{apiVersion: v1, kind: ConfigMap, metadata: {name: a}, data: {b: c}}"], "default")
 assert not [name for name in sys.modules if name.startswith(("cloudless.coordinator", "cloudless.agent"))]
 """

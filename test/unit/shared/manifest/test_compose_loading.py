@@ -210,8 +210,8 @@ def test_no_field_of_the_specification_is_missing_from_the_table():
 
 def test_the_translator_names_each_honoured_field():
     directory = Path(compose_fields.__file__).parent
-    modules = [*directory.glob("compose*.py"), directory / "deploying.py"]
-    code = "".join(each.read_text() for each in modules if each.name != "compose_fields.py")
+    modules = [each for each in directory.rglob("*.py") if not each.name.startswith("traefik_")]
+    code = "".join(each.read_text() for each in modules if each.name != "fields.py")
     words = {*re.findall(r'"([\w-]+)"', code), "cap_add", "cap_drop"}
     for table in reachable(compose_fields.ROOTS):
         honoured = {

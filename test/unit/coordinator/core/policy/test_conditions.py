@@ -488,7 +488,7 @@ def test_the_default_policy_accepts_unlimited_containers_until_its_label_is_remo
 def test_there_is_a_table_for_every_condition():
     from cloudless.core.policy import CONDITIONS
 
-    assert set(TABLES) == set(CONDITIONS)
+    assert set(TABLES) == set(CONDITIONS) - {"ingress_hosts"}  # not about workloads: see test_ingress_feed.py
 
 
 @pytest.mark.parametrize("name", sorted(TABLES))
