@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE, COMPOSE_SERVICE, COMPOSE_UPLOAD
+from cloudless.core.syntax.labels import BIND_DIRECTORY, BIND_FILE, COMPOSE_PROJECT, COMPOSE_SERVICE, COMPOSE_UPLOAD
 from cloudless.deployed import Deployed
 from cloudless.errors import Conflict
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from cloudless.core.spec import WorkloadSpec
     from cloudless.manifest import Manifest, Parsed
 
@@ -21,18 +23,23 @@ _SAME_SOURCE: Final = {
 
 def check(deployed: Deployed, read: Parsed, *, consequence: str) -> None:
     """Raises Conflict, which ends with `consequence`, if a service would lose its data.
-    Warns about workloads that an earlier release created."""
+    Warns about volumes and services that are left behind, and about workloads that an earlier release created."""
     ours = {each.key: each for each in read.manifests if COMPOSE_SERVICE in each.metadata.labels}
     if not ours:
         return
     from cloudless.api.v1.convert import from_proto
     from cloudless.core.spec import WorkloadSpec
 
-    for there in deployed.listed("Workload", ours, COMPOSE_SERVICE):
-        if (mine := ours.get(_key(there))) is not None:
-            stored = from_proto(there.spec, WorkloadSpec)
+    listed = {_key(there): there for there in deployed.listed("Workload", ours, COMPOSE_SERVICE)}
+    added = [mine for key, mine in ours.items() if key not in listed]
+    for key, there in listed.items():
+        stored = from_proto(there.spec, WorkloadSpec)
+        if (mine := ours.get(key)) is not None:
             _check_binds(mine, stored, consequence)
+            _note_unmounted(deployed, mine, stored)
             _note_upgrade(deployed, mine, stored)
+        else:
+            _note_renamed(deployed, there, stored, added)
 
 
 def _key(resource: Any) -> tuple[str, str]:
@@ -64,6 +71,53 @@ def _check_binds(mine: Manifest, stored: WorkloadSpec, consequence: str) -> None
                 remedy=f"restore the mount; or, to go on without that data: cloudlessctl delete workload {workload}, "
                 "then apply again. The volume is kept",
             )
+
+
+def _volumes(workload: str, spec: WorkloadSpec) -> dict[str, str]:
+    """A mount path of each Volume, by its name. The first replica's volume stands for a `perReplica` template."""
+    names = {each.name: each.persistent.name for each in spec.volumes if each.persistent is not None}
+    return {
+        volume or f"{name}-{workload}-0": path
+        for (_, path), (name, volume, _) in _mounts(spec).items()
+        if name in names
+    }
+
+
+def _note_unmounted(deployed: Deployed, mine: Manifest, stored: WorkloadSpec) -> None:
+    """An application that starts on an empty volume looks as if it had lost its data."""
+    from cloudless.core.rules import defaults
+    from cloudless.core.translated import image_volumes
+
+    workload = mine.metadata.name
+    now = _volumes(workload, image_volumes.inherited(defaults.spec_of(mine.spec), stored))
+    for volume, path in _volumes(workload, stored).items():
+        if volume not in now:
+            deployed.note(
+                f"warning: workload/{workload} no longer mounts volume/{volume}, which has the data of {path} and is "
+                f"kept; to go on with that data, mount a volume with {{external: true, name: {volume}}}"
+            )
+
+
+def _note_renamed(deployed: Deployed, there: Any, stored: WorkloadSpec, added: Sequence[Manifest]) -> None:
+    """`there` is not in the files. If one of the `added` services succeeds it, two databases may write one volume."""
+    namespace, old = _key(there)
+    volumes = _volumes(old, stored)
+    project = there.metadata.labels.get(COMPOSE_PROJECT)
+    for mine in added if volumes and stored.replicas else ():
+        if (mine.metadata.namespace, mine.metadata.labels.get(COMPOSE_PROJECT)) != (namespace, project):
+            continue
+        new = mine.metadata.name
+        if shared := sorted(volumes.keys() & _volumes(new, mine.spec).keys()):
+            effect = f"it and the new workload/{new} both use volume/{shared[0]}"
+        elif mine.spec.containers[0].image == stored.containers[0].image:
+            effect = f"the new workload/{new} does not get its data, as in volume/{min(volumes)}"
+        else:
+            continue
+        deployed.note(
+            f"warning: workload/{old} is not in these files and stays, and {effect}; if you renamed the service: "
+            f"cloudlessctl -n {namespace} delete workload/{old} service/{old}"
+        )
+        return
 
 
 def _note_upgrade(deployed: Deployed, mine: Manifest, stored: WorkloadSpec) -> None:

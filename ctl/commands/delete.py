@@ -71,6 +71,7 @@ def delete(
     volumes: Annotated[
         bool, typer.Option("--volumes", help="Also destroy the volumes of the manifests or workloads.")
     ] = False,
+    erase_data: options.EraseData = False,
     force: Annotated[bool, typer.Option("--force", help="Remove a node even if it has replicas.")] = False,
     ignore_not_found: options.IgnoreNotFound = False,
     wait: Annotated[bool, typer.Option("--wait", help="Wait until workloads, replicas and volumes are gone.")] = False,
@@ -83,7 +84,8 @@ def delete(
     A deleted replica stops gracefully, and its workload replaces it.
 
     Deleting a volume destroys its data. Volumes in manifests, and those of deleted workloads, are kept unless --volumes
-    is given.
+    is given. If a service of a Compose file has data in a volume that is not persistent, -f needs --volumes or
+    --erase-data.
 
     A Node or Namespace manifest deletes nothing: the node remains a member, and the resources left in the namespace are
     listed and kept.
@@ -106,6 +108,7 @@ def delete(
         every=every,
         yes=yes,
         volumes=volumes,
+        erase_data=erase_data,
         force=force,
         ignore_not_found=ignore_not_found,
         wait=wait,
@@ -124,6 +127,7 @@ def run(
     every: bool = False,
     yes: bool = False,
     volumes: bool = False,
+    erase_data: bool = False,
     force: bool = False,
     ignore_not_found: bool = False,
     wait: bool = False,
@@ -141,6 +145,8 @@ def run(
         deployed = DeployedResources(app)
         deployed.check_owners(found, consequence=_NOTHING, deleting=True)
         kubernetes_kinds.check_kinds(deployed, found.manifests, consequence=_NOTHING)
+        if not (volumes or erase_data):
+            deployed.refuse_erasure(found, consequence=_NOTHING)
         superseded = compose_updates.superseded(deployed, found, keep_used=False)
         spaces = found.namespaces
         named = sorted((each for each in found.every if each.kind in kinds.APPLIED), key=lambda each: -each.rank())

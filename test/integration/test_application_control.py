@@ -157,7 +157,10 @@ def test_a_compose_service_without_room_for_a_volume_refuses_the_whole_update(fa
     fabric.ctl("exec", "workload/store", "--", "sh", "-c", "echo samples > /data/db")
     refused = fabric.ctl("apply", "-f", "-", stdin=project(2), check=False)
     assert ("/data of replica" in refused.stderr, "nothing was applied" in refused.stderr) == (True, True)
+    refused = fabric.ctl("delete", "-f", "-", stdin=project(1), check=False)
+    assert ("/data of replica" in refused.stderr, "nothing was deleted" in refused.stderr) == (True, True)
     assert "configured" in fabric.ctl("apply", "-f", "-", "--erase-data", stdin=project(2)).stdout
+    assert "workload/store deleted" in fabric.ctl("delete", "-f", "-", "--erase-data", stdin=project(2)).stdout
 
 
 def test_plan_drain_simulate_and_remove_name_a_persistent_volume(fabric: LocalFabric) -> None:

@@ -161,6 +161,11 @@ def test_a_volume_is_restored_from_an_external_bucket_and_moved(fabric: LocalFab
     def unconfirmed() -> bool:
         return "loses everything written after" in fabric.ctl("volume", "restore", "notes", "first", check=False).stderr
 
+    def of_another_volume() -> bool:
+        said = fabric.ctl("volume", "restore", "twin", "first", check=False).stderr
+        assert "everything written after" not in said
+        return "volume/twin loses all its contents: snapshot first is of volume/notes" in said
+
     def note(text: str = "", volume: str = "notes") -> str:
         if text:
             (tmp_path / "note").write_text(text)
@@ -185,6 +190,7 @@ def test_a_volume_is_restored_from_an_external_bucket_and_moved(fabric: LocalFab
         note("two")
         apply(fabric, "Volume", "twin", {"size": "32Mi", "node": "n2", "source": {"snapshot": "first"}})
         assert note(volume="twin") == one
+        fabric.wait_for(of_another_volume, what="the statement that the snapshot is of another volume")
         fabric.ctl("delete", "volume", "twin")
 
         fabric.wait_for(unconfirmed, what="the statement of the loss")

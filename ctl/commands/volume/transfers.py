@@ -17,6 +17,7 @@ from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import span
 from cloudless.ctl.resources.volume.resource import STUB, VOLUME
 from cloudless.ctl.resources.volume.transfer import activity, is_running, kind_of, loss, outcome
+from cloudless.ctl.resources.volumesnapshot.resource import STUB as SNAPSHOTS
 from cloudless.errors import FailedPrecondition
 
 _To = Annotated[
@@ -126,9 +127,7 @@ def _run(app: App, request: Any, *, confirmed: bool, wait: bool, timeout: str, f
     request.namespace, request.dry_run = app.namespace, not confirmed
     members = list(app.client.call("VolumeTransfer", "TransferVolume", request, write=confirmed).volumes)
     now_ms = app.clock.now_ms()
-    losses = [
-        f"volume/{v.metadata.name} loses {loss(t, now_ms)}" for v in members if (t := v.status.transfer).snapshot_at_ms
-    ]
+    losses = [_loss(app, each, now_ms) for each in members if each.status.transfer.snapshot_at_ms]
     if not confirmed:
         raise usage(f"nothing was changed: {'; '.join(losses)}", "add --yes to confirm")
     for each in losses:
@@ -145,6 +144,14 @@ def _run(app: App, request: Any, *, confirmed: bool, wait: bool, timeout: str, f
         app.print(f"volume/{each.metadata.name} {text}")
         if wait and kind_of(transfer) == "failover" and transfer.copy:
             app.note(f"note: the copy on {transfer.from_node} is kept as volume/{transfer.copy} until you delete it")
+
+
+def _loss(app: App, volume: Any, now_ms: int) -> str:
+    name, transfer = volume.metadata.name, volume.status.transfer
+    origin = SNAPSHOTS.get(app, app.namespace, transfer.snapshot).spec.volume
+    if origin != name:
+        return f"volume/{name} loses all its contents: snapshot {transfer.snapshot} is of volume/{origin}"
+    return f"volume/{name} loses {loss(transfer, now_ms)}"
 
 
 def _announce(app: App, name: str, members: list[Any]) -> None:

@@ -6,8 +6,10 @@ import os
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
+from cloudless.api.v1 import control_pb2
+from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.client.client import gather
@@ -15,11 +17,13 @@ from cloudless.ctl.resources import Query
 from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.deployed.compose_projects import check_projects
 from cloudless.deployed.compose_routes import former_routes
-from cloudless.errors import CloudlessError, NotFound
+from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
 from cloudless.resources import registered
 
 if TYPE_CHECKING:
     from cloudless.manifest import Parsed
+
+_REPLACED: Final = "compose.cloudless.dev/replaced"  # an annotation that no stored spec has
 
 
 class DeployedResources:
@@ -50,6 +54,23 @@ class DeployedResources:
             take_over=take_over,
             are_two_directories=_are_two_directories,
         )
+
+    def refuse_erasure(self, read: Parsed, *, consequence: str) -> None:
+        """Raises FailedPrecondition (DataAtStake) if deleting the Compose services of `read` erases protected data.
+        A deletion has no dry run, so this tries an update that ends the same replicas."""
+        keys = {each.key for each in read.manifests if COMPOSE_SERVICE in each.metadata.labels}
+        requests = []
+        for there in self.listed("Workload", keys, COMPOSE_SERVICE):
+            if (there.metadata.namespace, there.metadata.name) in keys:
+                request = control_pb2.ApplyWorkloadsRequest(dry_run=True)
+                update = request.workloads.add(metadata=there.metadata, spec=there.spec)
+                update.spec.replica_annotations[_REPLACED] = "true"
+                requests.append(request)
+        call = partial(self._app.client.call, "Workload", "ApplyWorkloads", write=True)
+        refused = [each for one in requests for each in call(one).outcomes if each.error_reason == "DataAtStake"]
+        if refused:
+            message = "; ".join(f"workload/{each.name}: {each.error_message}" for each in refused)
+            raise FailedPrecondition(message + consequence, reason="DataAtStake", remedy=refused[0].error_remedy)
 
     def remove(self, config_maps: list[tuple[str, str]]) -> None:
         for namespace, name in config_maps:

@@ -162,3 +162,37 @@ def test_the_user_is_told_that_a_service_keeps_the_defaults_of_an_earlier_releas
     assert ctl("apply", "-f", "-", stdin=released).code == 0
     assert "defaults of an earlier release" in ctl("apply", "-f", "-", "--dry-run=server", stdin=text).err
     assert "earlier release" not in ctl("apply", "-f", "-", stdin=text.replace(b":1", b":2")).err
+
+
+def mounting(*mounts: str, service: str = "db") -> bytes:
+    services = {service: {"image": "db:1", "volumes": mounts}}
+    volumes = {name: {"external": True} for name in "ab"}
+    return json.dumps({"name": "shop", "services": services, "volumes": volumes}).encode()
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "left"),
+    [
+        (["a:/data"], ["b:/data"], "volume/a"),
+        (["a:/data"], [], "volume/a"),
+        (["/data"], ["a:/data"], "-db-0"),
+        (["/data"], ["/var/data"], "-db-0"),
+        (["a:/data"], ["a:/var/data", "b:/more"], ""),
+        (["/data"], ["/data", "a:/more"], ""),
+    ],
+)
+def test_an_edit_that_leaves_a_volume_behind_names_it(ctl: Ctl, before: list[str], after: list[str], left: str) -> None:
+    assert ctl("apply", "-f", "-", stdin=mounting(*before)).code == 0
+    outcome = ctl("apply", "-f", "-", stdin=mounting(*after))
+    assert (outcome.code, f"{left}, which has the data of /data" in outcome.err) == (0, bool(left)), outcome.err
+    assert "no longer mounts" not in ctl("apply", "-f", "-", stdin=mounting(*after)).err
+
+
+@pytest.mark.parametrize(("mount", "effect"), [("a:/data", "both use volume/a"), ("/data", "does not get its data")])
+def test_a_renamed_service_is_reported_to_run_twice(ctl: Ctl, mount: str, effect: str) -> None:
+    assert ctl("apply", "-f", "-", stdin=mounting(mount)).code == 0
+    renamed = mounting(mount, service="postgres")
+    outcome = ctl("apply", "-f", "-", stdin=renamed)
+    assert (outcome.code, effect in outcome.err) == (0, True), outcome.err
+    assert "cloudlessctl -n default delete workload/db service/db" in outcome.err
+    assert "workload/db" not in ctl("apply", "-f", "-", stdin=renamed).err
