@@ -122,6 +122,8 @@ MOVED: dict[str, str] = {
     "remote_backup": "backups.remote",
     "s3_endpoint": "s3.endpoint",
     "streams": "aio.streams",
+    "testing.golden_log": "testing.golden.logs",
+    "testing.postgres_image": "testing.images.postgres_image",
     "waiting": "aio.waiting",
 }
 
@@ -142,9 +144,16 @@ class _Finder:
             return None
         from importlib import util
 
-        if util.find_spec(new) is None:
+        if (found := util.find_spec(new)) is None:
             raise ModuleNotFoundError(f"No module named {name!r}", name=name)
-        return util.spec_from_loader(name, self)  # type: ignore[arg-type]
+        return util.spec_from_loader(name, self, origin=found.origin)  # type: ignore[arg-type]
+
+    def get_code(self, name: str) -> object:
+        """For `python -m`."""
+        from importlib import util
+
+        new = str(new_name(name))
+        return util.find_spec(new).loader.get_code(new)  # type: ignore[union-attr]
 
     def create_module(self, spec: ModuleSpec) -> None:
         return None

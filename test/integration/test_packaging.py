@@ -95,6 +95,12 @@ def test_the_wheel_holds_the_data_files(python):
         assert (package / name).read_bytes() == (ROOT / "cloudless" / name).read_bytes()
 
 
+def test_the_wheel_has_no_simulator_or_fake(python):
+    (package,) = python.parents[1].glob("lib/*/site-packages/cloudless")
+    assert not (package / "testing").exists()
+    assert not (package.parent / "test").exists()
+
+
 async def test_the_console_works_from_the_wheel(python, tmp_path):
     """Without extras, outside the checkout, and against a coordinator without an HTTP listener."""
     pages = ROOT / "cloudless/console/pages"

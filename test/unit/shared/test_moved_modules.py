@@ -1,4 +1,6 @@
 import importlib
+import subprocess
+import sys
 
 import pytest
 
@@ -26,3 +28,8 @@ def test_every_form_of_import_works():
 def test_a_module_that_never_existed_is_not_found():
     with pytest.raises(ModuleNotFoundError, match=r"cloudless\.core\.workflow\.nothing"):
         importlib.import_module("cloudless.core.workflow.nothing")
+
+
+def test_an_old_name_can_be_run_as_a_program():
+    command = [sys.executable, "-m", "cloudless.testing.postgres_image", "--help"]
+    assert "usage" in subprocess.run(command, capture_output=True, text=True, check=True).stdout
