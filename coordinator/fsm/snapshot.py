@@ -34,7 +34,7 @@ from cloudless.errors import Corrupt
 _BEHIND_LOG: Final = 6
 SCHEMA: Final = max(schemas.SCHEMA - _BEHIND_LOG, *(table.since for table in TABLES))
 
-_WRITE_OBJECTS: Final = 16  # at once
+_WRITE_OBJECTS: Final = 16  # records encoded per chunk
 _WRITE_BYTES: Final = 2**20  # the record that crosses it is the last: encoding a chunk cannot be interrupted
 _READ_BYTES: Final = 16 * 2**10
 
@@ -129,7 +129,7 @@ def _encoded(**fields: Any) -> bytes:
 
 
 def decode(data: bytes, *, between: Between = lambda: None) -> tuple[State, int, int]:
-    """The state, its log index and term. Raises Corrupt for bytes that are no snapshot of this version."""
+    """The state, its log index and term. Raises Corrupt if `data` is not a snapshot that this version can read."""
     builder = StateBuilder()
     schema, index, term, trust_domain = 0, 0, 0, ""
     rows_index, audit_sequence, checkpoint = 0, 0, AuditCheckpoint()
@@ -137,7 +137,7 @@ def decode(data: bytes, *, between: Between = lambda: None) -> tuple[State, int,
         for piece in chunks.split(data, piece_bytes=_READ_BYTES):
             part = convert.decode(piece, _Part, log_pb2.StateSnapshot)
             schema = part.schema or schema
-            _check_schema(schema)  # it comes first: what follows may be of a newer one
+            _check_schema(schema)  # check it first, because the fields after it may be of a newer schema
             index, term = part.index or index, part.term or term
             trust_domain = part.trust_domain or trust_domain
             rows_index = part.rows_index or rows_index
@@ -191,7 +191,8 @@ def _check_schema(schema: int) -> None:
 
 
 def _schema_of(state: State, between: Between) -> int:
-    """The oldest schema that holds all of the state: a version that would drop a part must refuse the whole."""
+    """The oldest schema that can hold the whole state, so that a version which would drop a part refuses the
+    snapshot."""
     declared = _declared_schema(state, between) - _BEHIND_LOG
     return max([declared, _built_in_schema(state), *(contents.schema for contents in state.tables.values())])
 

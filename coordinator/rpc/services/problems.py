@@ -23,7 +23,7 @@ from cloudless.problems.messages import to_message
 from cloudless.problems.model import SOURCES, Facts, Source
 
 PROBLEMS_MAX: Final = 1000
-_PAGE_SIZE: Final = 50  # a page holds the event loop
+_PAGE_SIZE: Final = 50  # small, because building a page blocks the event loop
 
 
 class Problems:

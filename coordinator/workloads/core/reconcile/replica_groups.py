@@ -18,9 +18,9 @@ from cloudless.coordinator.workloads.core.steady_replicas import SteadyIndex
 from cloudless.core.model import Node, NodeState, Replica, ReplicaPhase, WorkloadRecord
 from cloudless.core.spec import Backoff, TaintEffect, WorkloadSpec
 
-# After a node came back, what is recorded of its replicas is from before; its fresh report arrives within this.
+# After a node returns, its replicas' recorded status is stale. A fresh report arrives within this time.
 SETTLE_MS: Final = 3_000
-# A stamp that is further ahead than this was made by a clock that was wrong then, and has been set back since.
+# A timestamp further in the future than this came from a wrong clock that has been set back since.
 AHEAD_MS: Final = 60_000
 # How long a replica that has restarted must be ready to replace a healthy one. Agents report only a second crash.
 RESTARTED_READY_MS: Final = 10_000
@@ -35,23 +35,23 @@ _index: Final = SteadyIndex()
 
 @dataclass(slots=True)
 class Deadlines:
-    """Collects the times at which a decision may change by itself."""
+    """Collects the earliest time at which a decision may change without any event."""
 
     now_ms: int
-    steadiness: Steadiness = Steadiness()  # of the clock that `now_ms` is from
+    steadiness: Steadiness = Steadiness()  # of the clock that gave `now_ms`
     earliest_ms: int | None = None
 
     def passed(self, at_ms: int) -> bool:
-        """Whether the time has come; if not, the workload is to be looked at again then."""
+        """Whether `at_ms` has passed. If not, schedules a reconcile for then."""
         if at_ms <= self.now_ms:
             return True
         self.earliest_ms = at_ms if self.earliest_ms is None else min(at_ms, self.earliest_ms)
         return False
 
     def since(self, stamp_ms: int, *, unknown_ms: int = 0) -> int:
-        """When a wait began that this stamp of the log began, by the clock of today. `unknown_ms` where a wrong clock
-        made the stamp and nobody knows when: waiting for it to come true could take years. 0, long ago, is for waits
-        that had better be too short than too long."""
+        """The start of a wait, from a log timestamp converted to the current clock. Returns `unknown_ms` if a wrong
+        clock wrote a future time that cannot be corrected, which could otherwise mean waiting for years. The default 0
+        (long ago) suits waits that should rather be too short than too long."""
         began_ms = self.steadiness.corrected(stamp_ms, now_ms=self.now_ms)
         return unknown_ms if began_ms > self.now_ms + AHEAD_MS else began_ms
 
@@ -60,9 +60,9 @@ class Deadlines:
         return max(stamp_ms, self.steadiness.corrected(stamp_ms, now_ms=self.now_ms)) + wait_ms <= self.now_ms
 
     def anew(self, stamp_ms: int) -> int:
-        """What to write in the stamp's place where a wrong clock made it, for who leads later and has seen no jump: a
-        deadline or a pause would end early by it, or never. Not where it would still look like a stamp from before the
-        jump: it would be set later with each look, and the wait begin anew."""
+        """The corrected value to store for a timestamp from a wrong clock. A later leader has not seen the jump, so its
+        deadline or pause would otherwise end early or never. The timestamp stays unchanged if the corrected one would
+        still look like a time before the jump: each reconcile would then advance it and restart the wait."""
         began_ms = self.since(stamp_ms, unknown_ms=self.now_ms)
         return began_ms if self.since(began_ms) == began_ms else stamp_ms
 
@@ -71,24 +71,26 @@ class Deadlines:
 class Census:
     """Each replica of the workload is in exactly one of the lists; each list is ordered by id."""
 
-    lost: list[Replica] = field(default_factory=list)  # on a node that is lost; to be given up
+    lost: list[Replica] = field(default_factory=list)  # on a lost node; to be marked as lost
     given_up: list[Replica] = field(default_factory=list)  # already marked lost
     stopping: list[Replica] = field(default_factory=list)
-    pending: list[Replica] = field(default_factory=list)  # of the present generation, placed nowhere
+    pending: list[Replica] = field(default_factory=list)  # of the current generation, not placed yet
     outdated_pending: list[Replica] = field(default_factory=list)
     failed: list[Replica] = field(default_factory=list)  # ended in failure, to be replaced now
     backing_off: list[Replica] = field(default_factory=list)  # ended in failure, to be replaced later
     succeeded: list[Replica] = field(default_factory=list)  # exited with 0, or `finished`; not to be replaced
     away: list[Replica] = field(default_factory=list)  # on a node that has been unreachable for too long
-    current: list[Replica] = field(default_factory=list)  # of the present generation, to stay where they are
+    current: list[Replica] = field(default_factory=list)  # of the current generation, staying on their node
     leaving: list[Replica] = field(default_factory=list)  # of the present generation, to move off their node
-    outdated: list[Replica] = field(default_factory=list)  # of an older generation, on a node within reach
+    outdated: list[Replica] = field(default_factory=list)  # of an older generation, on a reachable node
     outdated_leaving: list[Replica] = field(default_factory=list)  # of an older generation, to move off their node
-    outdated_backing_off: list[Replica] = field(default_factory=list)  # of an older one, ended in failure; for later
-    ready: set[str] = field(default_factory=set)  # ids that serve now
-    available: set[str] = field(default_factory=set)  # ids that have served for as long as a rollout asks
-    unsettled: set[str] = field(default_factory=set)  # ids of which nothing fresh is known
-    moves: dict[str, Replica] = field(default_factory=dict)  # id of one that leaves for a better node: its successor
+    # of an older generation, failed; to be replaced later
+    outdated_backing_off: list[Replica] = field(default_factory=list)
+    ready: set[str] = field(default_factory=set)  # ids of the ready replicas
+    available: set[str] = field(default_factory=set)  # ids of those that have been ready for the rollout's minimum time
+    unsettled: set[str] = field(default_factory=set)  # ids of those whose status may be stale
+    # id of a replica that moves to a better node -> its successor
+    moves: dict[str, Replica] = field(default_factory=dict)
     own: OwnReplicas | None = None  # all of them again, for the scheduler
 
     def completed(self, generation: int) -> int:
@@ -163,8 +165,8 @@ def _is_unproven(ready: Replica, deadlines: Deadlines) -> bool:
 
 
 def _follow_moves(census: Census, successors: list[Replica]) -> None:
-    """One that is to be moved leaves its node for as long as its successor is there to stay; when that fails or goes
-    away, it stays after all, and nothing more is needed."""
+    """A replica counts as leaving while its successor is active. If the successor fails or is removed, the replica
+    simply counts as current again."""
     if not successors:
         return
     staying = {replica.id for replica in census.current}
@@ -219,7 +221,7 @@ def _placed(
 
 
 def owner_evicts(node: Node) -> bool:
-    """Whether the device's owner wants it to run nothing now; the device stops what is left on it by itself."""
+    """Whether the device's owner is evicting all work. The device itself stops any replicas that remain."""
     return node.device.owner is not None and node.device.owner.evicting
 
 
@@ -247,8 +249,8 @@ def _backoff(record: WorkloadRecord) -> Backoff:
 
 
 def retry_at_ms(failed: Replica, record: WorkloadRecord) -> int:
-    """When a failed replica may be replaced: the first one at once, then after a delay that doubles with each
-    failure in a row, so that what fails wherever it is put does not keep the fabric busy."""
+    """When a failed replica may be replaced: the first one at once, then after a delay that doubles with each failure
+    in a row, so that a replica that fails everywhere does not keep the fabric busy."""
     attempts = next_attempt(failed, record) - 1
     if attempts <= 0:
         return failed.phase_since_ms
@@ -257,13 +259,13 @@ def retry_at_ms(failed: Replica, record: WorkloadRecord) -> int:
 
 
 def may_retry(failed: Replica, record: WorkloadRecord, deadlines: Deadlines) -> bool:
-    """Whether that time has come."""
+    """Whether a failed replica's backoff has passed."""
     delay_ms = retry_at_ms(failed, record) - failed.phase_since_ms
     return deadlines.passed(deadlines.since(failed.phase_since_ms) + delay_ms)
 
 
 def next_attempt(failed: Replica, record: WorkloadRecord) -> int:
-    """How many failures in a row the replacement of a failed replica follows."""
+    """The number of consecutive failures before a failed replica's replacement."""
     lived_ms = failed.phase_since_ms - failed.assigned_at_ms
     before = 0 if lived_ms >= _backoff(record).reset_ms else failed.attempt
     return min(before + 1, _ATTEMPTS_MAX)
