@@ -12,6 +12,7 @@ from cloudless.problems.rules import (
     incidents,
     ingresses,
     nodes,
+    pipelines,
     services,
     snapshots,
     storage,
@@ -32,6 +33,7 @@ RULES: Final[tuple[Callable[[Facts], Iterable[Problem]], ...]] = (
     services.problems,
     ingresses.problems,
     incidents.problems,
+    pipelines.problems,
 )
 
 

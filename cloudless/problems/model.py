@@ -48,6 +48,7 @@ class Facts:
     incidents: Sequence[Any] = ()
     storage: Any = None  # GetStorageStatusResponse
     tasks: Sequence[Any] = ()  # HumanTask
+    pipelines: Sequence[Any] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,5 +81,6 @@ SOURCES: Final = (
     Source("ingresses", "Ingress", "ListIngresses", "ingresses"),
     Source("incidents", "WorkflowRun", "ListIncidents", "incidents", pages_max=20),
     Source("tasks", "HumanTask", "ListHumanTasks", "tasks", pages_max=20, only="undelivered"),
+    Source("pipelines", "Trigger", "ListPipelines", "pipelines"),
     Source("storage", "Repair", "GetStorageStatus"),
 )

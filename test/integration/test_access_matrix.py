@@ -39,7 +39,7 @@ EXPECTED = {
         GetBucket ListBuckets WatchBuckets ListBucketKeys ListS3Endpoints GetBucketHealth
         GetWorkflowRun ListWorkflowRuns WatchWorkflowRun ListWorkflowRunHistory GetWorkflowRunContext ListIncidents
         GetWorkflow ListWorkflows WatchWorkflows ListWorkflowVersions GetWorkflowVersion
-        GetTriggers ListBackfills ListDatasets GetLineage ListDags SearchDagRuns ListTaskInstances
+        GetTriggers ListPipelines ListBackfills ListDatasets GetLineage ListDags SearchDagRuns ListTaskInstances
     """,
     "operator": """
         CreateWorkload UpdateWorkload ApplyWorkloads DeleteWorkload ScaleWorkload RestartWorkload ControlRollout

@@ -21,8 +21,11 @@ from cloudless.builtin_worker.worker import Worker
 from cloudless.client import AsyncClient
 from cloudless.coordinator.core.commands import ReportNode
 from cloudless.coordinator.core.schemas import SCHEMA
+from cloudless.coordinator.rpc.services import problems as problems_service
 from cloudless.coordinator.workflows.builtin import controller, tasks
 from cloudless.coordinator.workflows.core.records import LiveRun
+from cloudless.coordinator.workflows.runs.engine import engine_of
+from cloudless.coordinator.workflows.runs.starts import StartRequest
 from cloudless.core.model import DeviceInfo, Feature, NodeState, RuntimeInfo
 from cloudless.core.rules.validation import validate_spec
 from cloudless.core.spec import ResourceAmounts
@@ -327,6 +330,31 @@ async def test_a_refused_notification_is_a_problem_while_its_task_is_open(fabric
         assert ("1 open task" in cause, cause.endswith("at refuses: Http400")) == (True, True)
         await api.ok("POST", f"/v1/executions/{run_id}/decide", {"step": "refuses", "approved": True})
         assert await problems() == []
+
+
+async def test_a_failed_scheduled_run_is_a_problem_until_a_run_succeeds(
+    fabric: Fabric, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(problems_service, "_PAGE_SIZE", 1)
+    yearly, works = {"cron": "0 0 1 1 *"}, [{"name": "a", "set": {"done": True}}]
+    await fabric.apply("Workflow", "early", schedule=yearly, steps=works)
+    await fabric.apply("Workflow", "flow", schedule=yearly, steps=[{"name": "a", "fail": {"code": "Boom"}}])
+    backend: Any = fabric.c  # it has all that `engine_of` reads
+    await engine_of(backend).start(StartRequest("default", "flow", cause="schedule"))
+    async with workflow_api(fabric.c) as api:
+
+        async def causes() -> list[str]:
+            listed = (await api.ok("GET", "/v1/problems"))["problems"]
+            return [each["cause"] for each in listed if each["kind"] == "workflow"]
+
+        async with asyncio.timeout(60):  # the leader registers a schedule shortly after the apply
+            while not await causes():
+                await asyncio.sleep(0.02)
+        assert await causes() == ["its last scheduled run, run/1, failed: Boom"]
+        await fabric.apply("Workflow", "flow", schedule=yearly, steps=works)
+        assert await causes() != []
+        await fabric.client.runs.start("flow")
+        assert await causes() == []
 
 
 async def test_a_quota_that_refuses_the_worker_is_an_incident(fabric: Fabric, monkeypatch: pytest.MonkeyPatch) -> None:

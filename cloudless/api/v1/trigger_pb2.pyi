@@ -42,6 +42,48 @@ class GetTriggersResponse(_message.Message):
     triggers: WorkflowTriggers
     def __init__(self, triggers: _Optional[_Union[WorkflowTriggers, _Mapping]] = ...) -> None: ...
 
+class Pipeline(_message.Message):
+    __slots__ = ("namespace", "workflow", "scheduled", "failed_run", "error_code", "blocking_run", "blocking_since_ms", "delayed_since_ms", "stale_datasets")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    WORKFLOW_FIELD_NUMBER: _ClassVar[int]
+    SCHEDULED_FIELD_NUMBER: _ClassVar[int]
+    FAILED_RUN_FIELD_NUMBER: _ClassVar[int]
+    ERROR_CODE_FIELD_NUMBER: _ClassVar[int]
+    BLOCKING_RUN_FIELD_NUMBER: _ClassVar[int]
+    BLOCKING_SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    DELAYED_SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    STALE_DATASETS_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    workflow: str
+    scheduled: bool
+    failed_run: int
+    error_code: str
+    blocking_run: int
+    blocking_since_ms: int
+    delayed_since_ms: int
+    stale_datasets: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, namespace: _Optional[str] = ..., workflow: _Optional[str] = ..., scheduled: bool = ..., failed_run: _Optional[int] = ..., error_code: _Optional[str] = ..., blocking_run: _Optional[int] = ..., blocking_since_ms: _Optional[int] = ..., delayed_since_ms: _Optional[int] = ..., stale_datasets: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class ListPipelinesRequest(_message.Message):
+    __slots__ = ("namespace", "all_namespaces", "page_size", "page_token")
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    ALL_NAMESPACES_FIELD_NUMBER: _ClassVar[int]
+    PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    namespace: str
+    all_namespaces: bool
+    page_size: int
+    page_token: str
+    def __init__(self, namespace: _Optional[str] = ..., all_namespaces: bool = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ...) -> None: ...
+
+class ListPipelinesResponse(_message.Message):
+    __slots__ = ("pipelines", "next_page_token")
+    PIPELINES_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    pipelines: _containers.RepeatedCompositeFieldContainer[Pipeline]
+    next_page_token: str
+    def __init__(self, pipelines: _Optional[_Iterable[_Union[Pipeline, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+
 class PauseWorkflowRequest(_message.Message):
     __slots__ = ("namespace", "workflow")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]

@@ -39,6 +39,11 @@ class TriggerServiceStub(object):
                 request_serializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.GetTriggersRequest.SerializeToString,
                 response_deserializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.GetTriggersResponse.FromString,
                 _registered_method=True)
+        self.ListPipelines = channel.unary_unary(
+                '/cloudless.api.v1.TriggerService/ListPipelines',
+                request_serializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.ListPipelinesRequest.SerializeToString,
+                response_deserializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.ListPipelinesResponse.FromString,
+                _registered_method=True)
         self.PauseWorkflow = channel.unary_unary(
                 '/cloudless.api.v1.TriggerService/PauseWorkflow',
                 request_serializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.PauseWorkflowRequest.SerializeToString,
@@ -81,6 +86,13 @@ class TriggerServiceServicer(object):
 
     def GetTriggers(self, request, context):
         """The state of a workflow's schedule, timers and queue.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListPipelines(self, request, context):
+        """The health of each workflow that has an active schedule or a stale dataset.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -141,6 +153,11 @@ def add_TriggerServiceServicer_to_server(servicer, server):
                     servicer.GetTriggers,
                     request_deserializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.GetTriggersRequest.FromString,
                     response_serializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.GetTriggersResponse.SerializeToString,
+            ),
+            'ListPipelines': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListPipelines,
+                    request_deserializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.ListPipelinesRequest.FromString,
+                    response_serializer=cloudless_dot_api_dot_v1_dot_trigger__pb2.ListPipelinesResponse.SerializeToString,
             ),
             'PauseWorkflow': grpc.unary_unary_rpc_method_handler(
                     servicer.PauseWorkflow,
@@ -205,6 +222,33 @@ class TriggerService(object):
             '/cloudless.api.v1.TriggerService/GetTriggers',
             cloudless_dot_api_dot_v1_dot_trigger__pb2.GetTriggersRequest.SerializeToString,
             cloudless_dot_api_dot_v1_dot_trigger__pb2.GetTriggersResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListPipelines(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/cloudless.api.v1.TriggerService/ListPipelines',
+            cloudless_dot_api_dot_v1_dot_trigger__pb2.ListPipelinesRequest.SerializeToString,
+            cloudless_dot_api_dot_v1_dot_trigger__pb2.ListPipelinesResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -1,4 +1,4 @@
-"""Problems of services: node ports that are not open."""
+"""Problems of services: node ports that are not open, and target ports that no replica has."""
 
 from __future__ import annotations
 
@@ -9,6 +9,25 @@ from cloudless.resources.service.publication import REMEDY, closed_ports
 
 
 def problems(facts: Facts) -> Iterator[Problem]:
+    yield from _closed_node_ports(facts)
+    yield from _missing_target_ports(facts)
+
+
+def _missing_target_ports(facts: Facts) -> Iterator[Problem]:
+    for service in facts.services:
+        # One tuple for each port of the service, with that port's number at each endpoint.
+        targets = zip(*(endpoint.ports for endpoint in service.endpoints), strict=False)
+        missing = [
+            port.target_port for port, numbers in zip(service.spec.ports, targets, strict=False) if not any(numbers)
+        ]
+        if missing:
+            namespace, name = service.metadata.namespace, service.metadata.name
+            cause = f"none of its replicas has a port named {missing[0]}"
+            step = "set targetPort to a number, or to the name of a container's port with the same protocol"
+            yield Problem(Severity.ERROR, "service", name, "TargetPortMissing", cause, step, namespace)
+
+
+def _closed_node_ports(facts: Facts) -> Iterator[Problem]:
     """One for each service, since a range may have hundreds of ports."""
     for service in facts.services:
         if not (closed := list(closed_ports(service))):

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from cloudless.api.v1 import spec_pb2
 from cloudless.api.v1 import types_pb2 as pb
 from cloudless.problems.model import Facts, Problem, Severity
-from cloudless.wording import counted
+from cloudless.wording import counted, span
 
 STARTING_MS_MAX: Final = 10 * 60_000  # without progress, after which a workload that is not ready is stuck
+BLOCKING_MS_MAX: Final = 3_600_000  # after which a run that makes its schedule skip others may be stuck
 _RUN_TYPES: Final = (spec_pb2.WORKLOAD_TYPE_JOB, spec_pb2.WORKLOAD_TYPE_CRON)
 
 
@@ -50,4 +51,18 @@ def _of_workload(workload: Any, now_ms: int) -> tuple[Severity, str, str, str] |
         finished = rolls and rollout.phase == pb.ROLLOUT_PHASE_COMPLETE and status.message
         if finished or now_ms - max(workload.updated_at_ms, rollout.progressed_at_ms) > STARTING_MS_MAX:
             return Severity.WARNING if status.ready else Severity.ERROR, "Degraded", cause, describe
+    if workload.spec.type == spec_pb2.WORKLOAD_TYPE_CRON and (found := _of_active_cron(workload.runs, now_ms)):
+        return Severity.WARNING, *found, describe
+    return None
+
+
+def _of_active_cron(runs: Sequence[Any], now_ms: int) -> tuple[str, str] | None:
+    """The reason and cause. While a run is active, the phase says nothing about the other runs."""
+    active = next((run for run in runs if run.phase == pb.RUN_PHASE_RUNNING), None)
+    if active is not None and runs[-1].reason == "Forbidden" and now_ms - active.started_at_ms > BLOCKING_MS_MAX:
+        age = span(now_ms - active.started_at_ms)
+        return "RunsSkipped", f"scheduled runs are skipped, because run {active.number} is unfinished after {age}"
+    ended = [run for run in runs if run.phase in (pb.RUN_PHASE_SUCCEEDED, pb.RUN_PHASE_FAILED)]
+    if ended and ended[-1].phase == pb.RUN_PHASE_FAILED:
+        return "LastRunFailed", f"run {ended[-1].number}, the last that ended, failed ({ended[-1].reason})"
     return None

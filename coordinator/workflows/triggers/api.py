@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import bisect
+import heapq
 import itertools
 from functools import partial
 from typing import Any, Final
@@ -30,6 +31,7 @@ from cloudless.coordinator.workflows.triggers import (
     lineage,
     loop,
     metrics,
+    pipelines,
     records,
     schedules,
     timers,
@@ -68,6 +70,26 @@ class Triggers:
 
     async def _triggers(self, request: Any) -> pb.WorkflowTriggers:
         return triggers_of(self._backend, await self._version(request))
+
+    async def ListPipelines(self, request: Any, context: Any) -> Any:
+        if not 0 <= request.page_size <= listing.PAGE_SIZE_MAX:
+            raise InvalidArgument(f"page_size must be 0 to {listing.PAGE_SIZE_MAX}", reason="BadPageSize")
+        caller, namespace = current().caller, namespace_or_default(request.namespace)
+        size, after = request.page_size or listing.PAGE_SIZE_DEFAULT, tuple(request.page_token.split("/", 1))
+        await self._engine.index.settle()
+        table = self._backend.state.table(WorkflowVersion)
+        names = {key[0] for key in table} if request.all_namespaces else {namespace}
+        visible = {name for name in names if caller.may(Role.VIEWER, name)}
+        keys = heapq.nsmallest(size + 1, (key for key in table if key[0] in visible and key > after))
+        versions = [table[key] for key in keys[:size] if not table[key].retired]
+        found = {each.uid: pipelines.status_of(self._engine, self._catalog, each) for each in versions}
+        statuses = {uid: status for uid, status in found.items() if status is not None}
+        if scheduled := [each for each in versions if each.uid in statuses and statuses[each.uid].scheduled]:
+            failed = await self._backend.store.tables.read(lambda tables: pipelines.failed_runs(tables, scheduled))
+            for uid, (run_id, code) in failed.items():
+                statuses[uid].failed_run, statuses[uid].error_code = run_id, code
+        token = "/".join(keys[size - 1]) if len(keys) > size else ""
+        return pb.ListPipelinesResponse(pipelines=statuses.values(), next_page_token=token)
 
     async def PauseWorkflow(self, request: Any, context: Any) -> Any:
         changed = await self._set_paused(request, paused=True)
@@ -280,6 +302,7 @@ SERVICERS: Final = (
         Triggers,
         (
             Method("GetTriggers", _VIEW, READ, "GET /v1/workflows/{workflow}/triggers"),
+            Method("ListPipelines", view_visible(in_filter), READ, "GET /v1/pipelines"),
             Method("PauseWorkflow", _OPERATE, WRITE, "POST /v1/workflows/{workflow}/pause"),
             Method("ResumeWorkflow", _OPERATE, WRITE, "POST /v1/workflows/{workflow}/resume"),
             Method("CreateBackfill", _OPERATE, WRITE, "POST /v1/workflows/{workflow}/backfills"),

@@ -46,7 +46,7 @@ def doctor(app: App, *, format: options.DataOutput = "table") -> int:
     """Diagnose problems in the fabric and suggest fixes.
 
     Checks your certificate and clock and every coordinator, and reports all that `get problems -A` lists: backups,
-    nodes, the object store, volumes, snapshots, workloads, ingresses and workflow incidents. For more checks, run
+    nodes, the object store, volumes, snapshots, workloads, ingresses and workflows. For more checks, run
     `cloudless-agent doctor` on the device. Exits with status 1 if data, an ingress or the fabric itself fails;
     warnings, such as a failing workload, do not count.
 
@@ -131,8 +131,11 @@ def _fabric(app: App, statuses: list[Any]) -> list[Finding]:
     failures = [
         Finding(PROBLEM if what == "nodes" else WARNING, what, f"cannot be listed: {error.message}", error.remedy)
         for what, error in unread.items()
-        if what == "nodes" or not is_expected(error)
+        if not is_expected(error)
     ]
+    if (error := unread.get("nodes")) is not None and is_expected(error):
+        # A role in some namespaces only is no fault, but the report is incomplete.
+        failures.append(Finding(WARNING, "nodes", f"not checked: {error.message}", error.remedy))
     return [*findings_of(facts), *failures]
 
 

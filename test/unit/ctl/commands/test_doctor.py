@@ -13,7 +13,7 @@ from cloudless.agent.cli import doctor
 from cloudless.api.v1 import types_pb2 as t
 from cloudless.config import AgentConfig, AgentMetricsConfig, PressureConfig
 from cloudless.core.model import Feature, RuntimeInfo
-from cloudless.errors import PermissionDenied
+from cloudless.errors import FailedPrecondition, PermissionDenied
 from cloudless.findings import missed
 from cloudless.identity.spiffe import NODE
 from cloudless.testing.ctl import Ctl
@@ -65,11 +65,19 @@ def test_what_is_wrong_with_nodes(control: FakeControl, tmp_path: Path) -> None:
 
 
 def test_nodes_that_cannot_be_listed_hide_nothing_else(control: FakeControl, tmp_path: Path) -> None:
-    control.fail("ListNodes", PermissionDenied("viewers only"))
+    control.fail("ListNodes", FailedPrecondition("broken"))
     shown = Ctl(control, tmp_path)("doctor")
     assert shown.code == 1
     assert "ok:       reachable: c1 answers\n" in shown.out
-    assert "problem:  nodes: cannot be listed: viewers only\n" in shown.out
+    assert "problem:  nodes: cannot be listed: broken\n" in shown.out
+
+
+def test_a_role_in_one_namespace_does_not_fail_doctor(control: FakeControl, tmp_path: Path) -> None:
+    control.cluster.roles = {control.cluster.asked: "leader"}
+    control.fail("ListNodes", PermissionDenied("viewers only", reason="RoleRequired"))
+    shown = Ctl(control, tmp_path)("doctor")
+    assert shown.code == 0
+    assert "warning:  nodes: not checked: viewers only\n" in shown.out
 
 
 def examined(config: AgentConfig) -> dict[str, tuple[str, str]]:

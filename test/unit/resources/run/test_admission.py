@@ -9,7 +9,7 @@ from cloudless.coordinator.access.quotas.state import PutQuota, put_quota
 from cloudless.coordinator.workflows.core.records import LiveRun
 from cloudless.coordinator.workflows.runs.admission import Tally
 from cloudless.coordinator.workflows.runs.starts import StartRequest
-from cloudless.coordinator.workflows.triggers import backfills, loop
+from cloudless.coordinator.workflows.triggers import backfills, loop, pipelines
 from cloudless.core.spec import Metadata
 from cloudless.errors import ResourceExhausted
 from cloudless.resources.quota.model import QuotaSpec
@@ -124,6 +124,8 @@ async def test_a_schedule_and_a_backfill_wait_for_a_quota_and_lose_no_date(fabri
     await limit(fabric, 0)
     await asyncio.sleep(3600)
     assert (live(fabric), "exceeds quota" in fabric.events("run_delayed")[0]) == ([], True)
+    engine = fabric.engine
+    assert pipelines.status_of(engine, loop.catalog_of(engine), fabric.version("w")).delayed_since_ms
     await limit(fabric, 1)
     await asyncio.sleep(2)
     assert (await fabric.runs())[-1].cause == "schedule"

@@ -8,15 +8,20 @@ from msgspec.structs import replace
 from prometheus_client import REGISTRY
 
 from cloudless.coordinator.workflows.runs import previous
-from cloudless.coordinator.workflows.triggers import loop
+from cloudless.coordinator.workflows.triggers import loop, pipelines
 from cloudless.coordinator.workflows.triggers.lineage import Lineage
 from cloudless.testing.workflow.triggers import Triggered, triggered
 from cloudless.testing.workflow.workflows import NAMESPACE, cel, dag, task
-from cloudless.workflow.engine.graph import Check
+from cloudless.workflow.engine.graph import Check, Schedule
 from cloudless.workflow.engine.run import PREVIOUS, ROOT_TOKEN
 
 CHECKS = (Check("stable", cel("output >= previous"), needs_previous=True), Check("small", cel("output < 5"), warn=True))
 LOAD = dag(task("load", checks=CHECKS, reads=("raw",), writes=("s3://lake/orders",)))
+
+
+def pipeline(fabric: Triggered):
+    engine = fabric.engine
+    return pipelines.status_of(engine, loop.catalog_of(engine), fabric.version("w"))
 
 
 def lineage(fabric: Triggered, *namespaces: str) -> Lineage:
@@ -82,12 +87,25 @@ async def test_a_dataset_goes_stale_once_and_a_write_by_another_workflow_ends_th
     await fabric.outage(20)
     assert (len(fabric.events("dataset_stale")), gauge("datasets_stale")) == (1, 1)
     assert lineage(fabric).dataset("s3://lake/orders").stale
+    assert pipeline(fabric).stale_datasets == ["s3://lake/orders"]
     await fabric.end(await fabric.start("load"), "load", 1)
-    assert (len(fabric.events("dataset_fresh")), gauge("datasets_stale")) == (1, None)
+    assert (len(fabric.events("dataset_fresh")), gauge("datasets_stale"), pipeline(fabric)) == (1, None, None)
     await asyncio.sleep(61)
     assert fabric.events("dataset_stale")[1].startswith("s3://lake/orders is stale: last written at 2027-01-15T08:01")
     await fabric.delete("w")
     assert gauge("datasets_stale") is None
+
+
+@triggered
+async def test_a_run_blocks_its_schedule_once_a_due_time_is_skipped(fabric: Triggered) -> None:
+    await fabric.put("w", replace(dag(task("a")), schedule=Schedule("* * * * *")))
+    await asyncio.sleep(70)
+    (run,) = await fabric.runs()
+    assert not pipeline(fabric).blocking_run
+    await asyncio.sleep(60)
+    assert (pipeline(fabric).blocking_run, pipeline(fabric).blocking_since_ms) == (run.id, run.created_ms)
+    await fabric.end(run.id, "a")
+    assert not pipeline(fabric).blocking_run
 
 
 @triggered

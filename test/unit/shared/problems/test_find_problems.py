@@ -6,7 +6,16 @@ from typing import Any
 
 import pytest
 
-from cloudless.api.v1 import control_pb2, ingress_pb2, run_pb2, types_pb2, volume_pb2, volumesnapshot_pb2
+from cloudless.api.v1 import (
+    control_pb2,
+    ingress_pb2,
+    run_pb2,
+    service_pb2,
+    trigger_pb2,
+    types_pb2,
+    volume_pb2,
+    volumesnapshot_pb2,
+)
 from cloudless.problems.find import find_problems
 from cloudless.problems.model import Facts
 from cloudless.problems.rules.backups import good_backup, metadata_survives
@@ -51,6 +60,53 @@ def test_workloads(phase: str, status: Any, rollout: str, age_ms: int, expected:
     assert found(workloads=[workload]) == ({f"workload/shop/db/{expected[0]}": expected[1]} if expected else {})
     workload.deleting = True
     assert found(workloads=[workload]) == {}
+
+
+@pytest.mark.parametrize(
+    ("runs", "age_ms", "expected"),
+    [
+        ("SUCCEEDED RUNNING", 2 * HOUR_MS, None),
+        ("FAILED SUCCEEDED RUNNING", 0, None),
+        ("RUNNING SKIPPED", HOUR_MS // 2, None),
+        ("RUNNING SKIPPED", 2 * HOUR_MS, "RunsSkipped"),
+        ("SUCCEEDED FAILED SKIPPED RUNNING", 0, "LastRunFailed"),  # with `Replace`, a run is always active
+    ],
+)
+def test_a_cron_with_an_active_run(runs: str, age_ms: int, expected: str | None) -> None:
+    cron = types_pb2.Workload(
+        metadata=NAMED, spec={"type": "WORKLOAD_TYPE_CRON"}, status={"phase": "WORKLOAD_PHASE_PROGRESSING"}
+    )
+    for phase in runs.split():
+        reason = {"SKIPPED": "Forbidden", "FAILED": "Replaced"}.get(phase, "")
+        cron.runs.add(phase=f"RUN_PHASE_{phase}", reason=reason, started_at_ms=NOW_MS - age_ms)
+    assert found(workloads=[cron]) == ({f"workload/shop/db/{expected}": "warning"} if expected else {})
+
+
+@pytest.mark.parametrize(("targets", "missing"), [([], False), ([0, 8080], False), ([0, 0], True)])
+def test_a_service_whose_target_port_no_replica_has(targets: list[int], *, missing: bool) -> None:
+    service = service_pb2.Service(
+        metadata=NAMED,
+        spec={"ports": [{"port": 80, "target_port": "htpt"}]},
+        endpoints=[{"ports": [each]} for each in targets],
+    )
+    assert found(services=[service]) == ({"service/shop/db/TargetPortMissing": "error"} if missing else {})
+
+
+@pytest.mark.parametrize(
+    ("status", "expected"),
+    [
+        ({}, None),
+        ({"failed_run": 7, "error_code": "Boom"}, "LastRunFailed"),
+        ({"blocking_run": 7, "blocking_since_ms": NOW_MS - HOUR_MS // 2}, None),
+        ({"blocking_run": 7, "blocking_since_ms": NOW_MS - 2 * HOUR_MS}, "RunsSkipped"),
+        ({"delayed_since_ms": NOW_MS - 1000}, None),
+        ({"delayed_since_ms": NOW_MS - HOUR_MS}, "RunDelayed"),
+        ({"stale_datasets": ["s3://lake/orders"]}, "DatasetStale"),
+    ],
+)
+def test_pipelines(status: Any, expected: str | None) -> None:
+    pipeline = trigger_pb2.Pipeline(namespace="shop", workflow="db", **status)
+    assert found(pipelines=[pipeline]) == ({f"workflow/shop/db/{expected}": "warning"} if expected else {})
 
 
 def volume(phase: str = "READY", **status: Any) -> Any:

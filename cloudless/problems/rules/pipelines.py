@@ -1,0 +1,38 @@
+"""Problems of pipelines: scheduled runs that fail or do not start, and stale datasets."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from cloudless.problems.model import Facts, Problem, Severity
+from cloudless.problems.rules.workloads import BLOCKING_MS_MAX
+from cloudless.wording import span
+
+DELAY_MS_MAX: Final = 60_000
+
+
+def problems(facts: Facts) -> Iterator[Problem]:
+    for pipeline in facts.pipelines:
+        namespace, name = pipeline.namespace, pipeline.workflow
+        for reason, cause, step in _of_schedule(pipeline, facts.now_ms):
+            yield Problem(Severity.WARNING, "workflow", name, reason, cause, step, namespace)
+        if pipeline.stale_datasets:
+            cause = f"not written within its freshness: {', '.join(pipeline.stale_datasets)}"
+            step = f"`cloudlessctl lineage -n {namespace}` shows the last writes; run the workflow that writes it"
+            yield Problem(Severity.WARNING, "workflow", name, "DatasetStale", cause, step, namespace)
+
+
+def _of_schedule(pipeline: Any, now_ms: int) -> Iterator[tuple[str, str, str]]:
+    """The reason, cause and next step of each problem."""
+    where = f"-n {pipeline.namespace}"
+    if run := pipeline.failed_run:
+        cause = f"its last scheduled run, run/{run}, failed: {pipeline.error_code}"
+        yield "LastRunFailed", cause, f"`cloudlessctl describe run {run} {where}` shows the cause"
+    if (run := pipeline.blocking_run) and (age_ms := now_ms - pipeline.blocking_since_ms) > BLOCKING_MS_MAX:
+        cause = f"scheduled runs are skipped, because run/{run} is unfinished after {span(age_ms)}"
+        step = f"`cloudlessctl describe run {run} {where}` shows what it waits for; or set schedule.concurrency"
+        yield "RunsSkipped", cause, step
+    if pipeline.delayed_since_ms and (age_ms := now_ms - pipeline.delayed_since_ms) > DELAY_MS_MAX:
+        cause = f"the run that was due {span(age_ms)} ago has not started"
+        yield "RunDelayed", cause, f"`cloudlessctl events --type workflow.run_delayed {where}` names the limit"

@@ -1,0 +1,60 @@
+"""The health of workflows that nobody starts by hand, and whose failures nobody would otherwise see."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from cloudless.api.v1 import trigger_pb2 as pb
+from cloudless.coordinator.tables.view import View
+from cloudless.coordinator.workflows.core.records import WorkflowVersion
+from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.triggers import records, schedules
+from cloudless.coordinator.workflows.triggers.catalog import Catalog
+from cloudless.core.spec import ConcurrencyPolicy
+
+RUNS_SEARCHED_MAX: Final = 2000  # of one workflow, newest first
+STALE_LISTED_MAX: Final = 10
+
+# A manual run counts only if it succeeded: that shows a repair, while a failed one may be an experiment.
+_LAST_OUTCOME: Final = (
+    "SELECT id, phase, error_code FROM (SELECT id, phase, error_code, cause, version, created_ms FROM workflow_runs "
+    "WHERE namespace = ? AND workflow = ? ORDER BY created_ms DESC, id DESC LIMIT ?) WHERE version >= ? AND "
+    "(cause = 'schedule' AND phase = 'Failed' OR cause IN ('schedule', 'manual') AND phase = 'Succeeded') "
+    "ORDER BY created_ms DESC, id DESC LIMIT 1"
+)
+
+
+def status_of(engine: Engine, catalog: Catalog, current: WorkflowVersion) -> pb.Pipeline | None:
+    """All but the failed run, which is on disk. None without an active schedule or a stale dataset."""
+    data = records.data_of(engine.store.snapshot.state, current, records.SCHEDULE)
+    state = records.decode(data, records.ScheduleState) if data else records.ScheduleState()
+    schedule = schedules.schedule_of(current) if state.timing and not state.paused_by else None
+    stale = sorted(catalog.items(current, records.STALE))[:STALE_LISTED_MAX]
+    if schedule is None and not stale:
+        return None
+    status = pb.Pipeline(
+        namespace=current.namespace, workflow=current.name, scheduled=schedule is not None, stale_datasets=stale
+    )
+    if schedule is None:
+        return status
+    competing = catalog.workflow(current.namespace, current.name).competing
+    if competing and schedule.concurrency is ConcurrencyPolicy.FORBID:
+        live = engine.live(current.namespace, min(competing))
+        if live is not None and live[1].header.created_ms < state.last_due_ms:
+            status.blocking_run, status.blocking_since_ms = live[1].id, live[1].header.created_ms
+    elif state.waiting:
+        status.delayed_since_ms = state.waiting[0]
+    return status
+
+
+def failed_runs(view: View, versions: Iterable[WorkflowVersion]) -> dict[int, tuple[int, str]]:
+    """By the version's uid: the id and error code of the last scheduled run, if it failed."""
+    return {
+        each.uid: (run_id, code)
+        for each in versions
+        for run_id, phase, code in view.query(
+            _LAST_OUTCOME, (each.namespace, each.name, RUNS_SEARCHED_MAX, each.first_uid)
+        )
+        if phase == "Failed"
+    }
