@@ -24,6 +24,7 @@ from cloudless.ctl.resources import manifests
 from cloudless.ctl.resources.namespace import manifests as namespaces
 from cloudless.ctl.resources.node import manifests as nodes
 from cloudless.ctl.resources.schema_check import check_coordinators
+from cloudless.ctl.resources.workload import image_volumes
 from cloudless.ctl.resources.workload import status as verdicts
 from cloudless.ctl.resources.workload import wait as waiting
 from cloudless.ctl.resources.workload.deployed import DeployedResources
@@ -151,6 +152,8 @@ def apply(
         keys = [(outcome.namespace, outcome.name) for outcome in outcomes if not outcome.error_code]
         if keys:
             waiting.available(app, keys, timeout_ms=timeout_ms, done=lambda workload: _done(app, workload, format))
+        if services := {each.key for each in read.documents if COMPOSE_SERVICE in each.metadata.labels} & set(keys):
+            image_volumes.warn_of_ephemeral(app, services)
         if ingresses := [(each.namespace, each.name) for each in after if each.kind == "Ingress"]:
             from cloudless.ctl.resources.ingress import wait as serving
 

@@ -1,4 +1,4 @@
-"""Problems of services: node ports that are not open, and target ports that no replica has."""
+"""Problems of services: node ports that are not open, and workloads or target ports that do not exist."""
 
 from __future__ import annotations
 
@@ -10,7 +10,17 @@ from cloudless.resources.service.publication import REMEDY, closed_ports
 
 def problems(facts: Facts) -> Iterator[Problem]:
     yield from _closed_node_ports(facts)
+    yield from _missing_workloads(facts)
     yield from _missing_target_ports(facts)
+
+
+def _missing_workloads(facts: Facts) -> Iterator[Problem]:
+    known = {(each.metadata.namespace, each.metadata.name) for each in facts.workloads}
+    for service in facts.services if known else ():  # an empty list may be one that could not be read
+        namespace, workload = service.metadata.namespace, service.spec.workload
+        if workload and (namespace, workload) not in known:
+            cause, step = f"its workload {workload} does not exist", "correct its workload, or delete the service"
+            yield Problem(Severity.WARNING, "service", service.metadata.name, "WorkloadMissing", cause, step, namespace)
 
 
 def _missing_target_ports(facts: Facts) -> Iterator[Problem]:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from cloudless.api.v1 import types_pb2
 from cloudless.testing.ctl import Ctl
 from cloudless.testing.fake_control import FakeControl
 
@@ -36,6 +37,14 @@ def test_the_workload_of_another_project_is_left_alone(control: FakeControl, ctl
         "hint: give each project a namespace of its own, such as -n wiki; "
     )
     assert images(control) == {"default/db": "postgres:16"}
+
+
+def test_waiting_reports_an_image_volume_that_is_not_persistent(control: FakeControl, ctl: Ctl) -> None:
+    assert "VOLUME" not in ctl("apply", "-f", "-", "--wait", stdin=SHOP).err
+    message = "the image's VOLUME /data is erased with its replica, because no node has 1Gi free"
+    control.emit("workload.updated", "workload/default/db", message, severity=types_pb2.SEVERITY_WARNING)
+    assert f"warning: workload/db: {message}" in ctl("apply", "-f", "-", "--wait", stdin=SHOP).err
+    assert "VOLUME" not in ctl("apply", "-f", "-", "--wait", stdin=SHOP.replace(b":16", b":17")).err
 
 
 def test_a_project_is_updated_and_has_room_elsewhere(control: FakeControl, ctl: Ctl) -> None:

@@ -219,3 +219,11 @@ def test_a_good_backup_is_recent_complete_and_on_another_machine(coordinators: l
 @pytest.mark.parametrize(("machines", "losses"), [("a", 0), ("aaa", 0), ("aab", 1), ("abc", 2)])
 def test_metadata_survives_one_loss_fewer_than_it_has_machines(machines: str, losses: int) -> None:
     assert metadata_survives([coordinator(machine) for machine in machines]) == losses
+
+
+@pytest.mark.parametrize(("workload", "missing"), [("db", False), ("", False), ("bd", True)])
+def test_a_service_whose_workload_does_not_exist(workload: str, missing: bool) -> None:
+    service = service_pb2.Service(metadata=NAMED, spec={"workload": workload})
+    expected = {"service/shop/db/WorkloadMissing": "warning"} if missing else {}
+    assert found(services=[service], workloads=[types_pb2.Workload(metadata=NAMED)]) == expected
+    assert found(services=[service]) == {}

@@ -1,0 +1,20 @@
+"""Reports the `VOLUME`s of Compose services that got no persistent volume. Only a node's start of the image tells."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.ctl.app import App
+
+
+def warn_of_ephemeral(app: App, keys: Collection[tuple[str, str]]) -> None:
+    """The coordinator states the outcome in an event, which counts until the workload changes again."""
+    for namespace in sorted({namespace for namespace, _ in keys}):
+        request = control_pb2.ListEventsRequest(namespace=namespace, type_prefix="workload.")
+        events = app.client.call("Event", "ListEvents", request).events
+        latest = {each.resource: each for each in events if each.type in ("workload.created", "workload.updated")}
+        for name in sorted(name for own, name in keys if own == namespace):
+            event = latest.get(f"workload/{namespace}/{name}")
+            if event is not None and event.severity == types_pb2.SEVERITY_WARNING:
+                app.note(f"warning: workload/{name}: {event.description}")
