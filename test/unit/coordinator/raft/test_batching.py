@@ -58,27 +58,27 @@ async def test_it_never_waits_for_long() -> None:
     assert await rounds(round_s, busy=100) == 8
 
 
-async def test_it_does_not_wait_long_for_more_where_nothing_comes() -> None:
+async def test_wait_ends_early_when_no_more_proposals_arrive() -> None:
     assert await rounds(QUIET_S / 4, busy=100, more=2) == 6
 
 
-async def test_behind_a_group_of_one_nobody_is_waited_for() -> None:
+async def test_no_extra_wait_after_a_group_of_one() -> None:
     gathering = Rounds()
     for _ in range(3):
         assert await gathering.of(0.0, busy=0, more=0) == 1
 
 
-async def test_who_writes_alone_waits_for_one_round_on_a_machine_where_no_round_is_quick() -> None:
+async def test_single_writer_waits_one_round_on_a_slow_machine() -> None:
     gathering = Rounds(resting=True)
     for _ in range(3):
         assert await gathering.of(2 * BUSY_S, busy=1000, more=0) == 1
 
 
-async def test_a_single_proposal_waits_for_company_while_a_group_is_on_its_way() -> None:
+async def test_single_proposal_waits_for_more_while_a_group_is_in_flight() -> None:
     assert await Rounds(resting=False).of(2 * BUSY_S, busy=5, more=0) == 6
 
 
-async def test_behind_a_larger_group_it_waits_for_the_others_who_may_be_on_their_way() -> None:
+async def test_wait_is_extended_after_a_larger_group() -> None:
     gathering = Rounds()
     assert await gathering.of(0.0, busy=0, more=1) == 1
     assert await gathering.of(0.0, busy=0, more=0) == 1 + PATIENCE

@@ -45,7 +45,7 @@ async def test_a_member_alone_leads_when_it_is_open_and_has_applied_its_log(memb
 
 
 @scenario
-async def test_a_member_without_a_configuration_waits_and_never_stands(members: Members):
+async def test_member_without_a_configuration_never_campaigns(members: Members):
     learner = members.member("m1")
     engine = await learner.start()
     await asyncio.sleep(5)
@@ -118,7 +118,7 @@ async def test_all_restart_at_once(members: Members):
 
 
 @scenario
-async def test_what_a_cut_off_leader_took_is_lost_for_certain_and_proposed_again(members: Members):
+async def test_partitioned_leader_retries_unfenced_proposals_and_fails_fenced_ones(members: Members):
     three = await members.form(3)
     old = await members.leader()
     others = members.others(old)
@@ -140,7 +140,7 @@ async def test_what_a_cut_off_leader_took_is_lost_for_certain_and_proposed_again
 
 
 @scenario
-async def test_work_of_a_term_is_taken_only_by_who_leads_in_it(members: Members):
+async def test_term_fenced_proposal_is_accepted_only_by_the_leader_of_that_term(members: Members):
     await members.form(3)
     leader = await members.leader()
     term = leader.running.term
@@ -172,7 +172,7 @@ def slowest_round_trip_ms(member):
 
 @scenario
 async def test_members_far_apart_answer_reads_and_keep_their_leader(members: Members):
-    """Also one that has never led nor stood, and so has asked nobody for a vote."""
+    """This includes a member that has never campaigned, and so has no round trip from a vote request."""
     await members.form(3)
     for way_s in (0.125, 0.3):
         members.network.quality.delay_min_s = members.network.quality.delay_max_s = way_s
@@ -194,7 +194,7 @@ async def test_members_far_apart_answer_reads_and_keep_their_leader(members: Mem
 
 
 @scenario
-async def test_a_way_that_was_slow_once_makes_no_later_election_slow(members: Members):
+async def test_round_trip_estimates_recover_after_a_slow_link(members: Members):
     await members.form(3)
     quality = members.network.quality
     near_s = quality.delay_min_s, quality.delay_max_s
@@ -228,7 +228,7 @@ async def test_no_read_is_answered_without_a_majority(members: Members):
 
 
 @scenario
-async def test_leading_alternates_and_status_agrees(members: Members):
+async def test_leadership_callbacks_alternate_and_status_agrees(members: Members):
     three = await members.form(3)
     for _ in range(4):
         leader = await members.leader()
@@ -307,8 +307,8 @@ async def test_members_are_added_promoted_and_removed_from_any_member(members: M
 
 
 @scenario
-async def test_who_was_removed_lags_no_more(members: Members):
-    """Else the alert that says so would stay, whatever somebody does."""
+async def test_lag_metric_drops_a_removed_member(members: Members):
+    """Otherwise the lag alert could never clear."""
 
     def lagging() -> set[str]:
         return {sample.labels["member"] for family in metrics.PEER_LAG.collect() for sample in family.samples}
@@ -360,7 +360,7 @@ async def test_a_member_that_moved_tells_the_others(members: Members):
 
 @scenario
 async def test_members_that_moved_together_find_each_other(members: Members):
-    """As after a power cut with a new router: nobody leads who could tell the one that stayed."""
+    """As after a power cut with a new router: no leader exists to announce the new addresses."""
     three = await members.form(3)
     await three[0].put("before")
     for member in three:
@@ -425,7 +425,7 @@ async def test_a_member_that_fell_behind_the_log_gets_a_snapshot(members: Member
 
 @scenario
 async def test_a_leader_learns_that_its_log_begins_later(members: Members):
-    """As where the log followed a snapshot that was installed: entries that are gone can be sent to nobody."""
+    """This happens after a snapshot is installed: compacted entries can no longer be sent."""
     await members.form(1, snapshot_entries=8)
     leader = await members.leader()
     await fill(leader, 300)
@@ -509,7 +509,7 @@ async def test_a_full_disk_refuses_before_anything_is_accepted_and_takes_writes_
 
 
 @scenario
-async def test_a_disk_that_is_full_without_saying_so_loses_nothing_and_goes_on(members: Members):
+async def test_unexpected_full_disk_loses_no_writes_and_recovers(members: Members):
     (only,) = await members.form(1)
     await only.put("before")
     only.filesystem.full = True
@@ -558,7 +558,7 @@ async def test_writes_that_come_after_the_leaders_disk_refused_one_wait_for_the_
 
 
 @scenario
-async def test_what_is_proposed_to_a_leader_without_room_goes_to_the_next_one(members: Members):
+async def test_proposals_to_a_leader_low_on_disk_go_to_the_next_leader(members: Members):
     await members.form(3)
     leader = await members.leader()
     leader.filesystem.told_free = 100
@@ -632,7 +632,7 @@ async def test_a_leader_refuses_writes_when_no_member_has_room_to_take_over(memb
 
 
 @scenario
-async def test_where_nobody_has_room_nothing_is_accepted_until_there_is(members: Members):
+async def test_writes_are_refused_while_all_members_are_low_on_disk(members: Members):
     await members.form(3)
     leader = await members.leader()
     await leader.put("before")
@@ -649,8 +649,8 @@ async def test_where_nobody_has_room_nothing_is_accepted_until_there_is(members:
 
 
 @scenario
-async def test_questions_of_two_lives_never_have_the_same_id(members: Members):
-    """What the core asks a leader with: an answer to a former life may still be under way."""
+async def test_read_request_ids_differ_between_restarts(members: Members):
+    """A response to a request from before the restart may still be in flight."""
     await members.form(3)
     follower = members.others(await members.leader())[0]
     asked = []
@@ -679,8 +679,8 @@ async def test_a_follower_with_a_full_disk_holds_up_nobody_and_catches_up(member
 
 
 @scenario
-async def test_a_leaders_disk_that_stands_still_holds_up_no_write(members: Members):
-    """Nor does it gather more than it may: then writes wait for it."""
+async def test_stalled_leader_disk_does_not_block_writes(members: Members):
+    """The backlog is bounded: beyond the limit, writes wait for the disk."""
     three = await members.form(3)
     leader = await members.leader()
     writer = leader.running._driver.writer
@@ -728,7 +728,7 @@ async def test_a_disk_that_fails_ends_this_member_only(members: Members):
 
 
 @scenario
-async def test_an_apply_that_raises_ends_the_member_loudly(members: Members):
+async def test_exception_in_apply_fails_the_member(members: Members):
     (only,) = await members.form(1)
 
     def bug(entry):
@@ -746,7 +746,7 @@ async def test_an_apply_that_raises_ends_the_member_loudly(members: Members):
 
 
 @scenario
-async def test_what_waits_is_bounded(members: Members):
+async def test_entry_size_and_proposal_queue_are_bounded(members: Members):
     await members.form(3)
     leader = await members.leader()
     with pytest.raises(InvalidArgument):
@@ -761,7 +761,7 @@ async def test_what_waits_is_bounded(members: Members):
 
 
 @scenario
-async def test_followers_far_behind_are_read_to_from_the_log(members: Members):
+async def test_lagging_follower_gets_entries_from_the_log_after_cache_eviction(members: Members):
     await members.form(3)
     leader = await members.leader()
     leader.running._driver.cache._bytes_max = 4_000
@@ -776,7 +776,7 @@ async def test_followers_far_behind_are_read_to_from_the_log(members: Members):
 
 
 @scenario
-async def test_a_large_entry_goes_everywhere(members: Members):
+async def test_large_entry_replicates_from_every_member(members: Members):
     three = await members.form(3)
     for number, member in enumerate(three):
         await member.put(f"large{number}", bytes(3 * replication.MESSAGE_BYTES_MAX))

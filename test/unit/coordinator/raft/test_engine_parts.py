@@ -1,4 +1,4 @@
-"""What the Raft engine is made of: recent entries, the writer's groups, forwarded proposals, connections."""
+"""Parts of the Raft engine: entry cache, group commit, forwarded proposals, connections."""
 
 import asyncio
 import random
@@ -71,7 +71,7 @@ def test_recent_entries_against_a_plain_list():
     assert (cache.first_index, cache.last_index, cache.size_bytes) == (91, 90, 0)
 
 
-def test_what_is_not_on_the_disk_is_never_dropped():
+def test_cache_never_evicts_entries_that_are_not_durable():
     cache = RecentEntries(last_index=0, bytes_max=100)
     cache.extend(entries(1, 20))
     cache.shrink(durable_index=5)
@@ -79,7 +79,7 @@ def test_what_is_not_on_the_disk_is_never_dropped():
     assert cache.get(6) is not None
 
 
-def test_two_members_that_are_equally_far_share_what_is_sent():
+def test_cache_reuses_the_slice_for_an_identical_range():
     cache = RecentEntries(last_index=0)
     cache.extend(entries(1, 10))
     assert cache.slice(2, 9, bytes_max=1000) is cache.slice(2, 9, bytes_max=1000)
@@ -133,7 +133,7 @@ class Written:
         self.writer.put(number, truncate_from=truncate_from, hard_state=hard_state, entries=new)
 
 
-def test_what_came_meanwhile_shares_one_sync_in_order(tmp_path):
+def test_writes_queued_during_a_sync_share_the_next_sync_in_order(tmp_path):
     async def main(loop):
         written = Written(tmp_path / "wal", threads=True)
         written.put(1, entries(1, 3), hard_state=HardState(1, "m1"))
@@ -158,8 +158,8 @@ def test_what_came_meanwhile_shares_one_sync_in_order(tmp_path):
 
 
 @pytest.mark.parametrize("aside", [False, True])
-def test_a_leader_waits_for_the_quickest_disk_in_a_thread(tmp_path, aside):
-    """However quick it was, it can stall: a leader that holds its loop for it is deposed."""
+def test_leader_syncs_in_a_thread_even_on_a_fast_disk(tmp_path, aside):
+    """Any disk can stall, and a leader that blocks its event loop loses leadership."""
 
     async def main(loop):
         written = Written(tmp_path / "wal", threads=True)
@@ -226,8 +226,8 @@ def test_a_disk_that_fails_is_final(tmp_path):
 # Forwarding
 
 
-def test_an_answer_is_waited_for_as_long_as_the_caller_waits():
-    """On a slow link it may take that long; to ask again before would make it slower still."""
+def test_forward_timeout_is_at_least_the_propose_timeout():
+    """A slow link may need that long, and an earlier retry would add load."""
     assert forwarding.ANSWER_S >= PROPOSE_TIMEOUT_S
 
 
@@ -301,7 +301,7 @@ def test_a_repeated_forward_is_taken_once():
     simloop.run(main)
 
 
-def test_what_a_member_that_does_not_lead_sends_back_is_forwarded_again():
+def test_forward_rejected_by_a_non_leader_is_retried():
     async def main(loop):
         pair = Pair(loop)
         future = pair.propose(b"a")
@@ -359,7 +359,7 @@ def test_an_unreachable_leader_leaves_the_order_as_it_was():
     simloop.run(main)
 
 
-def test_what_is_for_one_term_is_never_forwarded():
+def test_term_fenced_proposal_is_never_forwarded():
     async def main(loop):
         pair = Pair(loop)
         fenced, free = pair.propose(b"a", fence=3), pair.propose(b"b")
@@ -372,7 +372,7 @@ def test_what_is_for_one_term_is_never_forwarded():
     simloop.run(main)
 
 
-def test_a_forward_that_is_too_much_is_refused_as_a_whole():
+def test_oversized_forward_is_refused_as_a_whole():
     async def main(loop):
         pair = Pair(loop)
         pair.back.received("m2", Forward(1, (b"x" * (17 * 2**20), b"y")), leading=True)
@@ -447,7 +447,7 @@ def state(*configurations, commit_index):
     )
 
 
-def test_a_removed_member_is_let_go_of_when_that_is_committed():
+def test_removed_member_is_disconnected_once_the_removal_commits():
     m1, m2, m3 = (Member(f"m{i}", f"m{i}:1") for i in (1, 2, 3))
     before, after = Configuration("k", (m1, m2, m3), (), 1), Configuration("k", (m1, m2), ("m3",), 5)
     noted = Noted()
@@ -461,7 +461,7 @@ def test_a_removed_member_is_let_go_of_when_that_is_committed():
     assert noted.refused == [frozenset({"m3"})]
 
 
-def test_strangers_that_introduce_themselves_are_answered_a_bounded_number_of_them():
+def test_connections_to_non_members_are_bounded():
     noted = Noted()
     connections = Connections(noted, member="m1", address="m1:1")
     known = state(Configuration("k", (Member("m1", "m1:1"), Member("m2", "m2:1")), ("bad",), 1), commit_index=1)
@@ -476,7 +476,7 @@ def test_strangers_that_introduce_themselves_are_answered_a_bounded_number_of_th
     assert noted.connected[-1]["s20"] == "moved:1"
 
 
-def test_a_member_that_moved_is_dialled_where_it_says_until_the_configuration_knows():
+def test_moved_member_is_dialled_at_its_announced_address_until_the_configuration_has_it():
     noted = Noted()
     connections = Connections(noted, member="m1", address="m1:1")
 
@@ -492,7 +492,7 @@ def test_a_member_that_moved_is_dialled_where_it_says_until_the_configuration_kn
     assert noted.connected[2:] == [{"m2": "back:1"}]
 
 
-def test_who_hears_nothing_introduces_itself():
+def test_member_introduces_itself_to_peers_it_has_not_heard_from():
     noted = Noted()
     connections = Connections(noted, member="m1", address="m1:1")
     connections.heard_from("m2")
@@ -503,7 +503,7 @@ def test_who_hears_nothing_introduces_itself():
 # Snapshots that come in
 
 
-def test_a_snapshot_that_its_leader_saved_anew_begins_again(tmp_path):
+def test_snapshot_transfer_restarts_when_the_leader_rewrites_the_snapshot(tmp_path):
     async def main(loop):
         told, installed = [], []
 
@@ -576,7 +576,7 @@ def test_round_trips_take_one_sample_at_a_time():
         (100_000_000, 0.001, (0.05, 0.8, 0.3, 0.5), 0.1, 30),  # a memory card: many small pieces would take an hour
     ],
 )
-def test_a_piece_keeps_no_line_busy_for_long(bytes_per_s, way_s, disk_s, busy_s_max, seconds_max):
+def test_chunk_size_bounds_the_time_a_link_is_busy(bytes_per_s, way_s, disk_s, busy_s_max, seconds_max):
     pieces, now_s, offset, count = Pieces(), 0.0, 0, 0
     while offset < 20 * 2**20:
         size = pieces.next_size(offset, now_s)
@@ -587,7 +587,7 @@ def test_a_piece_keeps_no_line_busy_for_long(bytes_per_s, way_s, disk_s, busy_s_
     assert now_s < seconds_max
 
 
-def test_pieces_become_smaller_where_they_are_lost():
+def test_chunk_size_halves_on_each_retry():
     pieces = Pieces()
     sizes = [pieces.next_size(offset, offset / 1e6) for offset in range(0, 2_000_000, 100_000)]
     assert sizes[-1] == BYTES_MAX

@@ -1,4 +1,4 @@
-"""Members' names where the name server is slow, or away."""
+"""Resolution of member names with a slow or unavailable name server."""
 
 import asyncio
 import gc
@@ -30,7 +30,7 @@ async def give_up_on(lookup, name="c2"):
             await lookup.find(name, 8444)
 
 
-async def test_an_unfinished_question_is_not_put_again(asked):
+async def test_pending_lookup_is_not_repeated(asked):
     lookup = Lookup()
     for _ in range(5):
         await give_up_on(lookup)
@@ -41,7 +41,7 @@ async def test_an_unfinished_question_is_not_put_again(asked):
     assert len(asked) == 2
 
 
-async def test_what_can_be_no_name_is_not_found():
+async def test_invalid_host_name_raises_os_error():
     with pytest.raises(OSError, match=r"'c2\.\.lan' is not a valid host name"):
         await Lookup().find("c2..lan", 8444)
 
@@ -53,7 +53,7 @@ async def test_another_name_does_not_wait_for_the_first(asked):
     assert len(asked) == 2
 
 
-async def test_an_error_that_nobody_waits_for_is_no_news(asked):
+async def test_abandoned_lookup_error_does_not_reach_the_exception_handler(asked):
     told = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: told.append(context))
     lookup = Lookup()

@@ -1,4 +1,4 @@
-"""Messages between members as bytes: they come back as they were, and their bytes stay what they are for ever."""
+"""The wire format between members: round trips, and golden bytes that never change."""
 
 import typing
 
@@ -66,7 +66,7 @@ GOLDEN = [
 
 
 @pytest.mark.parametrize(("message", "golden"), GOLDEN, ids=lambda value: type(value).__name__)
-def test_bytes_are_what_they_were(message, golden):
+def test_encoding_matches_the_golden_bytes(message, golden):
     data = bytes.fromhex(golden.replace(" ", ""))
     assert wire.encode(message).hex() == data.hex()
     assert wire.decode(data) == message
@@ -81,11 +81,11 @@ def test_every_kind_of_message_has_golden_bytes():
 
 @given(any_message)
 @settings(max_examples=400, deadline=None)
-def test_every_message_comes_back_as_it_was(message):
+def test_every_message_round_trips(message):
     assert wire.decode(wire.encode(message)) == message
 
 
-def test_what_all_followers_get_is_encoded_once():
+def test_message_shared_by_followers_is_encoded_once():
     first, other = (m.AppendEntries(3, 7, 2, 5, 1, entries(2, 2)) for _ in range(2))
     assert wire.encode(first) is wire.encode(other)
     shared = entries(2, 2)
@@ -119,7 +119,7 @@ def test_what_all_followers_get_is_encoded_once():
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_what_nobody_could_take_is_not_encoded(message, why):
+def test_encode_rejects_invalid_messages(message, why):
     with pytest.raises(ValueError, match=why):
         wire.encode(message)
 
@@ -157,6 +157,6 @@ def run(term, count):
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_what_no_member_says_is_refused_in_words(data, why):
+def test_decode_rejects_invalid_messages_with_a_reason(data, why):
     with pytest.raises(ValueError, match=why):
         wire.decode(data if isinstance(data, bytes) else data.SerializeToString())

@@ -1,4 +1,4 @@
-"""Peers that a commit did not need get the next entries in one batch, and at once where somebody waits for them."""
+"""Deferred replication: peers outside the commit quorum get entries in one batch, or at once if a caller waits."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def leader() -> CoreMember:
     return leader
 
 
-def test_the_spare_peer_gets_one_batch_in_time_however_many_commits_follow(leader: CoreMember) -> None:
+def test_deferred_peer_gets_one_batch_after_the_deferral_period(leader: CoreMember) -> None:
     began_ms = leader.now_ms
     for index in (4, 5):
         leader.now_ms += 3
@@ -47,7 +47,7 @@ def test_the_spare_peer_gets_one_batch_in_time_however_many_commits_follow(leade
     assert leader.now_ms == began_ms + DEFER_MS
 
 
-def test_where_the_quicker_peer_stalls_the_other_takes_its_place(leader: CoreMember) -> None:
+def test_deferred_peer_replaces_a_stalled_faster_peer(leader: CoreMember) -> None:
     assert batches(leader.tick(DEFER_MS)) == {"c": [3]}
     leader.acknowledge("c")
     assert leader.state.commit_index == 3
@@ -66,7 +66,7 @@ def test_where_the_quicker_peer_stalls_the_other_takes_its_place(leader: CoreMem
     ],
     ids=lambda event: type(event).__name__,
 )
-def test_nothing_is_held_back_from_a_peer_that_somebody_waits_for(leader: CoreMember, event: ev.Event) -> None:
+def test_entries_are_not_deferred_for_a_peer_that_a_caller_waits_for(leader: CoreMember, event: ev.Event) -> None:
     assert 3 in batches(leader.feed(event))["c"]
 
 
@@ -89,7 +89,7 @@ def test_a_leader_whose_disk_is_the_slowest_defers_nobody() -> None:
     assert batches(leader.feed(ev.Propose(1))) == {"b": [3], "c": [3]}
 
 
-def test_of_five_a_majority_is_sent_to() -> None:
+def test_leader_of_five_sends_at_once_only_to_the_two_fastest_peers() -> None:
     leader = leader_of("abcde")
     leader.feed(ev.Propose(1))
     leader.acknowledge("e", "c", "b", "d")
@@ -103,6 +103,6 @@ def test_a_peer_that_catches_up_is_not_slowed_down() -> None:
     assert len(batches(leader.acknowledge("c", index=1 + BATCH_ENTRIES))["c"]) == BATCH_ENTRIES
 
 
-def test_a_former_leader_has_nobody_to_resume(leader: CoreMember) -> None:
+def test_former_leader_has_no_deferral_timer(leader: CoreMember) -> None:
     leader.follow("b", 2)
     assert leader.state.due_ms == leader.state.election_due_ms

@@ -1,5 +1,5 @@
-"""Who leads: terms, votes, pre-votes, loyalty to a leader that is heard, CheckQuorum, transfer (§3.4, §4.2.3, §6.2,
-§9.6, §3.10)."""
+"""Leader election: terms, votes, pre-votes, leader stickiness, CheckQuorum, transfer (§3.4, §4.2.3, §6.2, §9.6,
+§3.10)."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ def test_one_vote_a_term_also_after_a_restart_and_none_leaves_before_it_is_on_th
     assert again.asked("b", 1) == VoteResponse(1, True)
 
 
-def test_who_hears_a_leader_gives_no_vote_unless_the_leader_wants_it() -> None:
+def test_follower_with_a_live_leader_grants_votes_only_for_a_transfer() -> None:
     member = CoreMember("a", term=1, terms=[1]).follow("b", 1)
     assert member.asked("c", 2, pre=True) == VoteResponse(1, False, True)
     assert member.asked("c", 7) is None
@@ -117,7 +117,7 @@ def test_who_hears_a_leader_gives_no_vote_unless_the_leader_wants_it() -> None:
     assert member.asked("c", 2, transfer=True) == VoteResponse(2, True)
 
 
-def test_a_leader_stays_when_a_member_comes_back_with_a_higher_term_and_is_not_deposed_by_its_request() -> None:
+def test_leader_ignores_a_higher_term_in_a_vote_request_but_not_in_an_append_response() -> None:
     leader = CoreMember("a").lead()
     assert leader.asked("c", 40) is None
     assert leader.state.role is Role.LEADER
@@ -126,7 +126,7 @@ def test_a_leader_stays_when_a_member_comes_back_with_a_higher_term_and_is_not_d
     assert (leader.state.role, leader.state.term) == (Role.FOLLOWER, 40)
 
 
-def test_loyalty_ends_with_the_minimum_election_timeout() -> None:
+def test_leader_stickiness_ends_after_the_minimum_election_timeout() -> None:
     member = CoreMember("a", term=1, terms=[1]).follow("b", 1)
     member.now_ms += 249
     assert member.asked("c", 2, pre=True) == VoteResponse(1, False, True)
@@ -143,7 +143,7 @@ def test_a_member_that_was_cut_off_comes_back_in_the_old_term() -> None:
     assert (member.state.role, member.state.leader) == (Role.FOLLOWER, "b")
 
 
-def test_learners_and_strangers_never_stand() -> None:
+def test_learners_and_non_members_never_campaign() -> None:
     for member in (CoreMember("l", learners=["l"]), CoreMember("x"), CoreMember("n", "")):
         for _ in range(5):
             assert member.tick() == []
@@ -178,7 +178,7 @@ def test_a_leader_without_a_majority_stands_down_and_answers_its_callers() -> No
     assert leader.took(fx.ReadAnswered) == [fx.ReadAnswered(2, 0)]
 
 
-def test_a_leader_that_was_stalled_hears_the_others_first() -> None:
+def test_stalled_leader_does_not_step_down_on_its_first_tick() -> None:
     leader = CoreMember("a").lead()
     leader.tick(after_ms=400)
     assert leader.state.role is Role.LEADER
@@ -202,7 +202,7 @@ def test_leadership_is_handed_over_when_the_target_has_everything() -> None:
     assert leader.took(fx.ChangeAnswered) == [fx.ChangeAnswered(7)]
 
 
-def test_the_target_stands_at_once_and_says_why() -> None:
+def test_timeout_now_starts_an_election_with_the_transfer_flag() -> None:
     member = CoreMember("a", term=1, terms=[1]).follow("b", 1)
     assert member.receive("c", TimeoutNow(1)) == []  # not its leader
     ask = RequestVote(2, 1, 1, transfer=True)
@@ -210,7 +210,7 @@ def test_the_target_stands_at_once_and_says_why() -> None:
     assert member.receive("b", TimeoutNow(1)) == []
 
 
-def test_a_transfer_that_fails_gives_the_proposals_back() -> None:
+def test_leader_accepts_proposals_again_after_a_failed_transfer() -> None:
     leader = CoreMember("a").lead()
     leader.acknowledge("b", "c")
     leader.feed(ev.Transfer(1, "c"))
@@ -225,7 +225,7 @@ def test_a_transfer_that_fails_gives_the_proposals_back() -> None:
     assert leader.state.log.last_index == 2
 
 
-def test_transfers_that_make_no_sense() -> None:
+def test_invalid_transfers_are_answered_with_a_reason() -> None:
     leader = CoreMember("a", learners=["l"]).lead()
     for number, target in enumerate(("a", "x", "l")):
         leader.feed(ev.Transfer(number, target))
@@ -239,7 +239,7 @@ def test_transfers_that_make_no_sense() -> None:
     assert alone.took(fx.ChangeAnswered) == [fx.ChangeAnswered(1, "TransferFailed")]
 
 
-def test_a_transfer_to_anyone_takes_the_longest_log() -> None:
+def test_transfer_without_a_target_picks_the_longest_log() -> None:
     leader = CoreMember("a", "abcd").lead()
     leader.acknowledge("b", "c", "d")
     leader.feed(ev.Propose(3))
@@ -248,7 +248,7 @@ def test_a_transfer_to_anyone_takes_the_longest_log() -> None:
     assert leader.feed(ev.Transfer(1)) == [("d", TimeoutNow(1))]
 
 
-def test_timeouts_follow_what_is_measured_and_come_back() -> None:
+def test_election_timeout_adapts_to_measured_latency() -> None:
     member = CoreMember("a")
     member.feed(ev.Measured(100.0, 300.0))
     assert member.state.election_ms == 2000

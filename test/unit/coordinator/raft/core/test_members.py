@@ -1,4 +1,4 @@
-"""Who takes part, one at a time (§4), and reads without log entries (§6.4)."""
+"""Single-server membership changes (§4) and ReadIndex reads (§6.4)."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ def test_no_change_before_an_entry_of_the_own_term_is_committed() -> None:
     assert leader.state.voters == ("a", "b", "c")
 
 
-def test_what_is_so_already_is_answered_at_once_and_what_cannot_be_says_why() -> None:
+def test_redundant_membership_changes_succeed_and_invalid_ones_give_a_reason() -> None:
     leader = led("ab", learners=["l"])
     leader.feed(ev.Remove(1, "l"))
     leader.acknowledge("b")
@@ -129,7 +129,7 @@ def test_a_voter_that_moved_keeps_its_vote() -> None:
     assert leader.state.voters == ("a", "b", "c")
 
 
-def test_nobody_is_removed_without_whom_those_left_could_write_nothing() -> None:
+def test_removal_is_refused_if_the_remaining_voters_lack_a_responsive_quorum() -> None:
     leader = led()
     leader.now_ms += leader.state.election_ms
     leader.acknowledge("b")  # c is silent since
@@ -144,8 +144,8 @@ def test_nobody_is_removed_without_whom_those_left_could_write_nothing() -> None
     assert leader.state.voters == ("a",)
 
 
-def test_a_new_leader_has_heard_nobody_who_has_not_answered_it() -> None:
-    """Leadership is handed over before the leader is removed: then the dead one is as new to its successor as all."""
+def test_new_leader_counts_peers_as_silent_until_they_respond() -> None:
+    """Leadership is transferred before a leader is removed, so the successor cannot yet tell which peer is dead."""
     leader = CoreMember("a", "abc").lead()
     leader.acknowledge("b")
     answers(leader)
@@ -156,7 +156,7 @@ def test_a_new_leader_has_heard_nobody_who_has_not_answered_it() -> None:
     assert leader.state.voters == ("a", "c")
 
 
-def test_a_removal_that_is_only_asked_about_changes_nothing() -> None:
+def test_removal_dry_run_changes_nothing() -> None:
     leader = led()
     before = leader.state.configuration
     leader.feed(ev.Remove(1, "b", check=True))
@@ -167,7 +167,7 @@ def test_a_removal_that_is_only_asked_about_changes_nothing() -> None:
     assert leader.state.configuration == before
 
 
-def test_a_configuration_is_in_force_at_once_and_reverts_when_it_is_cut_away() -> None:
+def test_configuration_applies_on_append_and_reverts_on_truncation() -> None:
     follower = CoreMember("b", term=1, terms=[1]).follow("a", 1)
     first = follower.state.configuration
     new = configuration("abcd", index=2)
@@ -206,7 +206,7 @@ def test_a_leader_that_removes_itself_leads_until_it_is_committed_and_passes_on(
     assert leader.state.role is Role.FOLLOWER
 
 
-def test_a_removed_member_is_told_and_then_not_listened_to() -> None:
+def test_removed_member_is_notified_and_then_ignored() -> None:
     leader = led()
     sent = leader.feed(ev.Remove(1, "c"))
     assert [to for to, m in sent if isinstance(m, AppendEntries) and m.entries] == ["b", "c"]
@@ -219,7 +219,7 @@ def test_a_removed_member_is_told_and_then_not_listened_to() -> None:
     assert list(leader.state.progress) == ["b"]
 
 
-def test_a_voter_on_its_way_out_may_still_be_needed() -> None:
+def test_voter_with_an_uncommitted_removal_can_still_be_elected() -> None:
     """§4.2.2, figure 4.6: only it has the entry that removes it, and its log is newer than the other's."""
     before, after = configuration("ab"), configuration("b", index=2)
     member = CoreMember("a", term=1, terms=[1, 1], configurations=[before, after])
@@ -283,7 +283,7 @@ def test_a_read_is_answered_when_a_majority_still_follows() -> None:
     assert read_answers(leader) == [fx.ReadAnswered(2, 1)]
 
 
-def test_on_a_long_way_a_read_waits_for_a_heartbeat_and_not_for_the_round_before() -> None:
+def test_pending_reads_start_a_new_round_on_the_next_heartbeat() -> None:
     leader = led()
     leader.feed(ev.Read(1))
     first = leader.state.round
@@ -370,7 +370,7 @@ def test_a_leader_that_lost_its_majority_answers_no_read() -> None:
     assert sent == [("b", ReadResponse(1, 77, 0))]
 
 
-def test_reads_of_two_lives_have_different_numbers() -> None:
+def test_read_serials_differ_between_restarts() -> None:
     serials = set()
     for jitter in (0.1, 0.2, 0.999999):
         state = initial(

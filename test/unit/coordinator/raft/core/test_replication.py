@@ -1,5 +1,4 @@
-"""The log: conflict-checked appends, what is acknowledged and when, commits, pipelining, lost batches (§3.5, §3.6,
-§10.2.1)."""
+"""Log replication: conflict checks, acknowledgements, commits, pipelining, lost batches (§3.5, §3.6, §10.2.1)."""
 
 from __future__ import annotations
 
@@ -100,7 +99,7 @@ def test_entries_leave_before_the_leaders_disk_and_are_acknowledged_after_the_fo
     assert follower.state.commit_index == 3
 
 
-def test_nothing_is_promised_before_the_term_is_on_the_disk() -> None:
+def test_follower_acknowledges_no_entries_until_the_term_is_durable() -> None:
     follower = CoreMember("b", term=1, terms=[1, 1], auto_sync=False)
     assert follower.receive("a", AppendEntries(3, 2, 1, 2, 5)) == [("a", AppendResponse(3, True, 0, 5))]
     assert follower.took(fx.Persist) == [fx.Persist(1, HardState(3, ""))]
@@ -131,7 +130,7 @@ def test_an_old_tail_is_neither_acknowledged_nor_committed() -> None:
     assert follower.state.commit_index == 2
 
 
-def test_what_was_verified_with_one_leader_is_not_with_the_next() -> None:
+def test_verified_index_resets_when_the_leader_changes() -> None:
     follower = CoreMember("b", term=2, terms=[1, 2, 2]).follow("a", 2)
     assert follower.state.verified_index == 3
     follower.receive("c", AppendEntries(3, 0, 0, 3, 1))
@@ -162,7 +161,7 @@ def test_committed_entries_are_never_cut() -> None:
         (*entries(2, [2]), *entries(4, [2])),
     ],
 )
-def test_entries_that_no_leader_sends_do_nothing(bad: tuple) -> None:
+def test_malformed_entries_are_ignored(bad: tuple) -> None:
     follower = CoreMember("b", term=2, terms=[1]).follow("a", 2)
     assert follower.receive("a", AppendEntries(2, 1, 1, 0, 1, bad)) == []
     assert terms(follower) == [1]
@@ -177,7 +176,7 @@ def test_a_stale_leader_is_told_the_term() -> None:
     assert (leader.state.role, leader.state.term) == (Role.FOLLOWER, 5)
 
 
-def test_nothing_goes_back_on_a_success() -> None:
+def test_stale_responses_do_not_move_progress_back() -> None:
     leader = CoreMember("a").lead()
     leader.acknowledge("b", "c")
     leader.feed(ev.Propose(5))
@@ -224,7 +223,7 @@ def test_a_lost_batch_is_noticed_by_the_next_heartbeat_and_sent_again_once() -> 
     assert leader.state.progress["b"].mode is Mode.REPLICATE
 
 
-def test_who_cannot_be_reached_is_probed_with_heartbeats() -> None:
+def test_unreachable_peer_is_probed_with_heartbeats() -> None:
     leader = CoreMember("a").lead()
     leader.acknowledge("b", "c")
     leader.feed(ev.Propose(2))
@@ -248,7 +247,7 @@ def test_idle_followers_hear_of_a_commit_at_once() -> None:
     assert [(to, m.commit_index) for to, m in sent if isinstance(m, AppendEntries)] == [("c", 2)]
 
 
-def test_the_end_of_a_log_that_was_cut_since_is_not_durable() -> None:
+def test_persist_of_a_truncated_tail_does_not_advance_the_durable_index() -> None:
     follower = CoreMember("b", term=1, terms=[1], auto_sync=False).follow("a", 1)
     follower.receive("a", AppendEntries(1, 1, 1, 0, 1, entries(2, [1, 1])))
     first = follower.state.written

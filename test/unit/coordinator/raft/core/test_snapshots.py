@@ -1,4 +1,4 @@
-"""Snapshots between members, piece by piece (§5)."""
+"""Chunked snapshot transfer between members (§5)."""
 
 from __future__ import annotations
 
@@ -46,8 +46,8 @@ def test_a_member_that_needs_what_was_compacted_gets_a_snapshot_and_then_entries
     assert (leader.state.progress["b"].mode, leader.state.progress["b"].match_index) == (Mode.REPLICATE, 121)
 
 
-def test_no_snapshot_is_read_for_who_is_silent() -> None:
-    """Each piece costs half a megabyte of reading, and a leader sends twenty heartbeats a second."""
+def test_no_snapshot_is_read_for_a_silent_peer() -> None:
+    """Each chunk costs half a megabyte of reading, and a leader sends twenty heartbeats a second."""
     fresh = CoreMember("a", term=1, terms=[1] * 20, base_index=100, base_term=1).lead()
     fresh.feed(ev.Unreachable("b"))
     assert fresh.state.progress["b"].next_index > 100, "nothing says that it lacks anything"
@@ -67,7 +67,7 @@ def test_no_snapshot_is_read_for_who_is_silent() -> None:
     assert asked(leader) == [(0, 0)], "it is back"
 
 
-def test_heartbeats_go_on_meanwhile_and_agree_with_any_log() -> None:
+def test_heartbeats_during_a_snapshot_transfer_match_any_log() -> None:
     leader = behind()
     beat = next(m for to, m in leader.tick() if to == "b")
     assert isinstance(beat, AppendEntries)
@@ -96,7 +96,7 @@ def test_a_piece_that_is_not_acknowledged_is_asked_for_again() -> None:
     assert found == [(100, 10)]
 
 
-def test_a_receiver_that_lost_it_gets_it_anew_later_and_an_unreachable_one_is_probed() -> None:
+def test_snapshot_transfer_restarts_after_the_receiver_loses_it_or_is_unreachable() -> None:
     leader = behind()
     leader.receive("b", SnapshotResponse(2, 100, 10, round=leader.state.round))
     leader.effects.clear()
@@ -109,7 +109,7 @@ def test_a_receiver_that_lost_it_gets_it_anew_later_and_an_unreachable_one_is_pr
     assert asked(leader) == [(0, 0)]
 
 
-def test_who_has_what_the_log_still_holds_needs_no_snapshot() -> None:
+def test_peer_within_the_retained_log_needs_no_snapshot() -> None:
     leader = behind()
     sent = leader.receive("b", AppendResponse(2, True, 110, leader.state.round))
     assert [(m.previous_index, len(m.entries)) for _, m in sent if isinstance(m, AppendEntries)] == [(110, 11)]
@@ -127,7 +127,7 @@ def stored(member: CoreMember) -> list[tuple[int, bool]]:
     return [(e.chunk.offset, e.keep_log) for e in member.took(fx.StoreSnapshot) if isinstance(e, fx.StoreSnapshot)]
 
 
-def test_pieces_are_stored_in_order_acknowledged_and_the_whole_takes_the_logs_place() -> None:
+def test_chunks_are_stored_in_order_and_the_snapshot_replaces_the_log() -> None:
     member = receiver()
     assert member.receive("a", piece(0)) == []
     assert member.state.leader == "a", "a sign of life"
@@ -174,7 +174,7 @@ def test_a_log_that_holds_the_snapshots_last_entry_is_kept() -> None:
     assert member.state.log == LogShape(3, 2, 6, ((4, 2), (6, 3)))
 
 
-def test_a_snapshot_that_is_not_needed_is_answered_with_what_is_there() -> None:
+def test_redundant_snapshot_is_acknowledged_without_being_stored() -> None:
     member = receiver([1, 1, 2]).follow("a", 3, commit_index=3)
     assert member.receive("a", piece(0, index=2, last_term=1)) == [
         ("a", SnapshotResponse(3, 2, 10, True, 1)),
@@ -183,7 +183,7 @@ def test_a_snapshot_that_is_not_needed_is_answered_with_what_is_there() -> None:
     assert stored(member) == []
 
 
-def test_a_snapshot_that_could_not_be_stored_is_begun_anew() -> None:
+def test_snapshot_transfer_restarts_after_a_failed_store() -> None:
     member = receiver()
     member.receive("a", piece(0, 10))
     assert member.feed(ev.SnapshotStored("a", 3, 50, 0)) == [("a", SnapshotResponse(3, 50, 0, False, 1))]
@@ -201,13 +201,13 @@ def test_another_leaders_snapshot_begins_at_its_first_piece() -> None:
 
 
 @pytest.mark.parametrize("bad", [piece(0, 0), piece(-4), piece(0, 99), piece(9**9)])
-def test_pieces_that_no_leader_sends_are_not_stored(bad: SnapshotChunk) -> None:
+def test_malformed_chunks_are_not_stored(bad: SnapshotChunk) -> None:
     member = receiver()
     member.receive("a", bad)
     assert stored(member) == []
 
 
-def test_a_persist_of_the_log_that_was_replaced_says_nothing() -> None:
+def test_persist_of_a_log_replaced_by_a_snapshot_is_ignored() -> None:
     member = CoreMember("b", term=3, terms=[1], auto_sync=False).follow("a", 3)
     member.receive("a", AppendEntries(3, 1, 1, 0, 1, entries(2, [1, 1])))
     old = member.state.written
