@@ -49,7 +49,7 @@ def test_a_report_concerns_no_node(state):
 
 
 @pytest.mark.parametrize("what", [{"stopping": True}, {"stop_reason": "x"}, {"generation": 2}])
-def test_what_the_node_is_told_concerns_it(state, what):
+def test_assignment_change_notifies_its_node(state, what):
     after, changes, before = changed(state, **what)
     assert nodes_to_tell(state, after, changes) == (before.node_id,)
 
@@ -86,7 +86,7 @@ def signing(name, *keys, effect=PolicyEffect.DENY, references=(), match=None, na
     return PutPolicy(Metadata(name, namespace), PolicySpec(match=match or PolicyMatch(), rules=(rule,)))
 
 
-def test_a_policy_about_signatures_is_told_to_the_nodes_that_run_what_it_is_about():
+def test_signature_policy_notifies_nodes_that_run_matching_images():
     fabric = Fabric()
     fabric.join("n1")
     fabric.put("web", service(replicas=1))
@@ -118,7 +118,7 @@ def test_a_policy_about_signatures_is_told_to_the_nodes_that_run_what_it_is_abou
     ]
 
 
-def test_an_image_that_is_refused_is_told_once_for_a_generation(state):
+def test_refused_image_is_reported_once_per_generation(state):
     said = ContainerStatus("main", "waiting", "SignatureMissing", message="web:1 is not signed")
     reports = [ReportedReplica(name, ReplicaStatus(containers=(said,))) for name in (*state.replicas, "unknown")]
     names, events = zip(*refusals(state, "n1", reports), strict=True)

@@ -72,7 +72,7 @@ def test_a_command_without_fields_survives_the_wire():
         (encode(Entry(1, "", 0, "", ScaleWorkload("ns", "web", 3)))[:-1], "not a log entry"),
     ],
 )
-def test_what_is_no_entry_is_refused_with_the_cause(data, why):
+def test_decode_rejects_invalid_entries_with_the_cause(data, why):
     with pytest.raises(ValueError, match=why):
         decode(data)
 
@@ -82,6 +82,6 @@ def test_a_number_that_does_not_fit_its_field_is_refused_before_it_is_proposed()
         encode(Entry(1, "", 0, "", ScaleWorkload("ns", "web", 2**31)))
 
 
-def test_users_of_a_replicas_own_are_kept_from_members_that_would_lose_them():
+def test_user_namespace_setting_requires_schema_5():
     own = WorkloadSpec(security_context=SecurityContext(host_users=False))
     assert [schema_of(PutWorkload(Metadata("a"), spec)) for spec in (WorkloadSpec(), own)] == [1, 5]

@@ -1,4 +1,4 @@
-"""The answers to the newest requests, and the log beneath them: each version keeps what it had."""
+"""The request deduplication cache and its bounded log: each version is immutable."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from cloudless.coordinator.core.outcome import RememberedResult
 
 
 @given(st.integers(1, 12), st.integers(0, 2**32))
-def test_every_version_keeps_its_own_answers_whatever_is_made_from_it(limit: int, seed: int) -> None:
+def test_cache_versions_are_unaffected_by_later_extensions(limit: int, seed: int) -> None:
     """Against plain dictionaries; parts are small, so that they begin and go often, and request ids come again."""
     rng = random.Random(seed)
     with_small = (bounded_log._PART, module._KNOWN)
@@ -44,7 +44,7 @@ def test_every_version_keeps_its_own_answers_whatever_is_made_from_it(limit: int
 
 
 @given(st.integers(1, 9), st.integers(0, 2**32))
-def test_a_log_keeps_what_it_had_whatever_is_made_from_it(limit: int, seed: int) -> None:
+def test_bounded_log_versions_are_unaffected_by_later_extensions(limit: int, seed: int) -> None:
     rng = random.Random(seed)
     versions: list[tuple[BoundedLog[int], list[int]]] = [(BoundedLog(limit), [])]
     for number in range(60):

@@ -39,7 +39,7 @@ class Member:
         self.time.heard(EPOCH_MS + time_ms, following=following, **self.clocks)
 
 
-def test_without_news_it_is_the_wall_clock() -> None:
+def test_fabric_time_equals_the_wall_clock_by_default() -> None:
     member = Member(skew_ms=1234)
     for step in (0, 1, 999, 0, 50_000, 86_400_000):
         member.true_ms += step
@@ -48,7 +48,7 @@ def test_without_news_it_is_the_wall_clock() -> None:
 
 @pytest.mark.parametrize("jump_ms", [-4 * MINUTE, -5_000, 5_000, 4 * MINUTE, FAR_MS])
 @pytest.mark.parametrize("step_ms", [1, 7, 1_000, 60_000])
-def test_a_wall_clock_that_jumps_is_neared_by_a_tenth_of_the_time_that_passes(jump_ms: int, step_ms: int) -> None:
+def test_wall_clock_jump_is_slewed_at_ten_percent(jump_ms: int, step_ms: int) -> None:
     member = Member()
     member.now()
     member.skew_ms = jump_ms
@@ -93,7 +93,7 @@ def test_a_jump_is_told_from_time_that_passes() -> None:
     assert back.corrected(jumped_ms, now_ms=jumped_ms) == jumped_ms, "the time has come: it may be a newer stamp"
 
 
-def test_what_a_leader_wrote_is_never_ahead() -> None:
+def test_fabric_time_is_never_behind_a_leader_timestamp() -> None:
     for following in (True, False):
         member = Member()
         member.heard(90_000, following=following)
@@ -102,7 +102,7 @@ def test_what_a_leader_wrote_is_never_ahead() -> None:
         assert member.now() == 99_000  # ten seconds on, and one back to the own clock
 
 
-def test_a_leader_that_is_behind_is_believed_when_heard_twice_the_same() -> None:
+def test_slower_leader_clock_is_adopted_after_two_consistent_samples() -> None:
     member = Member(skew_ms=4 * MINUTE)
     member.heard(0)
     assert member.now() == 4 * MINUTE
@@ -114,7 +114,7 @@ def test_a_leader_that_is_behind_is_believed_when_heard_twice_the_same() -> None
     assert member.now() == 5_050
 
 
-def test_old_entries_that_are_caught_up_with_set_nothing_back() -> None:
+def test_replayed_entries_do_not_set_time_back() -> None:
     member = Member()
     member.true_ms = 5 * MINUTE
     for written in range(0, 5 * MINUTE, 3_000):  # a log of five minutes, in one second
@@ -129,7 +129,7 @@ def test_old_entries_that_are_caught_up_with_set_nothing_back() -> None:
 
 
 @pytest.mark.parametrize("sign", [-1, 1])
-def test_a_mad_clock_drags_nobody_along_and_freezes_nothing(sign: int) -> None:
+def test_timestamps_beyond_the_bound_are_ignored(sign: int) -> None:
     member = Member()
     for second in range(60):
         member.true_ms = second * 1000
@@ -137,7 +137,7 @@ def test_a_mad_clock_drags_nobody_along_and_freezes_nothing(sign: int) -> None:
         assert member.now() == member.true_ms
 
 
-def test_whose_time_is_heard() -> None:
+def test_only_leader_events_supply_timestamps() -> None:
     assert is_leaders(Event(actor="system/reconciler", type="replica.created"))
     assert is_leaders(Event(actor="coordinator/c1", type="node.unreachable"))
     assert not is_leaders(Event(actor="user/alice", type="workload.created"))
@@ -167,7 +167,7 @@ RAFT = next(kind for kind in KINDS if kind.name == "raft-3")
 
 
 @pytest.mark.parametrize("skew_ms", [-4 * MINUTE, -20_000, 0, 20_000, 4 * MINUTE])
-def test_the_next_leader_goes_on_in_the_time_of_the_one_before(tmp_path, skew_ms: int) -> None:
+def test_new_leader_continues_the_time_of_the_previous_one(tmp_path, skew_ms: int) -> None:
     async def scenario(cluster: Cluster) -> None:
         cluster.machine = TellingLedger
         cluster.clocks["c1"].skew_ms = skew_ms  # type: ignore[attr-defined]
@@ -192,7 +192,7 @@ def test_the_next_leader_goes_on_in_the_time_of_the_one_before(tmp_path, skew_ms
 
 
 @pytest.mark.parametrize("snapshot_entries", [4, 1000], ids=["from a snapshot", "from the log"])
-def test_after_a_restart_nothing_that_was_written_lies_ahead(tmp_path, snapshot_entries: int) -> None:
+def test_time_does_not_go_back_across_a_restart_within_the_bound(tmp_path, snapshot_entries: int) -> None:
     kind = next(kind for kind in KINDS if kind.name == "single")
 
     async def scenario(cluster: Cluster) -> None:

@@ -1,4 +1,4 @@
-"""What people see of jobs and crons."""
+"""The status views of jobs and crons."""
 
 import pytest
 

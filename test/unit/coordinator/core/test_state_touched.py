@@ -1,4 +1,4 @@
-"""What a state says of what changed since an earlier one."""
+"""Tracking of the nodes and workloads touched since an earlier state."""
 
 from cloudless.coordinator.core import state as states
 from cloudless.coordinator.core.state import State, touched_since
@@ -9,7 +9,7 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata, ResourceAmounts
 
 
-def test_each_change_of_a_node_or_its_replicas_is_told():
+def test_node_and_replica_changes_mark_the_node_touched():
     start = StateBuilder().finish("t")
     state = start.with_node(Node("a")).with_node(Node("b"))
     assert touched_since(state.touched_nodes, start.touched_nodes) == ["b", "a"]
@@ -35,7 +35,7 @@ def test_workloads_are_told_apart_from_nodes():
     assert touched_since(gone.touched_workloads, state.touched_workloads) == [("default", "w")]
 
 
-def test_what_is_not_an_earlier_state_of_it_is_unknown():
+def test_touched_since_an_unrelated_state_is_unknown():
     one, other = StateBuilder().finish("t"), StateBuilder().finish("t")
     assert touched_since(one.with_node(Node("a")).touched_nodes, other.touched_nodes) is None
     assert touched_since(State.empty("t").with_node(Node("a")).touched_nodes, None) is None
@@ -43,7 +43,7 @@ def test_what_is_not_an_earlier_state_of_it_is_unknown():
     assert touched_since(one.touched_nodes, newer.touched_nodes) is None
 
 
-def test_a_chain_that_began_anew_is_no_obstacle(monkeypatch):
+def test_node_table_stays_correct_when_the_touched_chain_restarts(monkeypatch):
     monkeypatch.setattr(states, "_LINKS_MAX", 5)
     state = StateBuilder().finish("t")
     start = state

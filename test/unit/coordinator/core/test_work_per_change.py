@@ -160,7 +160,7 @@ def test_each_replica_of_a_batch_keeps_its_own_score_and_every_reason():
         assert brief == replace(full, candidates=full.candidates[:1], rejections=(shortened,))
 
 
-def test_a_reliability_that_is_used_again_ages_at_the_same_moments():
+def test_cached_reliability_matches_a_fresh_score_over_time():
     state = Coordinator(3).state
     for name, age_ms in (("n0000", 5 * score.HOUR_MS - 10), ("n0001", -20)):
         record = NodeReliability(900, 2_000, 1_000, START_MS - age_ms, START_MS - 3 * age_ms)

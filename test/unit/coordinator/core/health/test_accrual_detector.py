@@ -1,4 +1,4 @@
-"""How a node's silence is judged: what is learned from heartbeats, on links that lose them in different ways."""
+"""The accrual failure detector, on links with different patterns of heartbeat loss."""
 
 import random
 import statistics
@@ -78,7 +78,7 @@ def test_no_false_alarm_in_half_an_hour_from_the_first_heartbeat_on(link, loss, 
     assert sum(alarms) == 0
 
 
-def test_a_link_that_is_gone_now_and_then_is_seldom_given_up():
+def test_short_outages_seldom_cause_false_alarms():
     alarms = [false_alarms(Arrivals(), bursts(random.Random(seed), 0, HALF_AN_HOUR)) for seed in range(40)]
     outages = 0.02 * HALF_AN_HOUR * len(alarms)
     print(f"gone for three seconds, once in 50: {sum(alarms)} false alarms in {outages:.0f} times")
@@ -92,7 +92,7 @@ def trusted(rng, minutes=3):
     return arrivals
 
 
-def test_a_silence_on_a_steady_link_is_noticed_within_the_bars():
+def test_silence_on_a_stable_link_is_detected_within_the_latency_bounds():
     took_ms = []
     for seed in range(400):
         rng = random.Random(seed)
@@ -106,7 +106,7 @@ def test_a_silence_on_a_steady_link_is_noticed_within_the_bars():
     assert p95_ms < 2_500
 
 
-def test_patience_ends_with_trust_and_comes_back_with_the_first_loss():
+def test_timeout_shrinks_on_a_stable_link_and_grows_after_a_loss():
     arrivals, patience = Arrivals(), []
     for second in range(180):
         arrivals.arrived(at_ms=second * INTERVAL_MS, interval_ms=INTERVAL_MS)
@@ -122,14 +122,14 @@ def test_patience_ends_with_trust_and_comes_back_with_the_first_loss():
     assert arrivals.phi(20) > arrivals.phi(2)
 
 
-def test_what_was_held_up_and_comes_at_once_says_nothing_new():
+def test_burst_of_delayed_heartbeats_does_not_change_the_timeout():
     arrivals = trusted(random.Random(1))
     for _ in range(50):
         assert not arrivals.arrived(at_ms=arrivals.at_ms + 10, interval_ms=INTERVAL_MS)
     assert patience_ms(arrivals) == 2_400
 
 
-def test_the_gap_between_two_sessions_says_nothing_of_the_link():
+def test_gap_between_sessions_does_not_change_the_timeout():
     arrivals = trusted(random.Random(1))
     arrivals.pause()
     assert not arrivals.arrived(at_ms=arrivals.at_ms or 10**6, interval_ms=INTERVAL_MS)
@@ -137,7 +137,7 @@ def test_the_gap_between_two_sessions_says_nothing_of_the_link():
 
 
 @pytest.mark.parametrize("learned_ms", [2_400, 5_400, 9_400, 15_400])
-def test_what_another_coordinator_learned_is_taken_over(learned_ms):
+def test_timeout_learned_by_another_coordinator_is_adopted(learned_ms):
     taken = Arrivals.presumed(learned_ms, interval_ms=INTERVAL_MS)
     assert abs(patience_ms(taken) - learned_ms) <= INTERVAL_MS
 
@@ -154,7 +154,7 @@ def test_the_bounds_hold_for_every_interval(interval_ms):
         assert 2 * interval_ms < patience <= 31 * interval_ms + 400
 
 
-def test_in_bad_weather_no_link_counts_as_clean():
+def test_late_heartbeats_on_several_nodes_extend_the_timeout_of_stable_links():
     weather, steady = Weather(), trusted(random.Random(1))
     bad = {"nodes": 6, "interval_ms": INTERVAL_MS}
     assert not weather.is_bad(**bad, now_ms=1_000)
@@ -170,7 +170,7 @@ def test_in_bad_weather_no_link_counts_as_clean():
     assert patience_ms(steady, bad_weather=True) >= 8_000
 
 
-def test_bad_weather_keeps_a_link_that_turns_bad_from_being_given_up():
+def test_shared_loss_signal_reduces_false_alarms_when_a_link_degrades():
     """Six nodes on a clean link, until it begins to lose a third of all packets."""
     alone = together = 0
     for seed in range(60):
@@ -206,7 +206,7 @@ def _turning_bad(rng, *, with_weather):
     return alarms
 
 
-def test_how_far_behind_a_coordinator_is_follows_from_most_of_what_it_reads():
+def test_backlog_estimate_follows_the_majority_of_read_delays():
     backlog = Backlog()
     for at_ms in range(0, 2_000, 100):
         backlog.read(3_000 if at_ms % 300 else 5, at_ms=at_ms)
@@ -220,7 +220,7 @@ def test_a_single_slow_link_does_not_look_like_a_busy_coordinator():
     assert backlog.behind_ms(now_ms=2_000) == 5
 
 
-def test_where_no_heartbeat_comes_it_is_not_because_they_are_read_late():
+def test_backlog_estimate_resets_when_no_heartbeats_arrive():
     backlog = Backlog()
     for at_ms in range(0, 1_000, 100):
         backlog.read(3_000, at_ms=at_ms)

@@ -21,7 +21,7 @@ from cloudless.coordinator.core.health.duplicate_identity import Answer, Claim, 
         (0, 10_000, Answer.ADMITTED),
     ],
 )
-def test_the_incumbent_is_asked(heard_at_ms, now_ms, answer):
+def test_verdict_depends_on_when_the_incumbent_was_last_heard(heard_at_ms, now_ms, answer):
     incumbent = Claim("i1", 0, heard_at_ms)
     assert ask(incumbent, arrived_at_ms=10_000, interval_ms=1000, timeout_ms=4000, now_ms=now_ms) is answer
 
@@ -35,7 +35,7 @@ def test_the_incumbent_is_asked(heard_at_ms, now_ms, answer):
         (10_100, 9_000, Answer.WAITS),  # heard now, but sent before the newcomer came
     ],
 )
-def test_words_that_come_late_are_no_sign_of_life(first_at_ms, spoke_at_ms, answer):
+def test_delayed_messages_do_not_prove_the_incumbent_alive(first_at_ms, spoke_at_ms, answer):
     incumbent = Claim("i1", 0, 11_400, spoke_at_ms)
     times = {"arrived_at_ms": 10_000, "interval_ms": 1000, "timeout_ms": 4000, "now_ms": 11_400}
     assert ask(incumbent, first_at_ms=first_at_ms, **times) is answer
@@ -51,7 +51,7 @@ def test_a_newcomer_never_waits_for_ever(heard_at_ms, arrived_at_ms):
 
 @given(st.integers(0, 10_000), st.integers(0, 10_000), st.integers(0, 40), st.integers(0, 40))
 def test_both_coordinators_name_the_same_incumbent(one_ms, other_ms, late_ms, late_elsewhere_ms):
-    """Each is told of the other's session a little late; where that could matter, the instance decides."""
+    """Each learns of the other's session slightly late; near-ties are decided by instance id."""
     here = came_first(Claim("a", one_ms, 0), Claim("b", other_ms + late_ms, 0))
     there = came_first(Claim("b", other_ms, 0), Claim("a", one_ms + late_elsewhere_ms, 0))
     if abs(abs(one_ms - other_ms) - 1000) > 40:

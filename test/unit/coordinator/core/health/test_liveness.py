@@ -51,18 +51,18 @@ def at(recorded, now_ms, **contact):
         (ENROLLING, 210_000, {"heard_at_ms": 209_000}, None, 213_000),
     ],
 )
-def test_judgements(recorded, now_ms, contact, state, again_at_ms):
+def test_node_state_follows_from_last_contact(recorded, now_ms, contact, state, again_at_ms):
     assert at(recorded, now_ms, **contact) == (state, again_at_ms)
 
 
 @pytest.mark.parametrize("interval_ms", [200, SessionConfig().heartbeat_interval_ms, 10_000])
-def test_an_agent_in_its_longest_pause_is_back_in_time_after_a_restart(interval_ms):
+def test_return_grace_covers_the_longest_agent_retry_delay(interval_ms):
     terms = Terms.of(heartbeat_interval_ms=interval_ms, heartbeat_misses=4, node_lease_ms=60_000)
     connect_ms = 2_000
     assert terms.return_grace_ms >= client.RETRY_DELAY_S_MAX * 1000 + connect_ms
 
 
-def test_who_is_heard():
+def test_is_heard_requires_a_recent_heartbeat_and_an_open_session():
     assert is_heard(Contact(heard_at_ms=1000), TERMS, now_ms=4999)
     assert not is_heard(Contact(heard_at_ms=1000), TERMS, now_ms=5000)
     assert not is_heard(Contact(heard_at_ms=1000, broke_at_ms=1001), TERMS, now_ms=1002)
@@ -82,6 +82,6 @@ def test_who_is_heard():
         (None, None, None),
     ],
 )
-def test_a_lease_begins_and_ends_with_the_record(since_ms, recorded, after_ms):
+def test_lease_start_follows_the_recorded_node_state(since_ms, recorded, after_ms):
     contact = Contact(heard_at_ms=1, unreachable_since_ms=since_ms)
     assert leased(contact, recorded, now_ms=500) == Contact(heard_at_ms=1, unreachable_since_ms=after_ms)

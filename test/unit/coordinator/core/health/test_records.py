@@ -1,4 +1,4 @@
-"""How steady a node is and when it is online: computed by who proposes, carried by the entry, stored by apply."""
+"""Node reliability and presence records: the proposer computes them, the entry carries them, and apply stores them."""
 
 import asyncio
 import dataclasses
@@ -70,7 +70,7 @@ def test_uptime_never_lowers_and_downtime_never_raises(record, span_ms):
 
 
 @given(records, spans, st.integers(0, 60 * DAY_MS))
-def test_of_two_pasts_of_one_length_the_one_with_more_uptime_is_no_worse(record, span_ms, later_ms):
+def test_more_uptime_never_gives_lower_availability(record, span_ms, later_ms):
     """Ready since the record, or since some later time."""
     now_ms = START_MS + span_ms
     whole = reliability.observed(node(READY, record), now_ms=now_ms, state=READY)
@@ -81,13 +81,13 @@ def test_of_two_pasts_of_one_length_the_one_with_more_uptime_is_no_worse(record,
 
 
 @given(records, records, spans)
-def test_a_better_past_is_never_overtaken_by_time_alone(one, other, span_ms):
+def test_decay_preserves_the_order_of_availability(one, other, span_ms):
     better, worse = sorted((one, other), key=lambda record: -record.available_permille)
     for state in (READY, UNREACHABLE):
         assert after(better, state, span_ms).available_permille >= after(worse, state, span_ms).available_permille
 
 
-def test_half_is_forgotten_in_a_week():
+def test_record_half_life_is_one_week():
     record = NodeReliability(800, 8_000, 4_000, START_MS, START_MS)
     week = after(record, UNREACHABLE, WEEK_MS)
     assert week.available_permille == pytest.approx(400, abs=1)
@@ -97,7 +97,7 @@ def test_half_is_forgotten_in_a_week():
 
 
 @pytest.mark.parametrize("step_ms", [1_000, 60_000, 6 * HOUR_MS])
-def test_many_small_steps_make_the_same_as_a_great_one(step_ms):
+def test_many_small_updates_match_one_large_update(step_ms):
     """No step of a minute moves a whole permille; none of them is lost, and none counts as one."""
     rng, record, now_ms = random.Random(1), NodeReliability(500, 0, 0, START_MS, START_MS), START_MS
     while now_ms < START_MS + 8 * HOUR_MS + step_ms:
@@ -153,7 +153,7 @@ def test_working_hours_are_learned(weeks):
     assert online_hours.likely_online(presence, monday_ms + 9 * HOUR_MS, 50 * WEEK_MS) < 0.6
 
 
-def test_new_habits_replace_old_ones():
+def test_presence_adapts_to_a_changed_schedule():
     presence = laptop(6)
     friday_ms = START_MS + 5 * WEEK_MS + 4 * DAY_MS + 18 * HOUR_MS
     for week in range(8):  # off for the holidays
@@ -163,7 +163,7 @@ def test_new_habits_replace_old_ones():
     assert online_hours.likely_online(presence, START_MS + 20 * WEEK_MS + 10 * HOUR_MS, HOUR_MS) < 0.1
 
 
-def test_hours_that_were_not_seen_are_like_the_same_hour_of_other_days():
+def test_unobserved_hours_use_the_same_hour_of_other_days():
     presence = online_hours.observed(node(READY), now_ms=START_MS + 6 * HOUR_MS)
     presence = online_hours.observed(
         node(UNREACHABLE, since_ms=START_MS + 6 * HOUR_MS, presence=presence), now_ms=START_MS + 18 * HOUR_MS
@@ -175,7 +175,7 @@ def test_hours_that_were_not_seen_are_like_the_same_hour_of_other_days():
     assert online_hours.likely_online(presence, tuesday_ms + 20 * HOUR_MS, HOUR_MS) == pytest.approx(6 / 18)
 
 
-def test_nothing_is_known_at_first():
+def test_presence_is_unknown_without_observations():
     assert online_hours.observed(node(NodeState.ENROLLING), now_ms=START_MS) is None
     assert online_hours.likely_online(None, START_MS, HOUR_MS) is None
     assert online_hours.likely_online(NodePresence(), START_MS, HOUR_MS) is None
@@ -216,7 +216,7 @@ def older_coordinator(fabric):
     return fabric
 
 
-def test_a_report_carries_what_happened(fabric):
+def test_node_report_carries_reliability_and_presence(fabric):
     now_ms = fabric.now_ms + DAY_MS
     report = node_health.with_health(c.ReportNode("n1", READY, "connected"), fabric.state, now_ms=now_ms)
     assert fabric.apply(report).result.accepted
@@ -234,14 +234,14 @@ def test_a_report_carries_what_happened(fabric):
     fabric.state.validate()
 
 
-def test_a_goodbye_is_no_loss(fabric):
+def test_graceful_disconnect_is_not_counted_as_a_loss(fabric):
     report = node_health.with_health(
         c.ReportNode("n1", UNREACHABLE, "left: shutting down"), fabric.state, now_ms=fabric.now_ms + DAY_MS
     )
     assert report.reliability.losses_milli == 0
 
 
-def test_an_older_coordinator_is_not_told(fabric):
+def test_health_fields_are_omitted_while_an_older_coordinator_is_a_member(fabric):
     older_coordinator(fabric)
     report = c.ReportNode("n1", UNREACHABLE, "silent")
     assert node_health.with_health(report, fabric.state, now_ms=fabric.now_ms) == report
@@ -250,12 +250,12 @@ def test_an_older_coordinator_is_not_told(fabric):
     assert node_health.recordable(owned, fabric.state) == device(spec_schema=0)
 
 
-def test_an_owner_is_recorded_where_all_understand_it(fabric):
+def test_owner_terms_are_recorded_when_all_coordinators_support_them(fabric):
     owned = dataclasses.replace(device(), owner=OwnerTerms())
     assert node_health.recordable(owned, fabric.state) == owned
 
 
-def test_a_record_that_was_made_in_ignorance_is_left_out(fabric):
+def test_stale_reliability_record_is_ignored(fabric):
     now_ms = fabric.now_ms + DAY_MS
     newer = NodeReliability(900, 1000, 0, now_ms, 1)
     assert fabric.apply(c.ReportNode("n1", reliability=newer)).result.changed == "updated"
@@ -277,7 +277,7 @@ def test_impossible_records_are_refused(fabric, part, reason):
     assert refusal(fabric.apply(c.ReportNode("n1", **part))) == ("invalid_argument", reason)
 
 
-def test_a_wrong_clock_is_told_once_and_again_when_it_jumps(fabric):
+def test_clock_skew_is_reported_once_and_again_when_it_jumps(fabric):
     def told(skew_ms):
         return [
             (event.type, event.severity) for event in fabric.apply(c.ReportNode("n1", clock_skew_ms=skew_ms)).events
@@ -293,7 +293,7 @@ def test_a_wrong_clock_is_told_once_and_again_when_it_jumps(fabric):
     assert fabric.state.nodes["n1"].clock_skew_ms == 6_000
 
 
-def test_steady_nodes_come_up_after_six_hours_each_at_a_time_of_its_own():
+def test_reliability_refresh_is_staggered_after_six_hours():
     record = NodeReliability(900, 0, 0, START_MS, START_MS)
     nodes = [dataclasses.replace(node(READY, record), id=f"n{i}") for i in range(1000)]
     assert node_health.to_refresh(nodes, now_ms=START_MS + 6 * HOUR_MS - 1) == []
@@ -319,7 +319,7 @@ def test_what_counts_as_a_failed_start(was, phase, counts):
     assert node_health.failed_to_start(ReplicaStatus(phase=was), ReplicaStatus(phase=phase)) is counts
 
 
-def test_many_old_records_are_a_trickle_and_no_burst():
+def test_refresh_of_many_old_records_is_rate_limited():
     """Forty nodes from before records were kept, in a fabric whose last coordinator was upgraded just now."""
 
     class Keeper:
@@ -353,8 +353,8 @@ def test_many_old_records_are_a_trickle_and_no_burst():
     run(main)
 
 
-def test_a_device_does_not_give_itself_labels_that_are_administrators_alone():
-    """Else it would draw workloads, and their secrets, that were meant for the nodes which they have chosen."""
+def test_device_cannot_set_restricted_labels():
+    """Otherwise it could attract workloads, and their secrets, that administrators meant for other nodes."""
     fabric = Fabric()
     fabric.join("n1")
     says = {"disk": "ssd", "restricted/tier": "vault", "cloudless.dev/cost": "0", "example.com/restricted": "x"}

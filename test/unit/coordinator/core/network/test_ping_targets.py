@@ -44,7 +44,7 @@ def test_the_first_tcp_port_unless_another_is_named():
         (lambda: ping_targets.of_replica(*replica("10.160.0.9")), "NoPort"),
     ],
 )
-def test_what_cannot_be_connected_to_says_why(tried, reason):
+def test_unusable_target_is_refused_with_reason_and_remedy(tried, reason):
     with pytest.raises(FailedPrecondition) as refused:
         tried()
     assert refused.value.reason == reason

@@ -1,4 +1,4 @@
-"""Which replicas a coordinator connects a node to that has no way to others."""
+"""Which replicas a node may reach through a coordinator's tunnel."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def asked(fabric: Fabric, node_id: str, namespace: str, *, port: int = 8080, rep
     return ""
 
 
-def test_a_node_speaks_only_for_namespaces_that_run_on_it(fabric: Fabric) -> None:
+def test_node_may_tunnel_only_for_namespaces_that_run_on_it(fabric: Fabric) -> None:
     assert asked(fabric, "server", NAMESPACE) == ""
     assert asked(fabric, "phone", NAMESPACE) == "NamespaceNotHere"
     assert asked(fabric, "server", "games") == "NamespaceNotHere"
@@ -61,7 +61,7 @@ def test_a_node_speaks_only_for_namespaces_that_run_on_it(fabric: Fabric) -> Non
 
 
 @pytest.mark.parametrize("source", ["games", "*"])
-def test_another_namespace_gets_to_what_a_service_opens_to_it(fabric: Fabric, source: str) -> None:
+def test_other_namespace_reaches_only_ports_that_a_service_allows_it(fabric: Fabric, source: str) -> None:
     def put(**spec: object) -> None:
         made = with_defaults(ServiceSpec(workload="web", ports=PORTS, **spec))  # type: ignore[arg-type]
         assert fabric.apply(PutService(Metadata("web", NAMESPACE), made, network="10.192.0.0/16")).result.accepted
@@ -76,8 +76,8 @@ def test_another_namespace_gets_to_what_a_service_opens_to_it(fabric: Fabric, so
 
 
 @pytest.mark.parametrize("kind", ["process", "module", "hostNetwork"])
-def test_of_a_replica_on_the_devices_own_network_only_its_ports_are_reached(fabric: Fabric, kind: str) -> None:
-    """Its address is the device's loopback, where others listen who trust whoever gets there."""
+def test_host_network_replica_exposes_only_declared_ports(fabric: Fabric, kind: str) -> None:
+    """Its address is the device's loopback, where other programs trust local connections."""
     ports = (ContainerPort("http", 8080), ContainerPort("dns", 5353, Protocol.UDP))
     made = {
         "process": Container("main", process=("/usr/bin/tool",), ports=ports),

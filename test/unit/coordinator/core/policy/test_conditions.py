@@ -1,4 +1,4 @@
-"""Every rule type, allowed and denied: a rule, a workload, and where the rule found what."""
+"""Every policy condition, with allow and deny effects: a rule, a workload, and the field paths that match."""
 
 import dataclasses
 
@@ -435,7 +435,7 @@ ROWS = [(name, *row) for name, rows in TABLES.items() for row in rows]
 
 
 @pytest.mark.parametrize(("name", "effect", "condition", "spec", "paths"), ROWS)
-def test_what_a_condition_finds_and_where(name, effect, condition, spec, paths):
+def test_condition_reports_the_matching_field_paths(name, effect, condition, spec, paths):
     assert found(rule(effect, **{name: condition}), spec) == paths
 
 
@@ -473,7 +473,7 @@ def test_an_init_container_escapes_no_rule(name, condition, path):
         (ResourceCondition(min_limits=ResourceAmounts(memory_bytes=2**20)), False),
     ],
 )
-def test_no_limit_is_above_every_amount(condition, is_denied):
+def test_unlimited_resources_exceed_every_amount(condition, is_denied):
     spec = workload(container(resources=Resources(unlimited=True)))
     assert found(rule(DENY, resources=condition), spec) == [f"{PATH}.resources.limits.memory"] * is_denied
 

@@ -54,13 +54,13 @@ def fabric():
 METADATA = Metadata("new", "default")
 
 
-def test_without_a_policy_entries_are_as_they_were():
+def test_entry_is_unchanged_without_policies():
     put = c.PutWorkload(METADATA, service())
     assert ask(fabric(), put) is put
     assert schema_of(put) == 1
 
 
-def test_what_is_let_through_says_on_what():
+def test_admitted_command_records_the_revisions_it_was_checked_against():
     state = with_policy(fabric(), FEW)
     put = ask(state, c.PutWorkload(METADATA, service(replicas=3)))
     assert put.admission.policies_revision == 1000
@@ -75,7 +75,7 @@ def test_what_is_let_through_says_on_what():
 
 
 @pytest.mark.parametrize("between", ["another policy", "a changed policy", "a deleted policy", "the workload"])
-def test_what_changed_between_calls_for_a_new_decision(between):
+def test_admission_is_stale_after_a_policy_or_workload_change(between):
     state = with_policy(fabric(), FEW)
     decided = ask(state, c.ScaleWorkload("default", "web", 3))
     assert applied(state, decided, index=1002).result.accepted
@@ -91,7 +91,7 @@ def test_what_changed_between_calls_for_a_new_decision(between):
     assert (refused.accepted, refused.reason) == (False, "DecidedBefore")
 
 
-def test_an_undo_goes_back_to_what_was_decided_on():
+def test_undo_is_admitted_against_its_target_generation():
     state = with_policy(fabric(), FEW)
     record = state.workloads["default", "web"]
     changed = dataclasses.replace(record.spec.containers[0], image="other:2")
@@ -108,13 +108,13 @@ def test_an_undo_goes_back_to_what_was_decided_on():
 
 
 @pytest.mark.parametrize("generation", [0, 7])
-def test_an_undo_with_nothing_to_go_back_to_is_refused_for_that(generation):
+def test_undo_to_an_unknown_revision_is_refused(generation):
     state = with_policy(fabric(), FEW)
     undo = ask(state, c.ControlRollout("default", "web", RolloutAction.UNDO, generation))
     assert applied(state, undo, index=1002).result.reason == "RevisionUnknown"
 
 
-def test_a_denied_workload_keeps_its_replicas_and_gets_none_in_place_of_those_that_it_loses():
+def test_denied_workload_keeps_its_replicas_but_gets_no_replacements():
     made = Fabric()
     for name in ("n1", "n2", "n3"):
         made.join(name)
@@ -147,21 +147,21 @@ def test_a_plan_made_before_a_policy_places_nothing_after_it():
 
 
 @pytest.mark.parametrize("spec", [FOR_BOB, ACTOR])
-def test_what_is_about_the_actor_is_about_writes_alone(spec):
+def test_actor_rules_apply_only_to_writes(spec):
     policies = PolicySet([Policy(Metadata("p"), spec)])
     assert not policies.evaluate(METADATA, service(), actor="user/bob").allowed
     assert policies.evaluate(METADATA, service(), actor="user/alice").allowed
     assert policies.evaluate(METADATA, service(), actor=None).allowed
 
 
-def test_a_change_of_policies_calls_for_a_look_at_every_workload_that_they_may_be_about():
+def test_policy_change_marks_workloads_in_its_scope_dirty():
     state = fabric()
     assert dirty_keys((Change("policy", "p"),), state) == {("default", "web")}
     assert dirty_keys((Change("policy", "p", "default"),), state) == {("default", "web")}
     assert dirty_keys((Change("policy", "p", "other"),), state) == set()
 
 
-def test_policies_are_in_snapshots_and_a_deleted_one_is_not_forgotten_as_a_change():
+def test_snapshot_keeps_policies_and_the_epoch_of_a_deletion():
     state = with_policy(fabric(), FEW)
     again = snapshot.decode(snapshot.encode(state, index=1000, term=1))[0]
     assert again == state
@@ -179,7 +179,7 @@ def test_older_software_refuses_a_snapshot_with_policies():
     assert (old.schema < 4, new.schema) == (True, 4)
 
 
-def test_there_is_an_end_to_how_many_a_namespace_may_have():
+def test_policies_per_namespace_are_limited():
     state = State.empty("t")
     for number in range(50):
         done = applied(state, PutPolicy(Metadata(f"p{number}", "shop"), DENY_ALL), index=number + 1)

@@ -1,4 +1,4 @@
-"""A version that was complete, and then crashes again and again: when it makes way for a new one, and when not."""
+"""Rollouts over a completed version that is now in a crash loop."""
 
 import dataclasses
 
@@ -64,7 +64,7 @@ class _Crashing(Fabric):
 
 
 @pytest.mark.parametrize("rollout", STRATEGIES, ids=lambda rollout: str(rollout.strategy))
-def test_what_only_crashes_makes_way_where_the_new_version_has_no_place(rollout):
+def test_crash_looping_version_yields_capacity_to_the_new_version(rollout):
     fabric = _Crashing(rollout)
     fabric.crashes = ("web:1",)
     fabric.settle()
@@ -74,7 +74,7 @@ def test_what_only_crashes_makes_way_where_the_new_version_has_no_place(rollout)
 
 
 @pytest.mark.parametrize("failures", [1, 3])
-def test_what_is_never_restarted_makes_way_once_its_replacements_failed_as_well(failures):
+def test_failed_version_yields_capacity_after_its_replacements_also_fail(failures):
     fabric = _Crashing(ONE_BY_ONE)
     fabric.fails = lambda replica: fabric.image(replica) == "web:1"
     for replica in fabric.replicas("web"):
@@ -88,7 +88,7 @@ def test_what_is_never_restarted_makes_way_once_its_replacements_failed_as_well(
     assert fabric.serving == ([] if failures < 3 else ["web:2"] * 4)
 
 
-def test_there_is_nothing_to_go_back_to_then():
+def test_no_rollback_to_a_crash_looping_version():
     fabric = _Crashing(ONE_BY_ONE)
     fabric.crashes = ("web:1", "web:2")
     fabric.settle()
@@ -101,7 +101,7 @@ def test_there_is_nothing_to_go_back_to_then():
 
 @pytest.mark.parametrize("rollout", STRATEGIES, ids=lambda rollout: str(rollout.strategy))
 @pytest.mark.parametrize("works", ["one serves", "the first restart", "out of reach"])
-def test_what_may_serve_again_is_kept(rollout, works):
+def test_old_version_that_may_recover_is_kept(rollout, works):
     fabric = _Crashing(rollout)
     fabric.crashes = ("web:1",)
     if works == "one serves":
@@ -116,7 +116,7 @@ def test_what_may_serve_again_is_kept(rollout, works):
     assert fabric.record.rollout.stable_generation == 1
 
 
-def test_people_who_paused_it_decide():
+def test_paused_rollout_keeps_a_crash_looping_version_until_resumed():
     fabric = _Crashing(ONE_BY_ONE)
     fabric.apply(c.ControlRollout(NAMESPACE, "web", RolloutAction.PAUSE))
     fabric.crashes = ("web:1",)

@@ -1,4 +1,4 @@
-"""What the loop does about crons: due, missed, forbidden and replaced runs, in virtual time."""
+"""Reconciliation of crons in virtual time: due, missed, forbidden and replaced runs."""
 
 import dataclasses
 from datetime import datetime
@@ -91,7 +91,7 @@ def test_history_is_kept_with_its_replicas():
         (RUN_ALL, ALLOW, [0, 1, 2, 3, 4, 5, 6]),
     ],
 )
-def test_six_hours_without_a_leader(missed, concurrency, expected):
+def test_missed_run_policy_after_six_hours_without_a_leader(missed, concurrency, expected):
     """Down from 12:10 to 18:10; hourly runs."""
     fabric = fabric_at()
     put(fabric, missed=missed, concurrency=concurrency)
@@ -107,7 +107,7 @@ def test_six_hours_without_a_leader(missed, concurrency, expected):
 
 
 @pytest.mark.parametrize(("missed", "expected"), [(SKIP, [(5, "Missed"), 6]), (RUN_ONCE, [6]), (RUN_ALL, [5, 6])])
-def test_back_in_time_for_the_newest(missed, expected):
+def test_newest_run_starts_when_the_leader_returns_on_time(missed, expected):
     fabric = fabric_at()
     put(fabric, missed=missed)
     fabric.advance(MINUTE)
@@ -117,7 +117,7 @@ def test_back_in_time_for_the_newest(missed, expected):
     assert scheduled(fabric)[-len(expected) :] == expected
 
 
-def test_on_time_is_a_minute():
+def test_run_counts_as_on_time_for_one_minute():
     for late_ms, expected in ((ON_TIME_MS, [0]), (ON_TIME_MS + 1, [(0, "Missed")])):
         fabric = fabric_at()
         put(fabric, missed=SKIP)
@@ -126,7 +126,7 @@ def test_on_time_is_a_minute():
         assert scheduled(fabric) == expected
 
 
-def test_runs_that_are_made_up_for_follow_each_other_or_not():
+def test_catch_up_runs_follow_the_concurrency_policy():
     for concurrency, at_once in ((FORBID, 1), (ALLOW, 6)):
         fabric = fabric_at()
         most = [0]
@@ -140,7 +140,7 @@ def test_runs_that_are_made_up_for_follow_each_other_or_not():
         assert started == sorted(started)
 
 
-def test_at_most_a_hundred_are_made_up_for():
+def test_catch_up_runs_are_limited():
     fabric = fabric_at()
     put(fabric, "* * * * *", missed=RUN_ALL)
     fabric.sleep(48 * HOUR)
@@ -157,7 +157,7 @@ def test_at_most_a_hundred_are_made_up_for():
 # -- concurrency ------------------------------------------------------------------------------------------
 
 
-def test_what_overlaps_is_forbidden():
+def test_forbid_policy_skips_overlapping_runs():
     fabric = fabric_at()
     fabric.lasts_ms = lambda replica: 2 * HOUR + MINUTE
     put(fabric)
@@ -166,7 +166,7 @@ def test_what_overlaps_is_forbidden():
     assert len(fabric.active()) == 1
 
 
-def test_what_overlaps_is_allowed():
+def test_allow_policy_overlaps_runs():
     fabric = fabric_at()
     fabric.lasts_ms = lambda replica: 2 * HOUR + MINUTE
     put(fabric, concurrency=ALLOW)
@@ -175,7 +175,7 @@ def test_what_overlaps_is_allowed():
     assert sorted(r.run for r in fabric.active()) == [3, 4, 5]
 
 
-def test_what_overlaps_is_replaced_once_it_is_gone():
+def test_replace_policy_starts_a_run_after_the_previous_one_stops():
     fabric = fabric_at()
     fabric.lasts_ms = lambda replica: 2 * HOUR
     put(fabric, concurrency=REPLACE)
@@ -188,7 +188,7 @@ def test_what_overlaps_is_replaced_once_it_is_gone():
     assert max(together) == 1
 
 
-def test_a_run_by_hand_beside_the_schedule():
+def test_manual_run_follows_the_concurrency_policy():
     fabric = fabric_at()
     put(fabric)
     assert fabric.apply(c.StartRun(*KEY)).result.message == "1"
@@ -210,7 +210,7 @@ def test_a_run_by_hand_beside_the_schedule():
 # -- changes ----------------------------------------------------------------------------------------------
 
 
-def test_on_hold_and_taken_up_again():
+def test_resumed_cron_does_not_catch_up_on_suspended_time():
     fabric = fabric_at()
     put(fabric, missed=RUN_ALL)
     fabric.advance(MINUTE)
@@ -234,7 +234,7 @@ def test_a_changed_schedule_counts_from_the_change():
     assert scheduled(fabric) == [5.5]
 
 
-def test_a_new_version_is_for_the_runs_to_come():
+def test_new_version_applies_only_to_later_runs():
     fabric = fabric_at()
     fabric.lasts_ms = lambda replica: 30 * MINUTE
     put(fabric)
@@ -258,7 +258,7 @@ def test_a_clock_that_goes_back_repeats_nothing():
     assert scheduled(fabric) == [0, 1, 2, 3]
 
 
-def test_a_clock_that_was_far_ahead_is_mended_by_a_change():
+def test_schedule_change_recovers_from_a_clock_that_was_far_ahead():
     fabric = fabric_at()
     put(fabric)
     fabric.now_ms += 365 * 24 * HOUR
@@ -305,7 +305,7 @@ def test_the_plans_of_two_leaders_start_a_due_time_once():
     assert len(fabric.replicas("work")) == 1
 
 
-def test_a_run_by_hand_comes_between_a_plan_and_its_entry():
+def test_manual_run_invalidates_a_pending_plan():
     fabric = fabric_at()
     put(fabric, concurrency=ALLOW)
     fabric.now_ms = NOON
@@ -316,7 +316,7 @@ def test_a_run_by_hand_comes_between_a_plan_and_its_entry():
     assert [(run.number, run.manual) for run in fabric.runs()] == [(1, True), (2, False)]
 
 
-def test_a_plan_of_the_schedule_before_is_refused():
+def test_plan_for_a_previous_schedule_is_refused():
     fabric = fabric_at()
     put(fabric)
     planned = plan(fabric, fabric.state, NOON)
@@ -343,8 +343,8 @@ def test_a_plan_of_the_schedule_before_is_refused():
     ],
 )
 @pytest.mark.parametrize("outage", [False, True])
-def test_across_the_change_of_clocks(zone, cron, day, expected, outage):
-    """The same runs, whether the loop was there in time or made up for all of them."""
+def test_runs_across_a_daylight_saving_change(zone, cron, day, expected, outage):
+    """The runs are the same whether they start on time or are caught up after an outage."""
     hours = 75 if "*" not in cron.split()[1] else 18
     fabric = fabric_at(ms(day, zone) + 1)
     put(fabric, cron, zone, missed=RUN_ALL)

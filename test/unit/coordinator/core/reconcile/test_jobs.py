@@ -1,4 +1,4 @@
-"""What the loop does about jobs: situations, run with real entries and modelled agents."""
+"""Reconciliation of jobs, with real log entries and modelled agents."""
 
 import dataclasses
 import itertools
@@ -69,7 +69,7 @@ def test_many_completions_keep_few_results(fabric):
     assert len(fabric.replicas("work")) == RESULTS_KEPT
 
 
-def test_what_fails_is_tried_again_ever_later_until_the_limit(fabric):
+def test_failed_replica_is_retried_with_backoff_up_to_the_limit(fabric):
     fabric.outcome = lambda replica: FAILED
     starts = []
     fabric.observers.append(
@@ -99,7 +99,7 @@ def test_restarts_on_the_node_count_as_failures(fabric):
 @pytest.mark.parametrize(
     "reason", ["Evicted", "OwnerTerms", "OwnerTermsUnreadable", "Paused", "OutsideHours", "BatteryLow", "LeaseExpired"]
 )
-def test_what_its_device_ended_for_its_own_reasons_did_not_fail(fabric, reason):
+def test_eviction_by_the_device_does_not_count_as_a_failure(fabric, reason):
     fabric.lasts_ms = lambda replica: HOUR
     put(fabric, retries=1)
     for _ in range(4):
@@ -138,7 +138,7 @@ def test_a_deadline_ends_a_run(fabric):
     assert fabric.replicas("work") == []
 
 
-def test_a_job_is_deleted_after_its_time(fabric):
+def test_finished_job_is_deleted_after_its_ttl(fabric):
     put(fabric, ttl_ms=HOUR)
     fabric.advance(1_000 + HOUR - 1)
     assert KEY in fabric.state.workloads
@@ -148,7 +148,7 @@ def test_a_job_is_deleted_after_its_time(fabric):
     assert events(fabric)[-3:] == ["workload.expired", "workload.deleting", "workload.deleted"]
 
 
-def test_no_expiry_before_its_time_whatever_a_plan_says(fabric):
+def test_expiry_plan_is_refused_before_the_ttl(fabric):
     put(fabric, ttl_ms=HOUR)
     plan = c.ApplyPlan(*KEY, expired=True)
     assert refusal(fabric.apply(plan)) == ("conflict", "RunsChanged")
@@ -158,7 +158,7 @@ def test_no_expiry_before_its_time_whatever_a_plan_says(fabric):
     assert fabric.apply(plan).result.accepted
 
 
-def test_another_version_is_another_run(fabric):
+def test_new_version_replaces_the_active_run(fabric):
     fabric.lasts_ms = lambda replica: HOUR
     put(fabric)
     old = fabric.active()
@@ -172,7 +172,7 @@ def test_another_version_is_another_run(fabric):
     assert old[0].id not in fabric.state.replicas
 
 
-def test_what_a_run_is_changes_in_place(fabric):
+def test_parallelism_changes_in_place(fabric):
     fabric.lasts_ms = lambda replica: HOUR
     put(fabric, completions=4, parallelism=1)
     fabric.put("work", job(completions=4, parallelism=3))
@@ -193,7 +193,7 @@ def test_a_run_waits_for_room(fabric):
     assert [r.node_id for r in fabric.active()] == ["b"]
 
 
-def test_a_drain_waits_for_the_end_of_what_runs(fabric):
+def test_drain_waits_for_a_running_job_replica(fabric):
     fabric.lasts_ms = lambda replica: HOUR
     put(fabric, completions=2)
     (first,) = fabric.active()
@@ -210,7 +210,7 @@ def test_a_drain_waits_for_the_end_of_what_runs(fabric):
 
 
 @pytest.mark.parametrize("how", ["taint", "owner"])
-def test_what_must_leave_is_stopped_and_begun_elsewhere_once_it_is_gone(fabric, how):
+def test_evicted_replica_restarts_elsewhere_after_it_stops(fabric, how):
     fabric.lasts_ms = lambda replica: HOUR
     put(fabric)
     (first,) = fabric.active()
@@ -254,7 +254,7 @@ def test_results_of_a_lost_node_still_count(fabric):
 
 
 @pytest.mark.parametrize("rule", list(ReconnectRule))
-def test_a_node_that_returns_late(fabric, rule):
+def test_reconnect_rule_decides_when_a_node_returns_after_the_grace(fabric, rule):
     fabric.lasts_ms = lambda replica: HOUR
     put(fabric, disruption=Disruption(30_000, rule))
     (first,) = fabric.active()
@@ -286,7 +286,7 @@ def test_a_node_that_returns_with_the_work_done_ends_the_run(fabric):
     assert fabric.active() == []
 
 
-def test_a_run_by_hand(fabric):
+def test_manual_run_starts_only_when_no_run_is_active(fabric):
     put(fabric)
     again = c.StartRun(*KEY)
     assert refusal(fabric.apply(again)) == ("failed_precondition", "RunActive")
@@ -303,7 +303,7 @@ def test_a_run_by_hand(fabric):
     assert len(fabric.runs()) == 2
 
 
-def test_a_repeated_request_by_hand_is_one_run(fabric):
+def test_repeated_manual_run_request_is_idempotent(fabric):
     put(fabric)
     fabric.advance(1_000)
     first = fabric.apply(c.StartRun(*KEY), request_id="r1").result
@@ -311,7 +311,7 @@ def test_a_repeated_request_by_hand_is_one_run(fabric):
     assert len(fabric.runs()) == 2
 
 
-def test_only_what_has_runs_can_be_run(fabric):
+def test_start_run_and_scale_check_the_workload_kind_and_state(fabric):
     fabric.put("web", service())
     assert refusal(fabric.apply(c.StartRun(NAMESPACE, "web"))) == ("failed_precondition", "NoRuns")
     assert refusal(fabric.apply(c.StartRun(NAMESPACE, "none"))) == ("not_found", "WorkloadUnknown")
@@ -348,7 +348,7 @@ def test_a_job_that_becomes_a_service_and_back(fabric):
 # -- what apply refuses -----------------------------------------------------------------------------------
 
 
-def test_plans_that_do_not_follow_are_refused_as_a_whole(fabric):
+def test_plans_with_inconsistent_runs_are_refused_as_a_whole(fabric):
     put(fabric)
     fabric.advance(2_000)
     (done,) = fabric.runs()
@@ -373,7 +373,7 @@ def test_counters_do_not_go_back(fabric):
     assert refusal(fabric.apply(c.ApplyPlan(*KEY, runs=(dataclasses.replace(run, failed=1),))))[1] == "RunsChanged"
 
 
-def test_no_replica_without_a_run_that_goes_on(fabric):
+def test_plan_creates_no_replica_without_an_active_run(fabric):
     put(fabric)
     fabric.advance(2_000)
     for run in (0, 1, 7):
@@ -381,7 +381,7 @@ def test_no_replica_without_a_run_that_goes_on(fabric):
     assert [r.run for r in fabric.replicas("work")] == [1]
 
 
-def test_a_plan_from_before_people_asked_for_more_ends_no_run(fabric):
+def test_plan_older_than_a_completions_increase_does_not_end_the_run(fabric):
     fabric.lasts_ms = lambda replica: HOUR
     put(fabric)
     (run,) = fabric.runs()

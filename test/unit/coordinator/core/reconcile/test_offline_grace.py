@@ -67,7 +67,7 @@ def test_auto_is_the_default_of_services_alone(kind, expected):
         pytest.param((5000, 5000), "left", 0, 1500, id="restarts of the agent"),
     ],
 )
-def test_the_wait_follows_the_record(absences_ms, reason, rest_ms, expected_ms):
+def test_grace_depends_on_the_absence_history_of_the_node(absences_ms, reason, rest_ms, expected_ms):
     fabric = fabric_of("abc")
     for ms in absences_ms:
         absence(fabric, "a", ms, reason)
@@ -78,7 +78,7 @@ def test_the_wait_follows_the_record(absences_ms, reason, rest_ms, expected_ms):
 
 
 @pytest.mark.parametrize(("age_ms", "reason"), [(10 * SECOND, "no heartbeat"), (600 * SECOND, "left: stopping")])
-def test_a_new_node_and_an_agent_that_said_goodbye_are_waited_for(age_ms, reason):
+def test_new_or_gracefully_disconnected_node_gets_the_full_grace(age_ms, reason):
     fabric = fabric_of("abc", age_ms=age_ms)
     report(fabric, "a", UNREACHABLE, reason)
     assert wait_ms(fabric) == 30 * SECOND

@@ -131,7 +131,7 @@ def test_the_decision_and_the_event_say_what_is_better(crowded):
     assert dict(event.metadata) == {"workload": "web", "replaces": goes.id, "from": "a", "to": "b"}
 
 
-def test_it_rests_once_nothing_is_better(crowded):
+def test_rebalancing_stops_when_no_node_is_better(crowded):
     crowded.fabric.advance(10 * MINUTE)
     entries = len(crowded.fabric.log)
     crowded.fabric.advance(3 * STAYS_MS)
@@ -140,7 +140,7 @@ def test_it_rests_once_nothing_is_better(crowded):
 
 
 @pytest.mark.parametrize("word", ["", "false"])
-def test_who_did_not_ask_is_left_alone(word):
+def test_workload_without_the_annotation_is_not_rebalanced(word):
     web = Web("a", word=word, replicas=2, placement=SPREAD)
     web.fabric.join("b")
     web.fabric.settle()
@@ -149,7 +149,7 @@ def test_who_did_not_ask_is_left_alone(word):
     assert web.places == ["a", "a"]
 
 
-def test_asking_later_is_enough():
+def test_adding_the_annotation_later_enables_rebalancing():
     web = Web("a", word="", replicas=2, placement=SPREAD)
     web.fabric.join("b")
     web.fabric.settle()
@@ -178,7 +178,7 @@ def test_a_clearly_better_score_is_enough_and_a_slightly_better_one_is_not():
     assert placed(dataclasses.replace(phone(), metered=False)).places == ["a"]
 
 
-def test_a_better_score_is_not_bought_with_a_wish():
+def test_better_score_does_not_override_a_placement_preference():
     quiet = AntiAffinity(workload="noise", topology_key="node", required=False, weight=1)
     web = Web("a", placement=Placement(anti_affinity=(quiet,)))
     web.fabric.apply(c.ReportNode("a", device=phone()))
@@ -193,8 +193,8 @@ def test_a_better_score_is_not_bought_with_a_wish():
     assert web.places == ["b"]
 
 
-def test_a_margin_lies_between_two_scores_and_their_difference_decides():
-    """`better_place` itself, over what the round trip to the own node costs."""
+def test_move_requires_a_score_difference_of_at_least_the_margin():
+    """Calls `better_place` directly, varying the round trip to the current node."""
     web = Web("a", "b")
     (replica,) = web.fabric.replicas("web")
     own, other = replica.node_id, "b" if replica.node_id == "a" else "a"
@@ -220,7 +220,7 @@ def test_a_margin_lies_between_two_scores_and_their_difference_decides():
         (Placement(spread=(SpreadConstraint("zone", 1, True),)), "crowd", "spread: one more here"),
     ],
 )
-def test_where_it_may_not_be_any_more_it_leaves(placement, spoil, words):
+def test_replica_leaves_a_node_that_no_longer_meets_its_constraints(placement, spoil, words):
     fabric_of = {"label": ("a", "b"), "": ("a", "b"), "crowd": ("a",)}[spoil]
     web = Web(replicas=2 if spoil == "crowd" else 1, placement=placement)
     for name in fabric_of:
@@ -249,7 +249,7 @@ def test_where_it_may_not_be_any_more_it_leaves(placement, spoil, words):
         lambda f: f.apply(c.UpdateNode("a", set_taints=(Taint("busy", "", TaintEffect.NO_SCHEDULE),))),
     ],
 )
-def test_a_node_that_takes_no_more_keeps_what_it_has(spoil):
+def test_node_closed_to_new_replicas_keeps_existing_ones(spoil):
     web = Web("a")
     web.fabric.join("b")
     spoil(web.fabric)
@@ -257,7 +257,7 @@ def test_a_node_that_takes_no_more_keeps_what_it_has(spoil):
     assert (web.places, web.moves) == (["a"], [])
 
 
-def test_a_neighbour_that_moved_is_followed():
+def test_replica_follows_its_affinity_target():
     near = Placement(affinity=(Affinity(workload="db", topology_key="zone", required=True),))
     web = Web("a", "b")
     fabric = web.fabric
@@ -274,7 +274,7 @@ def test_a_neighbour_that_moved_is_followed():
 # -- how fast ---------------------------------------------------------------------------------------------
 
 
-def test_one_at_a_time_and_a_minute_between():
+def test_moves_are_serial_and_a_minute_apart():
     web = Web("a", replicas=6, placement=SPREAD)
     web.fabric.join("b")
     when, most = [], []
@@ -291,7 +291,7 @@ def test_one_at_a_time_and_a_minute_between():
     assert all(later - earlier >= MINUTE for earlier, later in itertools.pairwise(when))
 
 
-def test_a_look_is_had_once_a_minute_however_often_the_workload_is_looked_at(crowded):
+def test_rebalance_check_runs_once_a_minute(crowded):
     crowded.fabric.settle()
     at_ms = crowded.fabric.wake_at_ms[KEY]
     for later_ms, looks in ((-1, False), (10_000, False), (30_000, False), (0, True)):
@@ -302,7 +302,7 @@ def test_a_look_is_had_once_a_minute_however_often_the_workload_is_looked_at(cro
             assert 0 < plan.wake_at_ms - now_ms <= LOOK_EVERY_MS
 
 
-def test_looks_of_different_workloads_are_spread_over_the_minute():
+def test_rebalance_checks_of_workloads_are_spread_over_the_minute():
     fabric = Fabric()
     fabric.join("a")
     for number in range(40):
@@ -311,7 +311,7 @@ def test_looks_of_different_workloads_are_spread_over_the_minute():
     assert len({at_ms % LOOK_EVERY_MS // 6_000 for at_ms in fabric.wake_at_ms.values()}) > 6
 
 
-def test_each_replica_has_its_turn():
+def test_rebalance_check_covers_every_replica():
     web = Web("a", "b", "c", replicas=3, placement=Placement(node_selector={"disk": "fast"}))
     for name in "abc":
         web.fabric.apply(c.UpdateNode(name, set_labels={"disk": "fast"}))
@@ -322,7 +322,7 @@ def test_each_replica_has_its_turn():
     assert [source for source, _ in web.moves] == ["b"]
 
 
-def test_what_was_moved_stays_for_an_hour():
+def test_moved_replica_stays_for_an_hour():
     web = Web("a")
     web.fabric.apply(c.ReportNode("a", device=phone()))
     web.fabric.join("b")
@@ -336,7 +336,7 @@ def test_what_was_moved_stays_for_an_hour():
     assert web.moves == [("a", "b"), ("b", "a")]
 
 
-def test_two_that_chase_each_other_do_so_at_an_hourly_pace():
+def test_conflicting_preferences_cause_at_most_hourly_moves():
     web = Web("a", "b", placement=Placement(affinity=(Affinity(workload="shy", topology_key="zone", weight=100),)))
     shy = Placement(anti_affinity=(AntiAffinity(workload="web", topology_key="zone", required=False),))
     web.fabric.apply(c.PutWorkload(metadata("shy"), service(placement=shy)))
@@ -351,7 +351,7 @@ def test_two_that_chase_each_other_do_so_at_an_hourly_pace():
     "rollout",
     [Rollout(RolloutStrategy.RECREATE), Rollout(ROLLING, max_surge=0, max_unavailable=1)],
 )
-def test_where_there_must_never_be_one_more_nothing_moves(rollout):
+def test_no_move_when_the_rollout_allows_no_surge(rollout):
     web = Web("a", replicas=2, placement=SPREAD, rollout=rollout)
     web.fabric.join("b")
     web.fabric.advance(10 * MINUTE)
@@ -406,7 +406,7 @@ def stop_one(web):
         lambda web: web.put(rollout=Rollout(ROLLING, max_surge=1, min_ready_ms=3_600_000)),
     ],
 )
-def test_nothing_moves_while_anything_else_is_the_matter(disturb):
+def test_no_move_while_the_workload_is_unsettled(disturb):
     web = Web("a", "c", replicas=4, placement=SPREAD)
     web.fabric.join("b")
     assert begins(web)
@@ -414,7 +414,7 @@ def test_nothing_moves_while_anything_else_is_the_matter(disturb):
     assert not begins(web)
 
 
-def test_members_of_an_older_version_are_not_given_what_they_do_not_know(crowded):
+def test_no_move_while_an_older_coordinator_is_a_member(crowded):
     old = Coordinator("old", "0.9", schema=2)
     crowded.fabric.state = crowded.fabric.state.with_coordinator(old)
     crowded.fabric.advance(10 * MINUTE)
@@ -424,7 +424,7 @@ def test_members_of_an_older_version_are_not_given_what_they_do_not_know(crowded
     assert crowded.moves == [("a", "b")]
 
 
-def test_a_forecast_does_not_count_on_moves_and_comes_to_an_end(monkeypatch):
+def test_forecast_ignores_rebalancing_and_terminates(monkeypatch):
     monkeypatch.setattr(State, "validate", lambda state: None)  # of hundreds of replicas, after each of their entries
     fabric = Fabric()
     fabric.join("a", info=device(cpu_millis=10**6, memory_bytes=2**40))
@@ -495,7 +495,7 @@ def test_a_successor_whose_node_goes_away_leaves_things_as_they_were(crowded, st
     assert crowded.places == ["a", "b"]
 
 
-def test_one_that_goes_and_is_not_ready_any_more_waits_all_the_same(crowded):
+def test_unready_source_replica_still_waits_for_its_successor(crowded):
     goes, _ = crowded.until_moving()
     status = dataclasses.replace(goes.status, phase=ReplicaPhase.RUNNING)
     crowded.fabric.apply(c.ReportReplicas("a", (c.ReportedReplica(goes.id, status),)))
@@ -505,8 +505,8 @@ def test_one_that_goes_and_is_not_ready_any_more_waits_all_the_same(crowded):
     assert crowded.places == ["a", "b"]
 
 
-def test_it_never_costs_availability(crowded):
-    """Another replica fails in the middle of a move: the one that goes serves on until as many as wanted do."""
+def test_move_never_reduces_availability(crowded):
+    """Another replica fails during a move: the source keeps serving until the desired count is ready."""
     goes, comes = crowded.until_moving()
     fabric = crowded.fabric
     (other,) = [r for r in fabric.replicas("web") if r.id not in (goes.id, comes.id)]
@@ -521,7 +521,7 @@ def test_it_never_costs_availability(crowded):
     assert len([r for r in fabric.ready("web") if not r.stopping]) == 2
 
 
-def test_a_drain_in_the_middle_of_a_move_is_a_drain(crowded):
+def test_drain_of_the_source_node_takes_over_a_move(crowded):
     goes, _ = crowded.until_moving()
     crowded.fabric.apply(c.UpdateNode("a", draining=True, cordoned=True))
     crowded.fabric.settle()
@@ -531,7 +531,7 @@ def test_a_drain_in_the_middle_of_a_move_is_a_drain(crowded):
     assert goes.id not in crowded.fabric.state.replicas
 
 
-def test_where_the_successor_s_node_drains_the_other_one_stays(crowded):
+def test_drain_of_the_target_node_cancels_a_move(crowded):
     goes, _ = crowded.until_moving()
     crowded.fabric.apply(c.UpdateNode("b", draining=True, cordoned=True))
     crowded.fabric.settle()
@@ -540,7 +540,7 @@ def test_where_the_successor_s_node_drains_the_other_one_stays(crowded):
 
 
 @pytest.mark.parametrize("change", [{"image": "web:2"}, {"replicas": 1}, {"replicas": 4}])
-def test_what_people_ask_for_in_the_middle_of_a_move_comes_about(crowded, change):
+def test_spec_change_during_a_move_is_applied(crowded, change):
     crowded.until_moving()
     crowded.put(**change)
     crowded.fabric.settle()
@@ -557,7 +557,7 @@ def decision(node_id):
     return PlacementDecision(node_id, summary=f"on {node_id}")
 
 
-def test_an_entry_that_does_not_fit_moves_nothing(crowded):
+def test_invalid_move_plan_changes_nothing(crowded):
     fabric = crowded.fabric
     first, second = fabric.replicas("web")
     fabric.put("other", service())
@@ -584,7 +584,7 @@ def test_an_entry_that_does_not_fit_moves_nothing(crowded):
 
 
 @pytest.mark.parametrize("disturb", [lambda web: report(web, ReplicaPhase.FAILED), lambda web: web.put(image="web:2")])
-def test_what_failed_or_is_outdated_is_not_moved(crowded, disturb):
+def test_failed_or_outdated_replica_is_not_moved(crowded, disturb):
     first = crowded.fabric.replicas("web")[0]
     disturb(crowded)
     generation = crowded.fabric.state.workloads[KEY].generation
@@ -592,7 +592,7 @@ def test_what_failed_or_is_outdated_is_not_moved(crowded, disturb):
     assert crowded.fabric.apply(c.ApplyPlan(*KEY, replicas=(planned,))).result.changed == "unchanged"
 
 
-def test_a_node_that_was_taken_meanwhile_leaves_everything_as_it_is(crowded):
+def test_move_to_a_node_cordoned_since_the_plan_is_ignored(crowded):
     goes = crowded.fabric.replicas("web")[0]
     crowded.fabric.apply(c.UpdateNode("b", cordoned=True))
     planned = c.PlannedReplica("web-new01", 1, decision("b"), replaces=goes.id)

@@ -1,4 +1,4 @@
-"""Rollouts by steps: canary, blue-green, pauses, deadlines and the way back. Situations in tables and stories."""
+"""Rollouts: canary, blue-green, pauses, progress deadlines and rollback."""
 
 import dataclasses
 
@@ -116,7 +116,7 @@ def test_a_first_version_is_a_rollout_that_completes():
     assert web.told == ["started", "complete"]
 
 
-def test_notes_of_a_rollout_are_in_nobodys_way():
+def test_rollout_progress_does_not_cause_a_revision_conflict():
     web = Web(Rollout(ROLLING, 1))
     revision = web.record.revision
     applied = web.fabric.apply(
@@ -125,7 +125,7 @@ def test_notes_of_a_rollout_are_in_nobodys_way():
     assert applied.result.accepted
 
 
-def test_a_plan_that_was_made_before_people_spoke_is_not_carried_out():
+def test_plan_older_than_a_pause_is_ignored():
     web = Web(Rollout(ROLLING, 1))
     web.fabric.apply(c.RestartWorkload(*KEY))
     plan = reconcile(web.fabric.state, *KEY, now_ms=web.fabric.now_ms, weights=Weights(), usage={}, id_seed=9)
@@ -138,7 +138,7 @@ def test_a_plan_that_was_made_before_people_spoke_is_not_carried_out():
     assert (web.of(1), web.of(2)) == (4, 0)
 
 
-def test_while_an_older_coordinator_is_a_member_rollouts_go_on_without_memory():
+def test_rollout_progress_is_not_recorded_while_an_older_coordinator_is_a_member():
     web = Web(Rollout(ROLLING, 1))
     before = web.progress
     web.fabric.state = web.fabric.state.with_coordinator(Coordinator("old", schema=2))
@@ -147,7 +147,7 @@ def test_while_an_older_coordinator_is_a_member_rollouts_go_on_without_memory():
     assert web.progress == before
 
 
-def test_what_serves_is_the_stable_version_where_no_rollout_was_ever_recorded():
+def test_serving_generation_is_stable_when_no_rollout_was_recorded():
     web = Web(Rollout(ROLLING, 1))
     record = dataclasses.replace(web.record, rollout=None)
     web.fabric.state = web.fabric.state.with_workload(record)
@@ -230,7 +230,7 @@ def test_scaling_keeps_the_weight():
         assert (web.of(1), web.of(2)) == (replicas // 2, replicas // 2)
 
 
-def test_a_weight_that_is_lowered_takes_new_ones_away_as_old_ones_come_back():
+def test_lowering_the_canary_weight_restores_old_replicas_without_downtime():
     web = Web(canary((75, MANUAL)))
     web.put("web:2")
     images = [web.fabric.state.spec_of(r).containers[0].image for r in web.fabric.replicas("web")]
@@ -242,8 +242,8 @@ def test_a_weight_that_is_lowered_takes_new_ones_away_as_old_ones_come_back():
     assert web.least == 4
 
 
-def test_what_is_ready_but_not_yet_for_long_enough_is_no_surplus_that_may_be_missed():
-    """It does not count where others stop for it, and it counts where it is to stop itself: it serves."""
+def test_lowering_the_weight_keeps_min_available_during_min_ready_time():
+    """A replica within its minimum ready time cannot stand in for another, but stopping it still costs availability."""
     web = Web(canary((75, MANUAL)))
     web.put("web:2")
     assert (web.of(1), web.of(2)) == (1, 3)
@@ -255,7 +255,7 @@ def test_what_is_ready_but_not_yet_for_long_enough_is_no_surplus_that_may_be_mis
     assert (web.of(1), web.of(2)) == (3, 1)
 
 
-def test_steps_that_are_taken_out_of_the_spec_are_waited_for_no_more():
+def test_removing_canary_steps_lets_the_rollout_complete():
     web = Web(canary((25, MANUAL)))
     web.put("web:2")
     web.rollout = Rollout(ROLLING, 1)
@@ -266,7 +266,7 @@ def test_steps_that_are_taken_out_of_the_spec_are_waited_for_no_more():
 # -- blue-green -------------------------------------------------------------------------------------------
 
 
-def test_a_new_colour_waits_beside_the_old_one():
+def test_blue_green_waits_for_promotion_with_both_versions_running():
     web = Web(Rollout(RolloutStrategy.BLUE_GREEN, 1))
     web.put("web:2")
     assert (web.of(1), web.of(2), web.phase) == (4, 4, RolloutPhase.AWAITING_PROMOTION)
@@ -276,7 +276,7 @@ def test_a_new_colour_waits_beside_the_old_one():
     assert (web.of(1), web.of(2), web.phase) == (0, 4, RolloutPhase.COMPLETE)
 
 
-def test_promoted_early_the_old_colour_goes_once_the_new_one_is_whole():
+def test_blue_green_promoted_early_keeps_the_old_version_until_the_new_one_is_ready():
     web = Web(Rollout(RolloutStrategy.BLUE_GREEN, 1))
     web.broken = {"web:2"}
     web.put("web:2")
@@ -293,7 +293,7 @@ def test_promoted_early_the_old_colour_goes_once_the_new_one_is_whole():
 # -- pause and resume -------------------------------------------------------------------------------------
 
 
-def test_a_paused_rollout_stands_still_and_failures_are_replaced_by_what_they_were():
+def test_paused_rollout_keeps_its_version_mix_when_replicas_are_lost():
     web = Web(Rollout(ROLLING, 1))
     web.fabric.put("web", service(replicas=4, image="web:2", rollout=web.rollout))
     for _ in range(4):
@@ -316,7 +316,7 @@ def test_a_paused_rollout_stands_still_and_failures_are_replaced_by_what_they_we
     assert (web.of(1), web.of(2), web.phase) == (0, 4, RolloutPhase.COMPLETE)
 
 
-def test_a_new_colour_that_is_paused_stays_beside_the_whole_old_one():
+def test_paused_blue_green_keeps_both_versions_at_full_size():
     web = Web(Rollout(RolloutStrategy.BLUE_GREEN, 1))
     web.put("web:2")
     web.say(PAUSE)
@@ -333,7 +333,7 @@ def test_a_new_colour_that_is_paused_stays_beside_the_whole_old_one():
     assert (web.of(1), web.of(2), web.phase) == (0, 4, RolloutPhase.COMPLETE)
 
 
-def test_a_new_colour_that_is_paused_on_its_way_does_not_grow():
+def test_blue_green_paused_midway_adds_no_new_replicas():
     web = Web(Rollout(RolloutStrategy.BLUE_GREEN, 1))
     web.broken = {"web:2"}
     web.fabric.put("web", service(replicas=4, image="web:2", rollout=web.rollout))
@@ -361,7 +361,7 @@ def test_a_pause_beforehand_holds_the_next_version():
     assert (web.of(3), web.phase) == (6, RolloutPhase.COMPLETE)
 
 
-def test_nothing_that_serves_stops_for_one_that_is_out_of_reach():
+def test_no_serving_replica_is_stopped_in_favour_of_an_unreachable_one():
     web = Web(Rollout(ROLLING, 1))
     web.say(PAUSE)
     away = web.fabric.replicas("web")[0]
@@ -387,7 +387,7 @@ def test_a_paused_version_moves_off_a_node_that_drains(strategy):
     assert web.least == 4
 
 
-def test_what_cannot_be_said_now():
+def test_invalid_rollout_actions_are_refused():
     web = Web(Rollout(ROLLING, 1))
     assert refusal(web.say(RESUME)) == ("failed_precondition", "RolloutNotPaused")
     assert refusal(web.say(PROMOTE)) == ("failed_precondition", "NothingToPromote")
@@ -434,8 +434,8 @@ def test_a_version_that_never_works_has_failed_after_its_deadline():
         (True, "rolled back to 1: no new replica became available for 5m"),
     ],
 )
-def test_why_a_version_does_not_work_is_told_with_it(back, told):
-    """Its replicas may be gone when people look."""
+def test_failed_rollout_message_names_the_cause(back, told):
+    """The failed replicas may be gone by the time a user looks."""
     web = Web(deadline(auto_rollback=back))
     web.put("web:2", cpu_millis=99_000)
     (new,) = (r for r in web.fabric.replicas("web") if r.generation == 2)
@@ -485,7 +485,7 @@ def test_a_version_that_failed_is_rolled_back_once_that_is_asked_for():
     assert (web.record.generation, web.phase, web.images) == (3, RolloutPhase.ROLLED_BACK, ["web:1"])
 
 
-def test_recreate_comes_back_too():
+def test_recreate_strategy_rolls_back_automatically():
     web = Web(deadline(RolloutStrategy.RECREATE, auto_rollback=True))
     web.broken = {"web:2"}
     web.put("web:2")
@@ -493,7 +493,7 @@ def test_recreate_comes_back_too():
     assert (web.images, web.of(3)) == (["web:1"], 4)
 
 
-def test_a_replica_that_comes_and_goes_holds_no_deadline_back():
+def test_flapping_replica_does_not_extend_the_progress_deadline():
     web = Web(deadline(auto_rollback=True))
     web.put("web:1")
     web.fabric.fails = lambda r: False
@@ -527,7 +527,7 @@ def test_a_first_version_that_never_works_has_nothing_to_go_back_to():
     assert (web.record.generation, web.phase) == (1, RolloutPhase.FAILED)
 
 
-def test_a_new_version_over_one_that_fails_goes_back_to_the_one_that_was_complete():
+def test_rollback_skips_failed_versions_to_the_last_complete_one():
     web = Web(deadline(auto_rollback=True))
     web.least, web.broken = None, {"web:2", "web:3"}
     web.put("web:2")
@@ -539,7 +539,7 @@ def test_a_new_version_over_one_that_fails_goes_back_to_the_one_that_was_complet
     assert web.least == 4
 
 
-def test_what_is_lost_meanwhile_is_restored_in_the_version_that_works():
+def test_replicas_lost_during_a_failing_rollout_are_restored_in_the_stable_version():
     web = Web(Rollout(ROLLING, 1))
     web.broken = {"web:2"}
     web.put("web:2")
@@ -604,7 +604,7 @@ def test_a_program_that_exits_regularly_in_every_version_can_be_updated():
     assert (web.phase, web.images) == (RolloutPhase.COMPLETE, ["web:2"])
 
 
-def test_a_change_that_scales_up_as_well_begins_with_new_ones():
+def test_update_with_scale_up_adds_only_new_version_replicas():
     web = Web(Rollout(ROLLING, 1), replicas=2)
     web.count = 6
     seen = []
@@ -633,7 +633,7 @@ def test_an_undo_goes_to_the_last_version_that_was_complete():
     assert (web.images, web.record.generation) == (["web:2"], 6)
 
 
-def test_an_undo_keeps_what_is_not_of_the_template():
+def test_undo_keeps_the_replica_count():
     web = Web(Rollout(ROLLING, 1))
     web.put("web:2")
     web.fabric.apply(c.ScaleWorkload(*KEY, 6))
@@ -641,7 +641,7 @@ def test_an_undo_keeps_what_is_not_of_the_template():
     assert (web.images, len(web.fabric.ready("web")), web.record.spec.replicas) == (["web:1"], 6, 6)
 
 
-def test_a_restart_is_no_version_to_go_back_to():
+def test_undo_skips_restarts():
     web = Web(Rollout(ROLLING, 1))
     web.put("web:2")
     web.fabric.apply(c.RestartWorkload(*KEY))
@@ -681,7 +681,7 @@ def test_an_older_generation_is_placed_only_by_a_plan_that_knows_of_the_rollout(
     assert web.fabric.apply(c.ApplyPlan(*KEY, replicas=(planned,), rollout=web.progress)).result.changed == "updated"
 
 
-def test_peoples_words_are_theirs():
+def test_plan_cannot_set_the_paused_or_promoted_flags():
     web = Web(canary((50, MANUAL)))
     web.put("web:2")
     forged = dataclasses.replace(web.progress, paused=True, promoted=True, step=1)
@@ -719,7 +719,7 @@ def test_a_system_workload_is_paused_resumed_and_rolled_back():
 
 
 @pytest.mark.parametrize(("room", "left"), [(True, 2), (False, 1)])
-def test_what_an_owner_evicts_moves_or_goes_down_to_what_must_stay_at_once(room, left):
+def test_owner_eviction_moves_replicas_or_stops_them_down_to_min_available(room, left):
     fabric = Fabric()
     for name in "ab":
         fabric.join(name, info=device(cpu_millis=200 if room else 100))
@@ -776,7 +776,7 @@ def crowded():
     return fabric
 
 
-def test_what_fits_nowhere_takes_the_place_of_what_is_less_important():
+def test_unplaceable_replica_preempts_lower_priority_replicas():
     fabric = crowded()
     told = []
     fabric.observers.append(lambda applied: told.extend(e.type for e in applied.events))
@@ -822,8 +822,8 @@ def test_preemption_is_checked_again_when_it_is_applied():
 # -- taints -----------------------------------------------------------------------------------------------
 
 
-def test_a_new_version_that_tolerates_less_leaves_the_old_one_where_it_may_be():
-    """Else it would have to leave, and be restored there, without end."""
+def test_removing_a_toleration_keeps_old_replicas_until_new_ones_fit():
+    """Otherwise old replicas would be evicted and restored on the same node forever."""
     fabric = Fabric()
     fabric.join("a")
     fabric.join("b", info=device(cpu_millis=50))

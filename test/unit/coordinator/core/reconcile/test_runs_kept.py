@@ -1,7 +1,5 @@
-"""What a run has done is done: no change of nodes, no plan that comes late, and no new version makes it begin again.
-
-Members of a former version apply the same entries otherwise. As long as one is there, all do as it does.
-"""
+"""Completed work of a run is never repeated after node changes, late plans or new versions. While an older coordinator
+is a member, all members keep its behaviour."""
 
 import dataclasses
 
@@ -48,7 +46,7 @@ def successes(fabric):
     return found
 
 
-def test_a_device_that_offers_less_stops_nothing_that_has_ended(fabric, mixed):
+def test_capacity_reduction_keeps_finished_replicas(fabric, mixed):
     done = successes(fabric)
     fabric.put("web", service(cpu_millis=1500))
     fabric.put("work", job(completions=5))
@@ -62,7 +60,7 @@ def test_a_device_that_offers_less_stops_nothing_that_has_ended(fabric, mixed):
     assert (len(done) == 5) is not mixed
 
 
-def test_a_node_that_is_removed_takes_no_results_with_it(fabric, mixed):
+def test_node_removal_keeps_the_completion_count(fabric, mixed):
     done = successes(fabric)
     fabric.put("work", job(completions=5))
     fabric.settle()
@@ -96,7 +94,7 @@ def test_a_plan_from_before_its_success_does_not_stop_a_replica(fabric, mixed):
     assert (len(done) == 1) is not mixed
 
 
-def test_results_do_not_stop_for_whom_they_are_not_in_the_way_of(fabric, mixed):
+def test_preemption_skips_a_replica_that_has_finished(fabric, mixed):
     """A plan that was made while the replica still ran."""
     fabric.put("work", dataclasses.replace(job(), priority=10))
     fabric.put("web", service())
@@ -120,8 +118,8 @@ def test_a_run_keeps_the_version_that_it_began_with(fabric, mixed):
     assert seen == {(1, 1), (2, 2)} | ({(1, 2)} if mixed else set())
 
 
-def test_what_a_run_tolerates_is_what_its_version_did(fabric, mixed):
-    """Else it is stopped for the new one, and started again for the old one, without end."""
+def test_run_keeps_the_tolerations_of_its_version(fabric, mixed):
+    """Otherwise the replica is evicted under the new version and restarted under the old one forever."""
     tolerant = Placement(tolerations=(Toleration("maintenance", "Exists"),))
     fabric.apply(c.UpdateNode("a", set_taints=AWAY))
     began = successes(fabric)

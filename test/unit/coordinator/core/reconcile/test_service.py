@@ -1,4 +1,4 @@
-"""What the loop does about services: tables of situations, run with real entries and modelled agents."""
+"""Reconciliation of services, with real log entries and modelled agents."""
 
 import dataclasses
 import itertools
@@ -56,7 +56,7 @@ def test_the_wanted_number_is_kept():
         assert len(fabric.ready("web")) == len(fabric.replicas("web")) == replicas
 
 
-def test_a_plan_is_a_function_of_its_arguments():
+def test_plan_is_deterministic():
     fabric = fabric_of("a", "b")
     fabric.put("web", service(replicas=3))
     assert plan(fabric) == plan(fabric)
@@ -85,7 +85,7 @@ def test_the_id_of_a_long_name_is_still_a_dns_label():
     assert len(fabric.ready(name)) == 1
 
 
-def test_plans_are_bounded_and_go_on():
+def test_large_changes_are_split_into_bounded_plans():
     fabric = fabric_of("a", cpu_millis=10**6, memory_bytes=10**6 * MIB)
     fabric.put("web", service(replicas=ENTRIES_MAX + 50, cpu_millis=1, memory_bytes=MIB))
     assert len(plan(fabric).commands[0].replicas) == ENTRIES_MAX
@@ -138,7 +138,7 @@ def test_room_that_another_workload_frees_is_used():
 # -- failures ---------------------------------------------------------------------------------------------
 
 
-def test_the_first_failure_is_replaced_at_once_and_later_ones_ever_later():
+def test_first_failure_is_replaced_at_once_and_later_ones_with_backoff():
     fabric = fabric_of("a", "b")
     fabric.fails = lambda replica: True
     fabric.put("web", service())
@@ -170,7 +170,7 @@ def test_backoff(attempt, lived_ms, following, delay_ms):
     assert retry_at_ms(failed, record) == failed.phase_since_ms + delay_ms
 
 
-def test_what_works_again_is_kept():
+def test_replica_that_recovers_after_retries_is_kept():
     fabric = fabric_of("a")
     fabric.fails = lambda replica: replica.attempt < 3
     fabric.put("web", service(replicas=2))
@@ -231,7 +231,7 @@ def test_on_reconnect_the_rule_decides(rule, left):
     assert len(after & before) == (3 if rule is ReconnectRule.KEEP_OLDEST else 2)
 
 
-def test_of_a_returned_copy_that_is_broken_and_a_healthy_one_the_healthy_one_stays():
+def test_healthy_replacement_is_kept_over_an_unready_returned_replica():
     fabric = fabric_of("a", "b")
     fabric.put("web", service(replicas=1, disruption=Disruption(offline_grace_ms=1000)))
     fabric.settle()
@@ -461,8 +461,8 @@ def test_scaling_during_a_rollout():
 
 
 @pytest.mark.parametrize("kind", [WorkloadType.SERVICE, WorkloadType.SYSTEM, WorkloadType.JOB])
-def test_who_waits_for_a_device_that_is_short_of_memory_gets_its_place_once_it_is_not(kind):
-    """No entry of the log says so."""
+def test_pending_replica_is_placed_when_memory_pressure_ends(kind):
+    """No log entry signals the end of the pressure."""
     fabric = fabric_of("a")
     fabric.usage = {"a": NodeUsage(pressure=("memory",))}
     fabric.put("web", service(kind=kind))

@@ -196,7 +196,7 @@ def test_a_joint_update_waits_for_the_new_generation_and_keeps_serving(fabric, s
     assert fabric.generations("web") == [2]
 
 
-def test_what_cannot_come_true_is_named(fabric):
+def test_unsatisfiable_dependency_is_named_in_the_status(fabric):
     fabric.run("web", after("db", COMPLETED))
     assert "db, which does not exist" in fabric.status("web").message
     fabric.run("db", timed())

@@ -1,4 +1,4 @@
-"""One replica on each matching node; and which workloads a change concerns."""
+"""System workloads (one replica on each matching node), and which workloads a change marks dirty."""
 
 import dataclasses
 
@@ -46,7 +46,7 @@ def test_a_node_that_joins_gets_one_and_one_that_is_cordoned_keeps_it(fabric):
     assert fabric.places("each") == ["a", "b", "c", "d"]
 
 
-def test_an_owner_who_allows_other_namespaces_only_has_none_and_none_waits_for_it(fabric):
+def test_node_whose_owner_excludes_the_namespace_is_not_counted_as_desired(fabric):
     terms = OwnerTerms(accepting=True, namespaces=("lab",))
     fabric.join("d", info=dataclasses.replace(device(), owner=terms))
     fabric.settle()
@@ -56,7 +56,7 @@ def test_an_owner_who_allows_other_namespaces_only_has_none_and_none_waits_for_i
     assert workload_status(fabric.state, record).desired == 3
 
 
-def test_it_runs_where_it_matches_only(fabric):
+def test_system_workload_runs_only_on_matching_nodes(fabric):
     fabric.apply(c.UpdateNode("a", set_labels={"disk": "ssd"}))
     fabric.put("each", each(placement=Placement(node_selector={"disk": "ssd"})))
     fabric.settle()
@@ -75,7 +75,7 @@ def test_it_runs_where_it_matches_only(fabric):
         c.UpdateNode("a", set_taints=(Taint("k", "", TaintEffect.NO_SCHEDULE),)),
     ],
 )
-def test_it_leaves_a_node_that_sends_it_away(fabric, command):
+def test_system_replica_leaves_a_node_that_evicts_it(fabric, command):
     fabric.apply(command)
     fabric.settle()
     assert fabric.places("each") == ["b", "c"]
@@ -109,7 +109,7 @@ def test_an_update_goes_node_by_node(fabric, rollout, fewest):
     assert counts == twice  # never two on one node
 
 
-def test_where_there_is_no_room_it_waits():
+def test_system_replica_stays_pending_on_a_full_node():
     fabric = Fabric()
     fabric.join("a")
     fabric.join("b", info=device(cpu_millis=10))
@@ -142,7 +142,7 @@ def test_failures_back_off_on_the_same_node(fabric):
 
 
 def test_failures_back_off_beside_a_node_without_room(fabric):
-    """What waits for room there has not failed, and takes no place where another one did."""
+    """The pending replica has not failed, and does not stand in for the one that did."""
     fabric.join("a-small", info=device(cpu_millis=10))
     fabric.settle()
     fabric.fails = lambda replica: replica.attempt < 3
@@ -191,7 +191,7 @@ def test_which_workloads_a_change_concerns(mixed):
     assert dirty(Change("node", "new")) == {"each", "big"}
 
 
-def test_other_labels_are_no_reason_to_plan(mixed):
+def test_label_change_does_not_mark_a_workload_dirty(mixed):
     spec = mixed.state.workloads[NAMESPACE, "web"].spec
     mixed.apply(c.PutWorkload(Metadata("web", NAMESPACE, labels={"team": "b"}), spec))
     assert mixed.dirty == set()
@@ -256,6 +256,6 @@ def test_a_rollout_is_progress_and_a_failure_is_named():
     assert status(fabric, "web").message == "2 failed: ImageMissing"
 
 
-def test_what_is_reserved_of_a_node(mixed):
+def test_node_reserved_sums_replica_requests(mixed):
     assert node_reserved(mixed.state, "a") == ResourceAmounts(200, 128 * MIB)
     assert node_reserved(mixed.state, "nobody") == ResourceAmounts()

@@ -1,5 +1,5 @@
-"""A coordinator that boots with a wrong clock, until NTP sets it: what was stamped meanwhile neither stops the loop nor
-makes it hurry."""
+"""A coordinator boots with a wrong clock until NTP corrects it. Timestamps from that period neither stall nor hasten
+reconciliation."""
 
 import pytest
 
@@ -37,7 +37,7 @@ def with_nodes(fabric):
     return fabric
 
 
-def test_what_failed_is_replaced_at_once(set_back):
+def test_failed_replica_is_replaced_at_once_after_the_clock_is_set_back(set_back):
     fabric = with_nodes(Fabric())
     fabric.put("web", service())
     fabric.settle()
@@ -50,7 +50,7 @@ def test_what_failed_is_replaced_at_once(set_back):
     assert len(fabric.ready("web")) == 1
 
 
-def test_what_is_out_of_reach_is_replaced_after_its_grace(set_back):
+def test_unreachable_replica_is_replaced_after_its_grace_when_the_clock_is_set_back(set_back):
     fabric = with_nodes(Fabric())
     fabric.put("web", service(disruption=Disruption(offline_grace_ms=30 * SECOND)))
     fabric.settle()
@@ -61,7 +61,7 @@ def test_what_is_out_of_reach_is_replaced_after_its_grace(set_back):
     assert len(fabric.ready("web")) == 1
 
 
-def test_a_rollout_neither_waits_for_the_stamps_nor_fails(set_back):
+def test_rollout_completes_after_the_clock_is_set_back(set_back):
     fabric = with_nodes(Fabric())
     rollout = Rollout(RolloutStrategy.ROLLING_UPDATE, max_surge=1, progress_deadline_ms=10 * MINUTE)
     fabric.put("web", service(replicas=3, rollout=rollout))
@@ -75,7 +75,7 @@ def test_a_rollout_neither_waits_for_the_stamps_nor_fails(set_back):
 
 
 @pytest.mark.parametrize("jump_ms", [-3 * HOUR, 3 * HOUR])
-def test_a_canary_pauses_for_as_long_as_it_shall(jump_ms):
+def test_canary_pause_keeps_its_duration_across_a_clock_jump(jump_ms):
     fabric = with_nodes(Fabric())
     steps = Canary((CanaryStep(50, 20 * MINUTE),))
     rollout = Rollout(RolloutStrategy.CANARY, max_surge=1, progress_deadline_ms=10 * MINUTE, canary=steps)
@@ -110,7 +110,7 @@ def test_a_pause_does_not_begin_anew_when_the_clock_jumps_by_less_than_was_waite
 
 
 @pytest.mark.parametrize("jump_ms", [-3 * HOUR, 3 * HOUR])
-def test_a_job_ends_when_its_time_is_over_and_not_by_the_jump(jump_ms):
+def test_job_deadline_ignores_a_clock_jump(jump_ms):
     fabric = with_nodes(JobFabric())
     fabric.lasts_ms = lambda replica: 10 * HOUR
     fabric.put("work", job(deadline_ms=HOUR))
@@ -131,7 +131,7 @@ def anew(fabric):
 
 
 @pytest.mark.parametrize("jump_ms", [-3 * HOUR, 3 * HOUR, 400_000 * HOUR])
-def test_a_job_ends_in_time_whoever_leads_after_the_jump(jump_ms):
+def test_job_deadline_survives_a_clock_jump_and_a_leader_change(jump_ms):
     fabric = with_nodes(JobFabric())
     fabric.lasts_ms = lambda replica: 10**6 * HOUR
     fabric.put("work", job(deadline_ms=HOUR))
@@ -146,7 +146,7 @@ def test_a_job_ends_in_time_whoever_leads_after_the_jump(jump_ms):
     assert fabric.story("work") == [(1, "DeadlineExceeded")]
 
 
-def test_a_job_of_a_clock_that_was_ahead_has_its_time_once_that_of_today_is_believed():
+def test_job_deadline_restarts_once_the_corrected_clock_is_trusted():
     fabric = with_nodes(JobFabric())
     fabric.lasts_ms = lambda replica: 10 * HOUR
     fabric.put("work", job(deadline_ms=HOUR))
@@ -179,7 +179,7 @@ def test_a_clock_that_is_behind_for_a_while_ends_no_job_early():
 
 
 @pytest.mark.parametrize("jump_ms", [-48 * HOUR, 400_000 * HOUR])
-def test_a_job_that_has_ended_is_deleted_in_time_whoever_leads_after_the_jump(jump_ms):
+def test_job_ttl_survives_a_clock_jump_and_a_leader_change(jump_ms):
     fabric = with_nodes(JobFabric())
     fabric.put("work", job(ttl_ms=HOUR))
     fabric.settle()
@@ -196,7 +196,7 @@ def test_a_job_that_has_ended_is_deleted_in_time_whoever_leads_after_the_jump(ju
     assert WORK not in fabric.state.workloads
 
 
-def test_no_run_is_set_back_while_a_member_would_refuse_it():
+def test_run_times_are_not_corrected_while_an_older_coordinator_is_a_member():
     fabric = with_nodes(JobFabric())
     fabric.lasts_ms = lambda replica: 10 * HOUR
     fabric.put("work", job(deadline_ms=HOUR))
@@ -229,7 +229,7 @@ def cron_decided_ahead():
     return fabric
 
 
-def test_a_cron_goes_on_once_the_clock_is_believed(set_back):
+def test_cron_resumes_once_the_corrected_clock_is_trusted(set_back):
     fabric = cron_decided_ahead()
     set_back(fabric, 48)
     fabric.advance(SURE_MS - 1)
@@ -250,7 +250,7 @@ def test_a_clock_that_is_behind_for_a_while_repeats_no_runs():
     assert len(dues) == len(set(dues)) == 6  # the five minutes that passed meanwhile
 
 
-def test_nothing_is_set_back_while_a_member_would_not_understand_it():
+def test_cron_is_not_set_back_while_an_older_coordinator_is_a_member():
     fabric = cron_decided_ahead()
     old = Coordinator("c9", schema=schemas.SET_BACK_SCHEMA - 1)
     fabric.state = fabric.state.with_coordinator(old)
@@ -262,7 +262,7 @@ def test_nothing_is_set_back_while_a_member_would_not_understand_it():
     assert fabric.state.workloads[WORK].last_run >= 5
 
 
-def test_only_software_that_knows_of_it_reads_what_sets_a_cron_back():
+def test_cron_set_back_requires_its_schema():
     command = c.ApplyPlan(*WORK, scheduled_until_ms=-5)
     assert schema_of(command) == schemas.SET_BACK_SCHEMA
     data = log_entry.encode(log_entry.Entry(schemas.SCHEMA, "", 1, "a", command))

@@ -1,4 +1,4 @@
-"""Affinity, anti-affinity both ways, required spread, owners and pressure: who is kept where, in which words."""
+"""Placement and rejection messages for affinity, symmetric anti-affinity, required spread, owner terms and pressure."""
 
 import dataclasses
 
@@ -53,7 +53,7 @@ def test_required_affinity_keeps_near(four, who, key, places):
     assert all(r.filter == "affinity" for r in decision.rejections)
 
 
-def test_affinity_to_what_is_nowhere_says_so(four):
+def test_affinity_without_a_matching_workload_is_explained(four):
     (decision,) = decide(four, Placement(affinity=(Affinity("cache", topology_key="zone", required=True),)))
     assert decision.rejections == (
         FilterRejection("affinity", "affinity: cache is not in the same zone", ("a", "b", "c", "d"), 4),
@@ -70,7 +70,7 @@ def test_affinity_to_itself_lets_the_first_one_choose(four):
     assert set(chosen) == {"c", "d"}
 
 
-def test_a_stopping_neighbour_is_none_to_be_near_to(four):
+def test_stopping_replica_counts_for_anti_affinity_but_not_for_affinity(four):
     (replica,) = four.replicas("db")
     four.state = four.state.with_replica(dataclasses.replace(replica, stopping=True))
     (decision,) = decide(four, Placement(affinity=(Affinity("db", topology_key="zone", required=True),)))
@@ -84,7 +84,7 @@ def test_labels_of_other_namespaces_do_not_count(four):
     assert nodes_of(decide(four, Placement(affinity=(term,)), namespace="other")) == [""]
 
 
-def test_preferred_affinity_outweighs_the_score_and_less_of_it_does_not(four):
+def test_preferred_affinity_outweighs_the_score_only_at_a_high_weight(four):
     usage = {"c": NodeUsage(metered=True, rtt_us=100_000), "d": NodeUsage(metered=True, rtt_us=100_000)}
 
     def chosen(weight):
@@ -108,7 +108,7 @@ def test_anti_affinity_by_labels(four):
 
 
 @pytest.mark.parametrize("by_labels", [False, True])
-def test_who_required_to_be_apart_keeps_others_away(four, by_labels):
+def test_required_anti_affinity_is_symmetric(four, by_labels):
     who = {"match_labels": {"app": "web"}} if by_labels else {"workload": "web"}
     run(four, "shy", "a", anti_affinity=(AntiAffinity(topology_key="zone", required=True, **who),))
     (decision,) = decide(four, Placement(), labels={"app": "web"})
@@ -122,7 +122,7 @@ def test_who_required_to_be_apart_keeps_others_away(four, by_labels):
     assert decide(four, Placement(), labels={"app": "web"})[0].rejections == ()
 
 
-def test_a_wish_to_be_apart_keeps_nobody_away(four):
+def test_preferred_anti_affinity_rejects_no_node_for_others(four):
     run(four, "shy", "a", anti_affinity=(AntiAffinity("web", "zone", False),))
     assert decide(four, Placement())[0].rejections == ()
 
@@ -160,7 +160,7 @@ def test_a_required_spread_leaves_pending_what_would_break_it():
         (OwnerTerms(accepting=True, namespaces=("home", "lab")), "its owner admits only the namespaces home, lab"),
     ],
 )
-def test_the_owner_decides(terms, reason):
+def test_owner_terms_filter_nodes(terms, reason):
     fabric = Fabric()
     fabric.join("a", info=dataclasses.replace(device(), owner=terms))
     (decision,) = decide(fabric, Placement())

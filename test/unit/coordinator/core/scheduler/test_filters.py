@@ -124,7 +124,7 @@ SECCOMP = SecurityContext(seccomp_profile=SecurityProfile("RuntimeDefault"))
         (service(memory_bytes=5 * 1024 * MIB), ("memory", "insufficient memory: asks 5Gi, free 4Gi")),
     ],
 )
-def test_one_node(fabric, spec, rejection):
+def test_each_filter_accepts_or_rejects_a_single_node(fabric, spec, rejection):
     decision = only(fabric, spec)
     if rejection is None:
         assert decision.node_id == "a"
@@ -191,7 +191,7 @@ def test_one_node(fabric, spec, rejection):
         ),
     ],
 )
-def test_what_is_named_is_looked_for_among_a_nodes_features(fabric, asked, feature, rejection):
+def test_security_context_requires_the_matching_node_feature(fabric, asked, feature, rejection):
     fabric.join("b", zone="z1", info=dataclasses.replace(device(), features=(feature,)))
     decision = only(fabric, dataclasses.replace(service(), security_context=asked))
     if rejection is None:
@@ -212,7 +212,7 @@ def test_what_is_named_is_looked_for_among_a_nodes_features(fabric, asked, featu
         (dataclasses.replace(service(), egress=Egress()), "egress"),
     ],
 )
-def test_limits_and_volumes_go_where_they_are_held(fabric, spec, feature):
+def test_limits_and_volumes_require_the_enforcing_node_feature(fabric, spec, feature):
     decision = only(fabric, spec)
     if feature == "":
         assert decision.node_id == "a"
@@ -392,7 +392,7 @@ def test_required_anti_affinity_by_node_zone_and_other_workload():
     )
 
 
-def test_what_is_stored_names_the_first_nodes_and_counts_all():
+def test_stored_decision_truncates_node_ids_and_keeps_the_count():
     ids = tuple(f"n{i:03}" for i in range(200))
     stored = compact(PlacementDecision(rejections=(FilterRejection("cpu", "x", ids, 200),)))
     assert stored.rejections == (FilterRejection("cpu", "x", ids[:NODE_IDS_STORED], 200),)

@@ -1,4 +1,4 @@
-"""Room that is made for one workload at the expense of others: who gets it, and that it ends."""
+"""Nominations: capacity freed by preemption goes to the preemptor, and preemption terminates."""
 
 import dataclasses
 
@@ -60,7 +60,7 @@ def plan_all(fabric):
 
 
 @pytest.mark.parametrize("nodes", ["a", "abc"])
-def test_what_stops_for_another_does_not_take_the_room_again(nodes):
+def test_preempted_workload_does_not_retake_the_freed_capacity(nodes):
     fabric = full_of_low(*nodes)
     fabric.lingers = lambda replica: True
     fabric.put("high", of(90, service(cpu_millis=500)))
@@ -77,8 +77,8 @@ def test_what_stops_for_another_does_not_take_the_room_again(nodes):
     assert preempted(fabric) == ["low"]
 
 
-def test_room_is_kept_until_the_last_one_has_stopped():
-    """Else the one that stops first is back before there is enough."""
+def test_freed_capacity_is_reserved_until_the_last_victim_stops():
+    """Otherwise the first victim is rescheduled before enough capacity is free."""
     fabric = Fabric()
     fabric.join("a", info=device(cpu_millis=1000))
     fabric.put("low", of(10, service(cpu_millis=500)))
@@ -94,8 +94,8 @@ def test_room_is_kept_until_the_last_one_has_stopped():
     assert len(preempted(fabric)) == 2
 
 
-def test_nothing_is_preempted_before_its_end_is_enough():
-    """While something else takes its time to stop, nobody keeps the room: who is back in it would be stopped again."""
+def test_preemption_waits_for_other_stopping_replicas_that_it_depends_on():
+    """Capacity is not reserved during that wait, so a rescheduled victim would be preempted again."""
     fabric = Fabric()
     fabric.join("a", info=device(cpu_millis=1000))
     fabric.put("old", of(10, service(cpu_millis=300)))
@@ -113,7 +113,7 @@ def test_nothing_is_preempted_before_its_end_is_enough():
     assert preempted(fabric) == ["low"]
 
 
-def test_nothing_is_preempted_for_what_also_needs_the_room_of_more_important_ones():
+def test_no_preemption_for_a_replica_that_also_needs_higher_priority_capacity():
     fabric = Fabric()
     fabric.join("a", info=device(cpu_millis=1000))
     fabric.put("mid", of(50, service(cpu_millis=500)))
@@ -126,7 +126,7 @@ def test_nothing_is_preempted_for_what_also_needs_the_room_of_more_important_one
     assert preempted(fabric) == ["mid"]
 
 
-def test_who_waits_is_looked_at_when_the_priority_of_another_falls():
+def test_pending_replica_is_retried_when_another_priority_falls():
     fabric = Fabric()
     fabric.join("a", info=device(cpu_millis=1000))
     fabric.put("batch", of(50, service(cpu_millis=800)))
@@ -139,7 +139,7 @@ def test_who_waits_is_looked_at_when_the_priority_of_another_falls():
     assert fabric.places("urgent") == ["a"]
 
 
-def test_what_is_more_important_still_takes_room_that_is_being_made():
+def test_higher_priority_replica_may_take_nominated_capacity():
     fabric = full_of_low("a")
     fabric.lingers = lambda replica: True
     fabric.put("high", of(50, service(cpu_millis=500)))
@@ -149,7 +149,7 @@ def test_what_is_more_important_still_takes_room_that_is_being_made():
     assert fabric.places("higher") == ["a"]
 
 
-def test_room_is_free_for_all_once_nobody_waits_for_it():
+def test_nomination_ends_when_the_preemptor_is_deleted():
     fabric = full_of_low("a")
     fabric.lingers = lambda replica: True
     fabric.put("high", of(90, service(cpu_millis=500)))
@@ -160,7 +160,7 @@ def test_room_is_free_for_all_once_nobody_waits_for_it():
     assert [r.node_id for r in fabric.replicas("low") if not r.stopping] == ["a", "a"]
 
 
-def test_a_host_port_that_could_be_shared_goes_to_whom_it_is_made_free_for():
+def test_freed_shareable_host_port_goes_to_the_preemptor():
     fabric = Fabric()
     able = Feature("containerd.shared-host-ports", available=True)
     fabric.join("a", info=dataclasses.replace(device(), features=(able,)))
@@ -172,7 +172,7 @@ def test_a_host_port_that_could_be_shared_goes_to_whom_it_is_made_free_for():
     assert preempted(fabric) == ["low"]
 
 
-def test_what_has_to_be_apart_from_it_does_not_keep_out_whom_room_is_made_for():
+def test_anti_affinity_of_a_later_workload_does_not_block_the_preemptor():
     fabric = Fabric()
     for name in "ab":
         fabric.join(name, zone="z", info=device(cpu_millis=1000))
@@ -191,7 +191,7 @@ def test_what_has_to_be_apart_from_it_does_not_keep_out_whom_room_is_made_for():
     assert fabric.places("apart") == []
 
 
-def test_what_one_has_to_be_near_does_not_stop_for_it():
+def test_required_affinity_target_is_not_preempted():
     fabric = Fabric()
     fabric.join("a", info=device(cpu_millis=1000))
     fabric.put("cache", of(10, service(cpu_millis=600)))
@@ -203,9 +203,8 @@ def test_what_one_has_to_be_near_does_not_stop_for_it():
     assert fabric.places("cache") == ["a"]
 
 
-def test_an_older_version_preempts_for_a_place_that_it_can_have():
-    """Each version is judged by what it ignores itself: the old one stays away from its like, which the new one that is
-    to replace them does not mind."""
+def test_old_version_does_not_preempt_where_its_anti_affinity_forbids_placement():
+    """Each version is judged by its own constraints: the old one has anti-affinity to itself, the new one has none."""
     fabric = Fabric()
     for name in "ab":
         fabric.join(name, info=device(cpu_millis=1000))
@@ -221,7 +220,7 @@ def test_an_older_version_preempts_for_a_place_that_it_can_have():
     assert preempted(fabric) == []
 
 
-def test_a_forecast_gives_room_to_whom_it_was_made_for():
+def test_forecast_gives_freed_capacity_to_the_preemptor():
     fabric = Fabric()
     fabric.join("a", info=device(cpu_millis=1000))
     fabric.put("a-low", of(10, service(replicas=2, cpu_millis=300)))
@@ -235,7 +234,7 @@ def test_a_forecast_gives_room_to_whom_it_was_made_for():
 # -- workloads that run on each node ----------------------------------------------------------------------
 
 
-def test_nodes_that_cannot_help_keep_no_system_workload_from_making_room_elsewhere():
+def test_system_workload_preempts_on_a_node_although_others_have_no_victims():
     fabric = Fabric()
     for name in "abcde":
         fabric.join(name, info=device(cpu_millis=1000))
@@ -261,7 +260,7 @@ def test_nodes_that_are_too_small_keep_no_system_workload_off_the_others(monkeyp
 # -- what is left of runs ---------------------------------------------------------------------------------
 
 
-def test_the_host_port_of_a_run_that_ended_is_in_nobodys_way():
+def test_finished_run_does_not_block_its_host_port():
     fabric = JobFabric()
     fabric.join("a", info=device(cpu_millis=1000))
     hourly = Schedule(cron="0 * * * *", time_zone="UTC")
@@ -274,7 +273,7 @@ def test_the_host_port_of_a_run_that_ended_is_in_nobodys_way():
     assert fabric.story() == [(1, "Succeeded"), (2, "Succeeded")]
 
 
-def test_results_do_not_stop_for_others():
+def test_finished_replicas_are_not_preempted():
     fabric = JobFabric()
     fabric.join("a", info=device(cpu_millis=1000))
     fabric.put("work", of(10, job(completions=2, cpu_millis=300), host_port=8080))

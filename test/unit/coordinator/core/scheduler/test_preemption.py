@@ -1,4 +1,4 @@
-"""Which replicas of lower priority make room, and when none do."""
+"""Selection of preemption victims."""
 
 import dataclasses
 
@@ -44,14 +44,14 @@ def named(fabric, found):
     return found.node_id, [fabric.state.replicas[i].workload for i in found.replica_ids]
 
 
-def test_the_lowest_priority_goes(full):
+def test_lowest_priority_replica_is_preempted(full):
     found = search(full, prioritised(50))
     assert named(full, found) == ("b", ["cheap"])
     assert found.summary == "a replica of cheap with priority 10 stops on b for web with priority 50"
     assert found.breaks_min_available == ()
 
 
-def test_as_few_as_possible_go():
+def test_fewest_replicas_are_preempted():
     fabric = Fabric()
     fabric.join("b", info=device(cpu_millis=2000))
     fabric.put("plain", prioritised(40))
@@ -60,24 +60,24 @@ def test_as_few_as_possible_go():
     assert named(fabric, search(fabric, prioritised(50))) == ("b", ["plain"]), "one of 40 and not two of 10"
 
 
-def test_two_go_where_one_is_not_enough(full):
+def test_two_replicas_are_preempted_when_one_is_not_enough(full):
     found = search(full, prioritised(50, cpu_millis=2000))
     assert sorted(named(full, found)[1]) == ["cheap", "plain"]
 
 
 @pytest.mark.parametrize(("priority", "possible"), [(19, False), (20, True), (10, False), (0, False)])
-def test_the_gap_is_kept(full, priority, possible):
+def test_preemption_requires_the_priority_gap(full, priority, possible):
     assert (search(full, prioritised(priority)) is not None) is possible
 
 
-def test_nothing_goes_where_even_all_would_not_be_enough(full):
+def test_no_preemption_when_all_victims_would_not_suffice(full):
     assert search(full, prioritised(50, cpu_millis=2001)) is None
     assert search(full, prioritised(50, node="a")) is None
     full.apply(c.UpdateNode("b", cordoned=True))
     assert search(full, prioritised(50)) is None
 
 
-def test_nothing_goes_while_there_is_room(full):
+def test_no_preemption_while_a_node_has_capacity(full):
     full.join("c")
     assert search(full, prioritised(50)) is None
 
@@ -90,7 +90,7 @@ def test_a_node_where_no_minimum_is_broken_is_preferred(full):
     assert found.breaks_min_available == ((NAMESPACE, "cheap"),), "nothing else would do"
 
 
-def test_the_youngest_of_equals_goes():
+def test_youngest_replica_is_preempted_among_equal_priorities():
     fabric = Fabric()
     fabric.join("a", info=device(cpu_millis=2000))
     for name in ("old", "young"):
@@ -100,7 +100,7 @@ def test_the_youngest_of_equals_goes():
     assert named(fabric, search(fabric, prioritised(50))) == ("a", ["young"])
 
 
-def test_no_second_preemption_while_room_is_to_come(full):
+def test_no_second_preemption_while_victims_are_stopping(full):
     spec = prioritised(50)
     first = search(full, spec)
     assert search(full, spec, room_to_come) == ""
@@ -131,7 +131,7 @@ def test_a_host_port_is_made_free():
     assert named(fabric, search(fabric, with_port(50))) == ("a", ["proxy"])
 
 
-def test_host_ports_of_the_own_workload_are_nobodys_loss_where_they_can_be_shared():
+def test_shared_host_port_does_not_preempt_the_same_workload():
     fabric = Fabric()
     able = Feature("containerd.shared-host-ports", available=True)
     fabric.join("a", info=dataclasses.replace(device(cpu_millis=1000), features=(able,)))
@@ -144,7 +144,7 @@ def test_host_ports_of_the_own_workload_are_nobodys_loss_where_they_can_be_share
     assert named(fabric, search(fabric, spec)) == ("a", ["idle"])
 
 
-def test_what_is_stopped_is_enough(full):
+def test_replica_fits_after_its_victims_stop(full):
     spec = prioritised(70, cpu_millis=1500)
     found = search(full, spec)
     assert isinstance(found, Preemption)

@@ -249,14 +249,14 @@ def test_the_record_of_a_node_counts():
     assert steady(known(failed=8000)) == pytest.approx(0.5, abs=1e-2)
 
 
-def test_what_was_long_ago_counts_less():
+def test_old_losses_count_less():
     weeks = [steady(known(losses=8000), now_ms=START_MS + week * 168 * HOUR) for week in (0, 1, 3, 100)]
     assert weeks == sorted(weeks)
     assert weeks[1] == pytest.approx(1 / 2, abs=1e-2), "of eight losses four are left after a week"
     assert weeks[-1] == pytest.approx(1.0, abs=1e-2)
 
 
-def test_of_a_new_device_its_class_says_more():
+def test_device_class_orders_the_reliability_of_new_nodes():
     def new(kind):
         fresh = known(1000, first=START_MS)
         return score.reliability(

@@ -111,7 +111,7 @@ def test_another_host_port(one):
     assert [fit.path for fit in found[1:]] == ["spec.priority"], "what holds the port has a lower priority then"
 
 
-def test_company_that_is_only_preferred(one):
+def test_suggests_relaxing_required_anti_affinity(one):
     apart = service(replicas=2, placement=Placement(anti_affinity=(AntiAffinity("", "node", True),)))
     one.put("web", apart)
     one.settle()
@@ -124,7 +124,7 @@ def test_company_that_is_only_preferred(one):
     )
 
 
-def test_a_spread_that_is_only_preferred():
+def test_suggests_relaxing_a_required_spread():
     fabric = Fabric()
     fabric.join("a", zone="z1")
     fabric.join("b", zone="z2", info=device(cpu_millis=50))
@@ -136,14 +136,14 @@ def test_a_spread_that_is_only_preferred():
     ) in remedies(fabric, spread)
 
 
-def test_what_people_do_to_a_node(one):
+def test_suggests_uncordoning(one):
     one.apply(c.UpdateNode("a", cordoned=True))
     assert remedies(one, service()) == (Fit("uncordon a", "a"),)
     one.apply(c.UpdateNode("a", draining=True))
     assert remedies(one, service()) == (Fit("uncordon a, which ends its drain", "a"),)
 
 
-def test_what_time_may_bring(one):
+def test_suggests_waiting_for_transient_node_conditions(one):
     assert remedies(one, service(), usage={"a": NodeUsage(pressure=("memory",))}) == (
         Fit("wait until a is not under pressure", "a"),
     )
