@@ -71,8 +71,8 @@ log = structlog.get_logger(__name__)
 
 
 class Coordinator:
-    """A coordinator that runs; `start` puts it together and `stop` takes it apart. Reads of its parts are for tests
-    and for `main`."""
+    """A running coordinator: `start` assembles it and `stop` shuts it down. Its components are public for tests and for
+    `main`."""
 
     def __init__(self, config: CoordinatorConfig, clock: Clock) -> None:
         self.config = config
@@ -96,10 +96,11 @@ class Coordinator:
 
     @classmethod
     async def start(cls, config: CoordinatorConfig, *, clock: Clock) -> Coordinator:
-        """Listens when it returns. The only voter of its cluster is ready by then; any other becomes ready once it has
-        heard of a leader and caught up (`wait_ready`). A coordinator that joins waits here until it is admitted.
+        """Returns a coordinator that is listening. A sole voter is ready by then; any other becomes ready once it knows
+        a leader and has caught up (`wait_ready`). A coordinator that joins waits here until it is admitted.
 
-        Raises what the parts raise (see `exit_code`), with everything undone."""
+        Raises the errors of its components (see `exit_code`), after stopping those already started.
+        """
         self = cls(config, clock)
         try:
             await self._start()
@@ -109,7 +110,7 @@ class Coordinator:
         return self
 
     async def _start(self) -> None:
-        # What is set up last is taken down first.
+        # Components stop in the reverse order of their start.
         config, clock, stack = self.config, self.clock, self._stack
         bootstrap.check_addresses(config)
         lock = bootstrap.take_directory(config)
@@ -234,14 +235,14 @@ class Coordinator:
         self._run(lateness.watch(), "event-loop-lateness")
         self._run(self._refusals.record(store), "member-refusals")
         if self._alone():
-            # The rest of a first start, before anybody is told that it serves.
+            # Finish the bootstrap before reporting readiness.
             self.new_admin_context = await bootstrap.first_admin(
                 config, identity, store, coordinators=backend.api_addresses, clock=clock
             )
         self._serving = True
         try:
             write_private(listen_file, json.dumps(self._listening()).encode())
-        except OSError as error:  # a note for tools beside it: with a full disk it can still be read from, and heard
+        except OSError as error:  # the file is only for local tools: with a full disk, keep serving reads and sessions
             log.warning("coordinator.addresses_not_noted", file=str(listen_file), cause=str(error))
         log.info("coordinator.listening", id=config.id, **self._listening())
         self._run(self.presence.run(), "presence")
@@ -317,12 +318,12 @@ class Coordinator:
                 remedy="the data directory mixes files of two fabrics; restore it from one backup",
             )
         others = [c.id for c in found.coordinators.values() if c.id != config.id and not c.removed]
-        # A restored fabric is this coordinator alone; it forgets the others in a moment.
+        # A restored fabric has only this coordinator; the others are removed from the state shortly.
         if config.store.engine == "single" and restored is None and others:
             raise one_of_several(others)
 
     def _alone(self) -> bool:
-        """Whether no other coordinator has a say in what is committed."""
+        """Whether this coordinator is the only voter and is not joining."""
         members = self.store.status().members
         return join.under_way(self.config) is None and all(
             member.id == self.config.id for member in members if member.voter
@@ -355,7 +356,7 @@ class Coordinator:
             )
 
     async def wait_ready(self) -> None:
-        """Returns once it was ready for the first time. Raises as `wait` does."""
+        """Returns once the coordinator has been ready for the first time. Raises as `wait` does."""
         await self._until_ready()
 
     async def _until_ready(self) -> None:
@@ -367,11 +368,11 @@ class Coordinator:
         self._raise_ended(done - {ready})
 
     async def _after_restore(self, info: BackupInfo) -> None:
-        """What a restored fabric has to say, however often that has to be tried; then nothing more."""
+        """Proposes the post-restore commands, retrying until they succeed, then idles."""
         while True:
             try:
                 await restore.after_restore(self.store, info, self.config.id, data_dir=self.config.data_dir)
-                await asyncio.Event().wait()  # a task that ends, ends the process
+                await asyncio.Event().wait()  # a task that returns terminates the process
             except CloudlessError as error:
                 if not error.retryable:
                     raise
@@ -379,7 +380,8 @@ class Coordinator:
             await asyncio.sleep(_RETRY_DELAY_S)
 
     async def _back_up(self, backups: ScheduledBackups) -> None:
-        """Once it has caught up, or no leader is there who could tell it how far the others are."""
+        """Starts scheduled backups once this coordinator has caught up, or has waited `LEADER_PATIENCE_S` for a leader.
+        A joining coordinator waits without a limit."""
         patience_s = None if join.under_way(self.config) is not None else LEADER_PATIENCE_S
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(patience_s):
@@ -392,11 +394,11 @@ class Coordinator:
             await collector.count(self.store, self.hub.live)
 
     def healthy(self) -> bool:
-        """Whether this process does what it is for."""
+        """Whether the coordinator is serving and its store has not failed."""
         return self._serving and self.store.failure is None
 
     async def wait(self, stop: asyncio.Event) -> None:
-        """Returns when `stop` is set. Raises when a part that must run for ever ended: the process has to end too."""
+        """Returns when `stop` is set. Raises if a background task has ended; the process must then exit."""
         stopping = asyncio.create_task(stop.wait())
         try:
             done, _ = await asyncio.wait((stopping, *self._tasks), return_when=asyncio.FIRST_COMPLETED)
@@ -413,8 +415,8 @@ class Coordinator:
             raise Internal(f"{task.get_name()} ended: {error!r}") from error
 
     async def stop(self, *, grace_s: float = STOP_GRACE_S) -> None:
-        """Hands leadership over, takes no more calls, gives those under way `grace_s`, then stops the loops and closes
-        the log. May be repeated."""
+        """Transfers leadership, stops accepting calls, gives calls in progress `grace_s` to finish, then stops the
+        loops and closes the log. Idempotent."""
         self._grace_s = grace_s
         self._serving = False
         await self.rpc.ready(False)
@@ -422,7 +424,7 @@ class Coordinator:
         await self._stack.aclose()
 
     async def _hand_over(self) -> None:
-        """First of all, so that the others take writes while this one finishes what it has."""
+        """Transfers leadership first, so that the others accept writes while this coordinator drains."""
         others = [m for m in self.store.status().members if m.voter and m.id != self.config.id]
         if not self.store.leading or not others:
             return

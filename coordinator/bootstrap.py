@@ -58,7 +58,7 @@ log = structlog.get_logger(__name__)
 
 @dataclass(frozen=True)
 class Identity:
-    """What the coordinator signs with and presents."""
+    """The coordinator's CA, token signer and server certificate."""
 
     authority: CertificateAuthority
     signer: TokenSigner
@@ -70,8 +70,8 @@ def log_directory(config: CoordinatorConfig) -> Path:
 
 
 def take_directory(config: CoordinatorConfig) -> DirectoryLock:
-    """Makes the data folder, mode 0700, and takes it for this process until the lock is released. Raises
-    FailedPrecondition (DataDirUnusable, DataDirectoryInUse)."""
+    """Creates the data directory with mode 0700 and locks it for this process. Raises FailedPrecondition
+    (DataDirUnusable, DataDirectoryInUse)."""
     directory = config.data_dir
     try:
         directory.mkdir(mode=PRIVATE_DIRECTORY, parents=True, exist_ok=True)
@@ -91,7 +91,7 @@ def take_directory(config: CoordinatorConfig) -> DirectoryLock:
 
 
 def check_addresses(config: CoordinatorConfig) -> None:
-    """Before anything is made at a first start: are the addresses to listen on free? Raises FailedPrecondition
+    """On a first start, checks that the listen addresses are free before anything is created. Raises FailedPrecondition
     (PortInUse), InvalidArgument (BadSetting)."""
     try:
         if any(config.data_dir.iterdir()):
@@ -99,7 +99,7 @@ def check_addresses(config: CoordinatorConfig) -> None:
     except FileNotFoundError:
         pass
     except OSError:
-        return  # `take_directory` says it
+        return  # `take_directory` reports the error
     listeners = {"listen.api": config.listen.api, "listen.enroll": config.listen.enroll}
     if config.store.engine == "raft":
         listeners["listen.member"] = config.listen.member
@@ -114,8 +114,8 @@ def check_addresses(config: CoordinatorConfig) -> None:
 
 
 def check_log(config: CoordinatorConfig) -> None:
-    """Raises Corrupt (LogMissing) where a coordinator that was a member finds no log: beginning with an empty one would
-    forget what it acknowledged, and whom it voted for. Snapshots are no log: they hold neither."""
+    """Raises Corrupt (LogMissing) if a former member has no log. With an empty log it would forget the entries it
+    acknowledged and its vote; snapshots record neither."""
     if config.store.engine == "etcd" or not join.log_begun(config):  # etcd has the log
         return
     files = log_directory(config) / "wal"
@@ -129,8 +129,8 @@ def check_log(config: CoordinatorConfig) -> None:
 
 
 def open_identity(config: CoordinatorConfig, clock: Clock) -> Identity:
-    """Opens the authority and the token key; makes them at the first start. A certificate of the coordinator is signed
-    at each start: its key is never stored.
+    """Opens the CA and the token key, creating them on the first start. The coordinator's key is never stored, so each
+    start signs a new certificate.
 
     Raises Corrupt (CaMissing, CaDamaged, TokenKeyMissing, BadKey), InvalidArgument (BadTrustDomain, WrongTrustDomain).
     """
@@ -179,7 +179,7 @@ def open_identity(config: CoordinatorConfig, clock: Clock) -> Identity:
 
 
 def certificate_renewer(config: CoordinatorConfig, identity: Identity, clock: Clock) -> Renewer:
-    """Keeps the coordinator's own certificate fresh; new connections see the new one."""
+    """Returns the renewer of the coordinator's own certificate. New connections use the renewed one."""
 
     async def renew(csr_der: bytes) -> tuple[bytes, int]:
         return _sign_own(config, identity.authority, csr_der)
@@ -190,7 +190,7 @@ def certificate_renewer(config: CoordinatorConfig, identity: Identity, clock: Cl
         save=lambda credentials: None,
         on_renewed=identity.certificate.replace,
         clock=clock,
-        jitter=lambda: 0.0,  # there is one
+        jitter=lambda: 0.0,  # a single local renewer needs no jitter
     )
 
 
@@ -214,10 +214,10 @@ def _sign_own(config: CoordinatorConfig, authority: CertificateAuthority, csr_de
 async def first_admin(
     config: CoordinatorConfig, identity: Identity, store: Store[State], *, coordinators: Sequence[str], clock: Clock
 ) -> Path | None:
-    """Creates the default policies and the first admin, and writes its context, once in the life of a fabric. None when
-    that was done before.
+    """Creates the default policies and the first admin, and writes the admin's context, once per fabric. Returns the
+    context's path, or None if this was already done.
 
-    Raises InvalidArgument (BadContextsFile) when `admin_context` names a file that is something else, and
+    Raises InvalidArgument (BadContextsFile) when `admin_context` names a file that is not a contexts file, and
     FailedPrecondition (ContextNotWritten).
     """
     done = _done(config)
@@ -229,13 +229,13 @@ async def first_admin(
             PutUser(User(name=ADMIN, bindings=(RoleBinding(Role.ADMIN, EVERYWHERE),))), actor="system/bootstrap"
         )
     path = config.admin_context if config.admin_context != Path() else config.data_dir / admin_context.CONTEXT_FILE
-    # Of a restored fabric, the first admin may have been revoked.
+    # In a restored fabric, the first admin may have been revoked.
     admins = [name for name, user in store.snapshot.state.users.items() if rbac.is_cluster_admin(user)]
     who = ADMIN if ADMIN in admins else min(admins, default=ADMIN)
     context = admin_context.signed(
         identity.authority, who, coordinators=coordinators, ttl_ms=config.identity.user_certificate_ttl_ms
     )
-    # Into an existing file (a person's own) it is merged, beside what leads to other fabrics of its name.
+    # Merge into an existing file, such as the user's own, and keep contexts of other fabrics with the same name.
     existing = contexts.load(path)
     context = replace(context, name=existing.name_for(context))
     try:
@@ -252,7 +252,7 @@ async def first_admin(
 
 
 async def _first_policies(store: Store[State]) -> None:
-    """Those that a new fabric begins with. A start that was interrupted here has left some of them."""
+    """Creates the default policies. Some may already exist after an interrupted start."""
     for policy in default_policies():
         with contextlib.suppress(Conflict):
             await store.propose(PutPolicy(policy.metadata, policy.spec, 0), actor="system/bootstrap")

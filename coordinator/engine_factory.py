@@ -22,7 +22,7 @@ from cloudless.coordinator.wal.machine import FabricMachine
 
 @dataclass(frozen=True, slots=True)
 class Wiring:
-    """`begin`: where nothing is stored yet, this coordinator is the first of a new cluster; else it is joining one."""
+    """`begin`: if nothing is stored yet, bootstrap a new cluster instead of joining one."""
 
     config: CoordinatorConfig
     identity: Identity
@@ -37,9 +37,12 @@ async def _nothing() -> None:
 
 @dataclass(frozen=True, slots=True)
 class Prepared:
-    """`listening` is the real address of the member listener, `advertised` what the others are told (host:port); both
-    empty where there is none. `cluster_id` is "" until the engine knows its cluster. `close` undoes the preparation
-    where `open` was not called or failed. May be repeated."""
+    """An engine that is ready to be opened.
+
+    `listening` is the bound address of the member listener and `advertised` is the host:port given to peers; both are
+    empty without a listener. `cluster_id` returns "" until the engine knows its cluster. `close` is idempotent, and
+    releases the resources if `open` failed or was not called.
+    """
 
     open: OpenEngine
     listening: str = ""
@@ -109,6 +112,6 @@ ENGINES: Final[Mapping[str, Callable[[Wiring], Awaitable[Prepared]]]] = {
 
 
 async def prepare(wiring: Wiring) -> Prepared:
-    """Makes the configured engine ready to be opened: its listener is bound. Raises FailedPrecondition (PortInUse),
-    InvalidArgument (BadSetting)."""
+    """Prepares the configured engine and binds its listener. Raises FailedPrecondition (PortInUse), InvalidArgument
+    (BadSetting)."""
     return await ENGINES[wiring.config.store.engine](wiring)

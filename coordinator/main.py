@@ -11,9 +11,9 @@ import os
 
 import cloudless.aio.interrupts  # noqa: F401 (for what it does)
 
-# gRPC reads these once, when it is imported. Its own lines would stand between those of the JSON log. The listener that
-# version 1.80 prefers passes what comes on a connection from thread to thread; the one that it had before serves it
-# where it is waited for, and a call costs a fifth less.
+# gRPC reads these once, on import. Its log lines would be mixed into the JSON log. The default listener of version 1.80
+# passes incoming data between threads; the older one handles it in the polling thread, which makes a call a fifth
+# cheaper.
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")
 os.environ.setdefault("GRPC_EXPERIMENTS", "-event_engine_listener")
 
@@ -82,7 +82,7 @@ def run(argv: Sequence[str], environment: Mapping[str, str]) -> int:
         return EXIT_FAILED  # a second Ctrl-C while stopping
     finally:
         stop_tracing()
-        # gRPC waits two seconds at exit for what is still alive, cycles among it.
+        # At exit, gRPC waits two seconds for live objects, including uncollected reference cycles.
         gc.unfreeze()
         gc.collect()
     return 0
@@ -96,16 +96,17 @@ def _check(config: CoordinatorConfig) -> None:
 
 
 def _allow_many_connections() -> None:
-    """As many files as the system lets this process have: every agent is one, and shells give a thousand."""
+    """Raises the open-file limit to the hard limit: each agent needs a descriptor, and shells default to about
+    1,000."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
 def exit_code(error: CloudlessError) -> int:
-    """What the process ends with on this error."""
+    """Returns the exit status for this error."""
     if error.reason == "PortInUse":
         return EXIT_ADDRESS_IN_USE
-    # A later try could succeed while the others are off for a moment, and begin a second fabric, or member.
+    # A restart could succeed while the others are briefly down, and create a duplicate fabric or member.
     if error.reason in ("DataDirectoryInUse", "CoordinatorIdInUse", "OldCoordinatorsRun"):
         return EXIT_DIRECTORY_IN_USE
     if error.reason in ("MemberRemoved", "CoordinatorRemoved"):
@@ -139,7 +140,7 @@ async def _serve(config: CoordinatorConfig, clock: Clock) -> None:
 
 
 async def _started(config: CoordinatorConfig, clock: Clock, stop: asyncio.Event) -> Coordinator | None:
-    """None: it was told to stop before it had started; who joins may wait for the others for long."""
+    """Returns None if `stop` is set during startup, which can take long for a joining coordinator."""
     starting = asyncio.create_task(Coordinator.start(config, clock=clock))
     stopping = asyncio.create_task(stop.wait())
     try:
@@ -149,7 +150,7 @@ async def _started(config: CoordinatorConfig, clock: Clock, stop: asyncio.Event)
         log.info("coordinator.stopping")
         starting.cancel()
         with contextlib.suppress(asyncio.CancelledError):
-            await (await starting).stop()  # it was faster
+            await (await starting).stop()  # startup finished before the cancellation
         return None
     finally:
         stopping.cancel()
@@ -178,6 +179,6 @@ def _runner() -> Any:
 
 
 def _say(text: str) -> None:
-    """To the person at the terminal; the log goes to stderr."""
+    """Prints a message for the user on stdout; the log goes to stderr."""
     sys.stdout.write(text + "\n")
     sys.stdout.flush()
