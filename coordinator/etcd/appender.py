@@ -38,7 +38,7 @@ class _Pending:
 
 
 class Appender:
-    """Of one coordinator. Event loop only."""
+    """Batches and appends the proposals of one coordinator. Event loop only."""
 
     def __init__(self, client: EtcdClient, keys: Keys, replica: Replica, leadership: Leadership) -> None:
         self._client = client
@@ -51,7 +51,7 @@ class Appender:
         self._held_bytes = 0
         self._due: asyncio.Event = asyncio.Event()
         self._stopping = False
-        self.idle: asyncio.Event = asyncio.Event()  # set while nobody waits
+        self.idle: asyncio.Event = asyncio.Event()  # set while no proposal is pending
         self.idle.set()
 
     async def append(self, data: bytes, term: int | None) -> Committed:
@@ -77,16 +77,16 @@ class Appender:
                 self.idle.set()
 
     def stop(self) -> None:
-        """What waits is still appended, but an etcd that does not answer is not waited for."""
+        """Queued proposals are still appended, but the appender no longer waits for an unresponsive etcd."""
         self._stopping = True
 
     def refuse_waiting(self, error: CloudlessError) -> None:
-        """All that was not sent yet."""
+        """Fails all proposals that have not been sent yet."""
         self._refuse(self._queue, error)
         self._queue.clear()
 
     async def run(self) -> None:
-        """For ever. Whoever is in the group under way when it ends gets an answer, too."""
+        """Runs until cancelled. On exit, fails the proposals of the batch in flight."""
         while True:
             await self._due.wait()
             self._due.clear()
@@ -98,12 +98,12 @@ class Appender:
                 except asyncio.CancelledError:
                     self._refuse(group, store_closed())
                     raise
-                except Exception:  # which ends the engine
+                except Exception:  # fatal for the engine
                     self._refuse(group, _outcome_unknown("the engine failed"))
                     raise
 
     def _next_group(self) -> list[_Pending]:
-        """Proposals in order, all of the same condition."""
+        """Takes the next batch from the queue: consecutive proposals with the same term condition."""
         group: list[_Pending] = []
         size = 0
         while self._queue and len(group) < GROUP_ENTRIES_MAX:
@@ -168,9 +168,9 @@ class Appender:
         self._queue.extendleft(reversed(group))
 
     async def _written_at(self, head: Head, value: bytes) -> int:
-        """The revision that appended `value` behind `head`, or 0: it was not, and never will be. Asked after a refusal,
-        since etcd applies the write that crosses its quota and then answers that there is no space. Raises Unavailable
-        where nobody can tell any more."""
+        """Returns the revision that appended `value` after `head`, or 0 if it was not and never will be appended.
+        Called after an error, because etcd applies the write that exceeds its quota and then reports "no space". Raises
+        Unavailable if the outcome can no longer be determined."""
         key = self._keys.entries(head.index + 1)
         answer = await self._client.range(self._keys.head)
         if (answer.kvs[0].mod_revision if answer.kvs else 0) == head.revision:
@@ -185,7 +185,8 @@ class Appender:
         await self._refresh_head()
 
     async def _refresh_head(self) -> None:
-        """After an append whose outcome is not known: the next one must not build on a guess."""
+        """Rereads the head after an append with an unknown outcome, so that the next append starts from the
+        real head."""
         while not self._stopping:
             try:
                 answer = await self._client.range(self._keys.head)

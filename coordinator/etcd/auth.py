@@ -16,18 +16,18 @@ from cloudless.errors import InvalidArgument, Unavailable
 stubs: Any = rpc_pb2_grpc  # generated without annotations
 Metadata = tuple[tuple[str, str], ...]
 
-# It is too old, this member was started since, rights were changed, or etcd asked for nobody's name until now.
+# The token expired, the etcd member restarted, permissions changed, or authentication was just enabled.
 _OUTDATED: Final = ("invalid auth token", "revision of auth store is old", "user name is empty")
 _NOT_ENABLED: Final = "authentication is not enabled"
 _WRONG: Final = "authentication failed"
-_PAUSE_S: Final = 5.0  # etcd takes long on purpose to compare a password
+_PAUSE_S: Final = 5.0  # etcd's password check is deliberately slow
 
 
 class SignIn:
-    """Of one client; without a user name it has nothing to do."""
+    """The authentication state of one client. Does nothing without a user name."""
 
     def __init__(self, username: str, password_file: Path) -> None:
-        """Raises InvalidArgument (BadSetting) where one of the two is missing, or the file cannot be read."""
+        """Raises InvalidArgument (BadSetting) if only one of the two is set, or the file cannot be read."""
         if bool(username) != (password_file != Path()):
             raise InvalidArgument(
                 "store.etcd.username and password_file must be set together",
@@ -42,8 +42,8 @@ class SignIn:
             self._password()
 
     async def metadata(self, channel: grpc.aio.Channel, *, timeout_s: float) -> Metadata:
-        """What a call needs; signs in first where there is no token. Raises Unavailable (EtcdRefused) for a password
-        that is wrong or cannot be read, and grpc.RpcError."""
+        """Returns the metadata for a call, authenticating first if there is no token. Raises Unavailable (EtcdRefused)
+        for a password that is wrong or cannot be read, and grpc.RpcError."""
         if self._metadata is not None:
             return self._metadata
         now_s = asyncio.get_running_loop().time()
@@ -68,14 +68,15 @@ class SignIn:
         return self._metadata
 
     def outdated(self, details: str, metadata: Metadata) -> bool:
-        """Whether etcd refused a call, and did nothing, because of this token: it may be repeated with a new one."""
+        """Whether etcd rejected a call, without executing it, because this token is stale. If so, drops the token; the
+        call can be retried."""
         if not self._username or not any(words in details for words in _OUTDATED):
             return False
         self.forget(metadata)
         return True
 
     def forget(self, metadata: Metadata) -> None:
-        """The next call signs in, unless another one has done that since."""
+        """Drops this token so that the next call authenticates, unless another call has already replaced it."""
         if self._username and metadata == self._metadata:
             self._metadata = None
 

@@ -46,21 +46,21 @@ _OPTIONS: Final = [
     ("grpc.use_local_subchannel_pool", 1),  # a channel with a renewed certificate makes its own connection
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 3_000),
-    ("grpc.http2.ping_timeout_ms", 3_000),  # else it is a minute, whatever the line above says
-    ("grpc.http2.max_pings_without_data", 0),  # else nobody asks whether the other end of a quiet watch still lives
+    ("grpc.http2.ping_timeout_ms", 3_000),  # defaults to a minute, regardless of keepalive_timeout_ms
+    ("grpc.http2.max_pings_without_data", 0),  # otherwise an idle watch sends no keepalive pings
     ("grpc.initial_reconnect_backoff_ms", 100),
     ("grpc.min_reconnect_backoff_ms", 100),
     ("grpc.max_reconnect_backoff_ms", 1_000),
 ]
 
-# What etcd's own client calls WithRequireLeader: a member that is cut off from the others ends the watch. Without it,
-# the watch stays open and says nothing for as long as the partition lasts.
+# WithRequireLeader in etcd's own client: a partitioned member closes the watch. Without it, the watch stays open and
+# silent for the whole partition.
 _REQUIRE_LEADER: Final = (("hasleader", "true"),)
 
 
 _NO_RIGHTS: Final = (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNAUTHENTICATED)
 _NO_CERTIFICATE: Final = "user name is empty"
-_RIGHTS_CHANGED: Final = "revision of auth store is old"  # of anybody, while this request was under way
+_RIGHTS_CHANGED: Final = "revision of auth store is old"  # any user's permissions changed during this request
 
 
 def after_prefix(prefix: bytes) -> bytes:
@@ -82,7 +82,7 @@ def delete(key: bytes, end: bytes = b"") -> Any:
 
 
 def if_modified_at(key: bytes, revision: int) -> Any:
-    """Holds while the key was last written at `revision`; 0: while there is no such key."""
+    """A comparison that is true if the key was last written at `revision`, or, for 0, if the key does not exist."""
     return pb.Compare(result=pb.Compare.EQUAL, target=pb.Compare.MOD, key=key, mod_revision=revision)
 
 
@@ -94,7 +94,7 @@ class EtcdClient:
     """One etcd cluster. Belongs to one event loop."""
 
     def __init__(self, config: EtcdConfig) -> None:
-        """Raises InvalidArgument (BadSetting) for files that cannot be read, or of which one is missing."""
+        """Raises InvalidArgument (BadSetting) if a TLS file cannot be read or the set of files is incomplete."""
         authority, certificate, key = (path != Path() for path in (config.ca_file, config.cert_file, config.key_file))
         if certificate != key or (certificate and not authority):
             raise InvalidArgument(
@@ -108,7 +108,7 @@ class EtcdClient:
         self._pems = _read(self._tls)
         self._sign_in = SignIn(config.username, config.password_file)
         self._channels: dict[str, grpc.aio.Channel] = {}
-        self._watches: dict[Any, str] = {}  # calls under way, with their endpoints
+        self._watches: dict[Any, str] = {}  # active watch calls and their endpoints
         self._closing: set[asyncio.Task[None]] = set()
         self._at = 0
 
@@ -117,8 +117,8 @@ class EtcdClient:
         return self._endpoints[self._at % len(self._endpoints)]
 
     async def at_any(self, work: Callable[[], Awaitable[T]]) -> T:
-        """Does what may be repeated, until one member of etcd has answered all of it; each gets one try. Raises as
-        `work` does, of Unavailable the last one."""
+        """Runs the idempotent `work`, retrying on Unavailable with one attempt per endpoint. Raises the errors of
+        `work`; Unavailable only from the last attempt."""
         for _ in self._endpoints[1:]:
             with contextlib.suppress(Unavailable):
                 return await work()
@@ -127,34 +127,34 @@ class EtcdClient:
     async def range(
         self, key: bytes, end: bytes = b"", *, revision: int = 0, limit: int = 0, newest_first: bool = False
     ) -> Any:
-        """Linearizable, in the order of the keys; as of `revision` where one is given. Raises Compacted when etcd no
-        longer has that one."""
+        """A linearizable read in key order, at `revision` if given. Raises Compacted if etcd has compacted that
+        revision."""
         order = pb.RangeRequest.DESCEND if newest_first else pb.RangeRequest.ASCEND
         request = pb.RangeRequest(key=key, range_end=end, revision=revision, limit=limit, sort_order=order)
         return await self._call(stubs.KVStub, "Range", request)
 
     async def txn(self, compare: Sequence[Any], success: Sequence[Any], failure: Sequence[Any] = ()) -> Any:
-        """Raises Unavailable when it is not known whether it was done, and DiskFull where it may have been: the write
-        that crosses etcd's quota is applied, and answered with "no space" all the same."""
+        """Raises Unavailable if the outcome is unknown. After DiskFull the transaction may also have been applied: etcd
+        applies the write that exceeds its quota, but still reports "no space"."""
         return await self._call(stubs.KVStub, "Txn", pb.TxnRequest(compare=compare, success=success, failure=failure))
 
     async def delete(self, key: bytes, end: bytes = b"") -> int:
-        """How many keys it deleted."""
+        """Returns the number of deleted keys."""
         answer = await self._call(stubs.KVStub, "DeleteRange", pb.DeleteRangeRequest(key=key, range_end=end))
         return int(answer.deleted)
 
     async def compact(self, revision: int) -> None:
-        """Lets etcd forget what was overwritten or deleted before `revision`. Raises PermissionDenied where only its
-        root may do that, as in recent releases with authentication on."""
+        """Discards the history before `revision`. Raises PermissionDenied if only etcd's root user may compact, as in
+        recent releases with authentication enabled."""
         await self._call(stubs.KVStub, "Compact", pb.CompactionRequest(revision=revision))
 
     async def grant(self, ttl_s: int) -> tuple[int, int]:
-        """A lease: its id, and its life in seconds, which etcd may have made longer."""
+        """Creates a lease. Returns its id and its TTL in seconds, which etcd may have increased."""
         answer = await self._call(stubs.LeaseStub, "LeaseGrant", pb.LeaseGrantRequest(TTL=ttl_s))
         return int(answer.ID), int(answer.TTL)
 
     async def keep_alive(self, lease: int, *, timeout_s: float) -> int:
-        """Renews a lease once. Its life in seconds; 0: it has ended."""
+        """Renews a lease once. Returns its TTL in seconds, or 0 if it has expired."""
         metadata = await self._metadata(timeout_s)
         endpoint = self.endpoint
         call = stubs.LeaseStub(self._channel()).LeaseKeepAlive(timeout=timeout_s, metadata=metadata)
@@ -169,22 +169,24 @@ class EtcdClient:
         return 0 if answer is grpc.aio.EOF else int(answer.TTL)
 
     async def revoke(self, lease: int) -> None:
-        """Ends a lease that may have ended already."""
+        """Revokes a lease, which may already have expired."""
         with contextlib.suppress(NotFound):
             await self._call(stubs.LeaseStub, "LeaseRevoke", pb.LeaseRevokeRequest(ID=lease))
 
     async def watch(self, prefix: bytes, *, from_revision: int) -> AsyncIterator[Any]:
-        """Answers with all that happens below `prefix` from this revision on, in order; all events of one revision are
-        in one answer. The revision in an answer's header is etcd's newest, and may be ahead of the events. Raises
-        Unavailable (also when this member of etcd has no leader): then watch again from behind the last event. Raises
-        Compacted, and ResourceExhausted for a backlog too large for one answer: then read what is there."""
+        """Yields all changes under `prefix` from `from_revision` on, in order. All events of one revision are in one
+        response. The revision in a response's header is etcd's latest, and may be ahead of the events.
+
+        Raises Unavailable, also when this etcd member has no leader: resume the watch after the last event. Raises
+        Compacted, or ResourceExhausted if the backlog is too large for one response: reload the current keys.
+        """
         metadata = await self._metadata(CALL_S)
         endpoint, at = self.endpoint, self._at
         call = stubs.WatchStub(self._channel()).Watch(metadata=(*_REQUIRE_LEADER, *metadata))
         try:
             create = pb.WatchCreateRequest(key=prefix, range_end=after_prefix(prefix), start_revision=from_revision)
             await write_to(call, pb.WatchRequest(create_request=create))
-            # Not before: whoever waits for the connection of a call that is cancelled meanwhile, waits for ever.
+            # Register only now: waiting for the connection of a call that is cancelled meanwhile would hang.
             self._watches[call] = endpoint
             if at != self._at:
                 raise Unavailable(f"etcd at {endpoint} did not answer another call", reason="EtcdUnavailable")
@@ -196,7 +198,7 @@ class EtcdClient:
                 if answer.compact_revision:
                     raise Compacted(f"etcd compacted the revisions before {answer.compact_revision}")
                 if answer.canceled:
-                    self._sign_in.forget(metadata)  # 3.4 does not tell whether that was why
+                    self._sign_in.forget(metadata)  # etcd 3.4 does not report whether the token was the cause
                     raise Unavailable(f"etcd cancelled the watch: {answer.cancel_reason}", reason="EtcdUnavailable")
                 yield answer
         except grpc.RpcError as error:
@@ -248,8 +250,8 @@ class EtcdClient:
         return await self._call(stub, method, request, again=False)
 
     def _avoid(self, endpoint: str) -> None:
-        """The next call goes to another one, and so do the watches, which would wait for long at a member that is
-        frozen or cut off. Of several calls that fail at the same endpoint, only the first moves on."""
+        """Moves the next call and the watches to another endpoint; watches would hang for a long time on a frozen or
+        partitioned member. If several calls fail at one endpoint, only the first advances it."""
         if endpoint == self.endpoint:
             self._at += 1
         for call in [call for call, at in self._watches.items() if at == endpoint]:
@@ -258,8 +260,8 @@ class EtcdClient:
         self._renew()
 
     def _renew(self) -> None:
-        """Takes up certificates that were renewed since: a connection goes on with those that it began with, and the
-        next one would fail with them once they have expired."""
+        """Reloads renewed certificates. An open connection keeps its original ones, but a reconnect would fail once
+        they have expired."""
         try:
             pems = _read(self._tls)
         except InvalidArgument as error:
@@ -270,13 +272,13 @@ class EtcdClient:
         self._pems = pems
         log.info("etcd.certificates_renewed")
         channels, self._channels = self._channels, {}
-        for channel in channels.values():  # calls under way have their time
+        for channel in channels.values():  # calls in progress get time to finish
             task = asyncio.ensure_future(channel.close(CALL_S))
             self._closing.add(task)
             task.add_done_callback(self._closing.discard)
 
     def _failed(self, error: grpc.RpcError, endpoint: str, metadata: Metadata = ()) -> CloudlessError:
-        """The error in the fabric's words; after one that another endpoint may not have, the next call goes there."""
+        """Translates a gRPC error to a Cloudless error. Switches endpoints if the error may be specific to this one."""
         status, details = error.code(), str(error.details() or "")
         if self._sign_in.outdated(details, metadata):
             return Unavailable(f"etcd at {endpoint} requires a new token: {details}", reason="EtcdUnavailable")
@@ -290,7 +292,7 @@ class EtcdClient:
             )
         if status is grpc.StatusCode.NOT_FOUND:
             return NotFound(f"etcd: {details}")
-        # Without such words it is the connection that was reset, and the request may have been carried out.
+        # Without these texts the status means a connection reset, and the request may have been executed.
         if status is grpc.StatusCode.RESOURCE_EXHAUSTED and ("etcdserver" in details or "larger than" in details):
             return ResourceExhausted(f"etcd: {details}", reason="EtcdBusy", remedy="try again in a moment")
         of_rights = _NO_CERTIFICATE in details or _RIGHTS_CHANGED in details
@@ -313,7 +315,7 @@ class EtcdClient:
 
 
 def _read(paths: Sequence[Path]) -> tuple[bytes | None, ...]:
-    """What is in these files; None where there is no path. Empty without TLS."""
+    """Returns the contents of the files, with None for an unset path. Empty without TLS."""
     read: list[bytes | None] = []
     for path in paths:
         try:

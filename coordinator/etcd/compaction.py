@@ -19,11 +19,11 @@ from cloudless.errors import CloudlessError, Compacted, PermissionDenied
 log = structlog.get_logger(__name__)
 
 HISTORY_S: Final = 300.0
-SNAPSHOTS_MAX: Final = 3  # that are kept in etcd's history
+SNAPSHOTS_MAX: Final = 3  # most snapshots kept in etcd's history
 
 
 class Compactor:
-    """Event loop only. `tasks`: those under way, for whoever ends them."""
+    """Event loop only. `tasks` holds the pending compactions, for the owner to cancel."""
 
     def __init__(self, client: EtcdClient) -> None:
         self._client = client
@@ -41,7 +41,7 @@ class Compactor:
         task.add_done_callback(self.tasks.discard)
 
     async def _compact(self, revision: int, due: asyncio.Event) -> None:
-        """Where this fails, the next snapshot's does the same, and more."""
+        """A failure is harmless: the compaction after the next snapshot covers this revision too."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(HISTORY_S):
                 await due.wait()

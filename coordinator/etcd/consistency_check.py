@@ -40,8 +40,8 @@ log = structlog.get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Fabric:
-    """`name` is the same for all coordinators of a fabric, and no other fabric has it. `begun`: as far as this
-    coordinator knows, the fabric has a log."""
+    """`name` identifies the fabric uniquely and is the same on all its coordinators. `begun`: this coordinator knows
+    that the fabric has a log."""
 
     name: str
     machine: Machine[Any]
@@ -49,7 +49,7 @@ class Fabric:
 
 
 class IndexFile:
-    """How far this coordinator has applied the log, on its own disk. `index` is 0 where there is no note. Blocks."""
+    """The coordinator's applied index, stored on its local disk. `index` is 0 if there is no file. Blocking."""
 
     def __init__(self, filesystem: Filesystem, directory: Path) -> None:
         self._filesystem = filesystem
@@ -62,7 +62,7 @@ class IndexFile:
                 log.warning("etcd.note_unreadable", file=str(self._path), cause=str(error))
 
     def write(self, index: int) -> None:
-        """A disk that is full or broken keeps no coordinator from its work: its log is in etcd."""
+        """Only logs disk errors: the log is in etcd, so a full or broken disk must not stop the coordinator."""
         if index <= self.index:
             return
         temporary = self._path.with_suffix(".tmp")
@@ -85,11 +85,11 @@ class IndexFile:
 async def settle(client: EtcdClient, keys: Keys, parts: EngineParts, fabric: Fabric, note: IndexFile) -> None:
     """Returns once etcd holds a log that this coordinator can follow.
 
-    Raises InvalidArgument: WrongFabric (another fabric's), WrongEngine (this one's log is on the disk),
-    PrefixNotEmpty (a backup was to be restored); Corrupt (LogMissing); DiskFull, Unavailable.
+    Raises InvalidArgument: WrongFabric (the log belongs to another fabric), WrongEngine (this coordinator's log is on
+    its disk), PrefixNotEmpty (a backup was to be restored); Corrupt (LogMissing); DiskFull, Unavailable.
     """
     restored = None if fabric.begun or note.index else await parts.run_blocking(lambda: _restored(parts))
-    # The note is written only now and then; the table file may have rows of later entries.
+    # The index file is written only periodically; the table file may have rows of later entries.
     seen = max(note.index, parts.tables.file.index if parts.tables and restored is None else 0)
     for _ in range(_ATTEMPTS):
         answer = await client.txn([], [get(keys.fabric), get(keys.head)])
@@ -149,12 +149,12 @@ def _has_log(parts: EngineParts) -> bool:
 
 
 def _restored(parts: EngineParts) -> StoredSnapshot | None:
-    """What `backup.restore` has made of a backup, for the first start."""
+    """Returns the snapshot that `backup.restore` wrote for the first start, if any."""
     return next(Snapshots(parts.filesystem, parts.directory / "snapshots").good(), None)
 
 
 async def _begin(client: EtcdClient, keys: Keys, parts: EngineParts, snapshot: StoredSnapshot, head: Head) -> bool:
-    """False: another coordinator was faster."""
+    """Starts the log from `snapshot`. Returns False if another coordinator wrote first."""
     checksum = await parts.run_blocking(lambda: zlib.crc32(snapshot.body))
     nonce = f"{parts.random_bits(32):08x}"
     tables = TableParts.of(parts)
@@ -165,7 +165,7 @@ async def _begin(client: EtcdClient, keys: Keys, parts: EngineParts, snapshot: S
 
 
 async def _renumber(client: EtcdClient, keys: Keys, parts: EngineParts, fabric: Fabric, head: Head, index: int) -> None:
-    """Begins the log again with the state that etcd holds, at an index that nobody has seen.
+    """Restarts the log from the state in etcd, at an index higher than any seen so far.
 
     The members' table files hold rows of the lost entries. The tables are therefore rebuilt from etcd, and marked with
     that index, so that every member replaces its file.
@@ -208,7 +208,7 @@ def _tables_lost() -> Corrupt:
 
 
 class _Reader:
-    """A `StateHost` that has a state and tables, and nothing else."""
+    """A minimal `StateHost` with only a state and tables."""
 
     def __init__(self, machine: Machine[Any], tables: Tables | None) -> None:
         self._tables = tables

@@ -42,15 +42,15 @@ log = structlog.get_logger(__name__)
 
 CLOSE_S: Final = 2.0
 NOTE_S: Final = 60.0
-# Kept behind the snapshot, so that a member that was away for a moment goes on without it.
+# Entries kept before the snapshot, so that a member that lags briefly can catch up without loading it.
 TRAILING_ENTRIES: Final = 2_000
 
 
 async def open_etcd(
     parts: EngineParts, host: StateHost, *, client: EtcdClient | None = None, fabric: Fabric | None = None
 ) -> EtcdEngine:
-    """An `OpenEngine`. `client` is the engine's from then on; made from the settings unless given. `fabric`: whose log
-    it has to be; None: whoever's.
+    """An `OpenEngine`. The engine takes ownership of `client`, which is created from the settings if not given. The log
+    must belong to `fabric`; None skips that check.
 
     Raises Unavailable when etcd does not answer, Corrupt for keys that are not the engine's, InvalidArgument, and what
     `consistency_check.settle` raises.
@@ -70,7 +70,7 @@ async def open_etcd(
 
 
 class EtcdEngine:
-    """See the module. Made by `open_etcd`."""
+    """The etcd engine. Created by `open_etcd`."""
 
     def __init__(self, parts: EngineParts, host: StateHost, client: EtcdClient, note: IndexFile) -> None:
         self._parts = parts
@@ -99,8 +99,8 @@ class EtcdEngine:
             tables=TableParts.of(parts),
         )
         self._appender = Appender(client, keys, self._replica, self._leadership)
-        self._reading: asyncio.Future[int] | None = None  # that who asks now may share
-        self._readings: set[asyncio.Future[int]] = set()  # all under way
+        self._reading: asyncio.Future[int] | None = None  # the read that new callers can still share
+        self._readings: set[asyncio.Future[int]] = set()  # all reads in flight
         self._tasks: list[asyncio.Task[None]] = []
         self._campaign: asyncio.Task[None] | None = None
         self._compactor = Compactor(client)
@@ -119,7 +119,7 @@ class EtcdEngine:
         self._campaign = self._loop.create_task(self._run(self._leadership.run), name="etcd-campaign")
 
     async def _run(self, work: Callable[[], object]) -> None:
-        """A part that must run for ever."""
+        """Runs a background task, and fails the engine if it raises."""
         try:
             await work()  # type: ignore[misc]
         except CloudlessError as error:
@@ -129,7 +129,7 @@ class EtcdEngine:
             self._fail(Internal(f"bug in the etcd engine: {error!r}", remedy="restart, and report this"))
 
     async def _take_notes(self) -> None:
-        """For ever: how far the log is applied."""
+        """Periodically writes the applied index to disk."""
         while True:
             await self._write_note()
             await asyncio.sleep(NOTE_S)
@@ -186,7 +186,7 @@ class EtcdEngine:
         return committed
 
     async def read_index(self) -> int:
-        """All that ask while one question is under way share the next one."""
+        """Callers in the same event loop iteration share one read. A read that was already sent is never shared."""
         if self._failure is not None:
             raise self._failure.copy()
         if self._closed:
@@ -199,12 +199,12 @@ class EtcdEngine:
         try:
             return await outcome(reading)
         except asyncio.CancelledError:
-            if reading.cancelled():  # by `close`, and not the caller
+            if reading.cancelled():  # cancelled by `close`, not by the caller
                 raise store_closed() from None
             raise
 
     async def _read_index(self) -> int:
-        await asyncio.sleep(0)  # whoever asks in this turn of the loop
+        await asyncio.sleep(0)  # let callers in this loop iteration join
         self._reading = None
         answer = await self._client.at_any(lambda: self._client.range(self._keys.head))
         head = Head.decode(answer.kvs[0].value, answer.kvs[0].mod_revision) if answer.kvs else Head()
@@ -213,7 +213,8 @@ class EtcdEngine:
 
     @property
     def leader(self) -> str:
-        """Nobody once etcd has been away for as long as a lease lives: who led then leads no more."""
+        """Empty once etcd has been unreachable for the lease TTL, because the last known leader's lease may have
+        expired."""
         away = self._replica.silent_s * 1000 > self._parts.config.etcd.lease_ttl_ms
         return "" if away and not self._leadership.elected else self._leadership.holder
 
@@ -269,7 +270,7 @@ class EtcdEngine:
     # Snapshots
 
     async def save_snapshot(self, snapshot: StoredSnapshot) -> tuple[int, int]:
-        """The leader's work; the others have nothing to store."""
+        """Only the leader stores snapshots."""
         if not self.leading:
             return 0, 0
         term = self._leadership.term

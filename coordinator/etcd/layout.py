@@ -22,15 +22,15 @@ from cloudless.coordinator.wal.record import LogEntry
 from cloudless.errors import Corrupt, InvalidArgument
 
 # etcd refuses requests of more than 1.5 MiB unless told otherwise (--max-request-bytes).
-APPEND_BYTES_MAX: Final = 1024 * 1024  # of a group of entries
-ENTRY_BYTES_MAX: Final = (1536 - 32) * 1024  # of one entry: a value of 1 MiB with its keys and metadata
+APPEND_BYTES_MAX: Final = 1024 * 1024  # per batch of entries
+ENTRY_BYTES_MAX: Final = (1536 - 32) * 1024  # per entry: a value of 1 MiB with its keys and metadata
 PART_BYTES: Final = 1024 * 1024
-_HEAD: Final = struct.Struct("<QII")  # term, number of entries, CRC-32 of all behind it
+_HEAD: Final = struct.Struct("<QII")  # term, number of entries, CRC-32 of the rest
 
 
 @dataclass(frozen=True, slots=True)
 class Head:
-    """The newest entry; `revision` is etcd's, of the last append, 0 before the first."""
+    """The newest entry. `revision` is the etcd revision of the last append, or 0 before the first."""
 
     index: int = 0
     term: int = 0
@@ -50,7 +50,8 @@ class Head:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotPointer:
-    """`tables_*` describe the table file; 0, and absent for the sake of earlier releases, if none is stored."""
+    """`tables_*` describe the table file. Without one they are 0, and are omitted from the JSON so that earlier
+    releases can read it."""
 
     index: int
     term: int
@@ -94,7 +95,7 @@ class Keys:
         return self.log + b"%020d" % first_index
 
     def first_index(self, key: bytes) -> int:
-        """Of a key below `log`."""
+        """Returns the index in a key under `log`."""
         try:
             return int(key.removeprefix(self.log))
         except ValueError:
@@ -116,7 +117,7 @@ def encode_entries(term: int, datas: Sequence[bytes]) -> bytes:
 
 
 def decode_entries(value: bytes, *, first_index: int) -> list[LogEntry]:
-    """Raises Corrupt for what `encode_entries` did not make; never another error."""
+    """Raises Corrupt, and no other error, for a value that `encode_entries` did not produce."""
     if len(value) < _HEAD.size:
         raise _damaged(f"the entries from {first_index} on")
     term, count, checksum = _HEAD.unpack_from(value)

@@ -27,11 +27,11 @@ log = structlog.get_logger(__name__)
 
 _SAFETY: Final = 0.9
 _RETRY_S: Final = 0.5
-_CATCH_UP_S: Final = 30.0  # then another member may be the better one
+_CATCH_UP_S: Final = 30.0  # after this, let another member try
 
 
 class Leadership:
-    """Stands for election for as long as `run` runs."""
+    """Campaigns for leadership while `run` is running."""
 
     def __init__(
         self,
@@ -55,17 +55,17 @@ class Leadership:
         self._watchdog: asyncio.TimerHandle | None = None
         self._lost: asyncio.Event = asyncio.Event()
         self._vacant: asyncio.Event = asyncio.Event()
-        self._held_term = 0  # of the key that this member holds
-        self.term = 0  # in which this member leads; 0: it does not
-        self.holder = ""  # as the newest news say
+        self._held_term = 0  # term of the leader key, if this member holds it
+        self.term = 0  # the term in which this member leads, or 0
+        self.holder = ""  # the last observed holder of the key
         self.holder_term = 0
-        self._news_revision = 0  # of etcd, when that was so
+        self._news_revision = 0  # etcd revision of that observation
         self._seldom = Seldom()
-        self._last_holder = ""  # also while nobody holds the key
+        self._last_holder = ""  # kept while the key is vacant
 
     @property
     def leading(self) -> bool:
-        # Also right in a process that was stopped beyond its deadline and runs its first instructions again.
+        # The deadline check also covers a process that resumes after being suspended past its deadline.
         return self.term > 0 and self._loop.time() < self._deadline_s
 
     @property
@@ -74,8 +74,8 @@ class Leadership:
         return self._held_term > 0 and self._loop.time() < self._deadline_s
 
     def seen(self, holder: str, term: int) -> None:
-        """The watch, or a read, says who has held the key since this term. A watch may be far behind: what it says of
-        former holders is no news."""
+        """Records from a watch or a read that `holder` has held the key since `term`. Ignores stale reports, because a
+        watch can lag far behind."""
         if term < self._news_revision:
             return
         self._news_revision = term
@@ -88,7 +88,7 @@ class Leadership:
             self._lost.set()
 
     def gone(self, revision: int) -> None:
-        """The watch, or a read, says that nobody held the key at this revision."""
+        """Records from a watch or a read that the key was vacant at `revision`."""
         if revision < self._news_revision:
             return
         self._news_revision = revision
@@ -98,7 +98,8 @@ class Leadership:
             self._lost.set()
 
     async def run(self) -> None:
-        """For ever; when cancelled, gives leadership back to etcd at once. After a failure the others go first."""
+        """Runs until cancelled, then releases leadership immediately. After a failure, pauses so that others
+        can win."""
         while True:
             try:
                 await self._campaign()
@@ -119,7 +120,7 @@ class Leadership:
             if not answer.succeeded:
                 for pair in answer.responses[0].response_range.kvs:
                     self.seen(pair.value.decode("utf-8", "replace"), pair.create_revision)
-                # Its end is seen by the watch; the time limit is for a watch that is away.
+                # The watch reports when the key is released; the timeout covers a disconnected watch.
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(self._ttl_s * 2):
                         await self._vacant.wait()
@@ -127,7 +128,7 @@ class Leadership:
             self._held_term = answer.header.revision
             self._lost.clear()
             self.seen(self._member, self._held_term)
-            if self.holder_term != self._held_term:  # the answer came late: that is over
+            if self.holder_term != self._held_term:  # late response: the term is already over
                 return
             self._extend(began_s + ttl_s * _SAFETY)
             await self._lead(lease, ttl_s)
@@ -136,7 +137,7 @@ class Leadership:
             await self._revoke(lease)
 
     async def _revoke(self, lease: int) -> None:
-        """So that nobody has to wait for its end; also while being cancelled."""
+        """Revokes the lease, even during cancellation, so that other members need not wait for it to expire."""
         task = asyncio.ensure_future(self._client.revoke(lease))
         try:
             await outcome(task)
@@ -166,7 +167,7 @@ class Leadership:
                     return
                 began_s = self._loop.time()
                 try:
-                    # Half of what is left: the other half is for another member of etcd.
+                    # Use half of the remaining time, leaving the rest for a retry at another etcd member.
                     timeout_s = max(0.1, (self._deadline_s - began_s) / 2)
                     life_s = await self._client.keep_alive(lease, timeout_s=timeout_s)
                 except CloudlessError as error:

@@ -15,7 +15,7 @@ PAUSE_S: Final = 60.0
 
 
 class Seldom:
-    """Says each event once a minute. Event loop only."""
+    """Logs each event at most once a minute. Event loop only."""
 
     def __init__(self) -> None:
         self._silent_until_s: dict[str, float] = {}

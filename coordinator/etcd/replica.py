@@ -61,9 +61,9 @@ class Replica:
         self._loop = asyncio.get_running_loop()
         self.head = Head()
         self.first_index = 1
-        self._silent_since_s: float | None = None  # None: this member hears what happens
-        self._revision = 0  # of etcd; everything up to it was seen
-        self._seen_index = 0  # newest entry that was read or watched; the next one of the watch is right behind it
+        self._silent_since_s: float | None = None  # None while etcd is reachable
+        self._revision = 0  # the etcd revision up to which all events were seen
+        self._seen_index = 0  # newest entry read or watched; the watch continues with the next one
         self._ready: dict[int, LogEntry] = {}
         self._draining = False
         self._seldom = Seldom()
@@ -73,17 +73,18 @@ class Replica:
 
     @property
     def silent_s(self) -> float:
-        """For how long this member has heard nothing of etcd."""
+        """Seconds for which etcd has been unreachable; 0 while it is reachable."""
         return 0.0 if self._silent_since_s is None else self._loop.time() - self._silent_since_s
 
     # Reading
 
     async def load(self) -> None:
-        """At the start. Raises Corrupt, FailedPrecondition (the store is ahead of etcd), Unavailable."""
+        """Loads the snapshot and the log at startup. Raises Corrupt, FailedPrecondition (the store is ahead of etcd),
+        Unavailable."""
         await self._load(self._install_now)
 
     async def follow(self) -> None:
-        """Keeps up, for ever. Raises Corrupt and what else cannot be mended by going on."""
+        """Follows the log until cancelled. Raises Corrupt and other errors that a retry cannot fix."""
         anew = False
         while True:
             try:
@@ -95,28 +96,27 @@ class Replica:
                     self._silent_since_s = None
                     for event in answer.events:
                         self._on_event(event)
-                    if answer.events:  # the header's revision is etcd's newest: events before it may still come
+                    if answer.events:  # not the header's revision, which may be ahead of the events
                         self._revision = answer.events[-1].kv.mod_revision
                     self._raise_failure()
                     await self._drained()
             except (Compacted, ResourceExhausted) as error:
                 self._seldom.info("etcd.reading_anew", error)
                 anew = True
-            except (Unavailable, DiskFull) as error:  # a full etcd of an older release refuses some reads, too
+            except (Unavailable, DiskFull) as error:  # older etcd releases also reject some reads when full
                 self._seldom.info("etcd.watch_restarted", error)
                 if self._silent_since_s is None:
                     self._silent_since_s = self._loop.time()
             await asyncio.sleep(_RETRY_S)
 
     async def _drained(self) -> None:
-        """Leaves further entries in etcd while the tables' writer is behind."""
+        """Backpressure: waits until the table writer has caught up."""
         if self._tables is not None:
             await self._tables.tables.drained()
 
     async def _check_head(self) -> None:
-        """An etcd that was put back to an older state would have this member wait for ever, with a state that is no
-        longer true."""
-        # What was applied before the question: more may be by the time of the answer.
+        """Raises Corrupt if etcd was rolled back. This member would otherwise wait forever with an invalid state."""
+        # Read these before the request; more entries may be applied before the response arrives.
         applied, revision = self._host.applied_index, self._revision
         answer = await self._client.range(self._keys.head)
         head = Head.decode(answer.kvs[0].value, answer.kvs[0].mod_revision) if answer.kvs else Head()
@@ -138,7 +138,7 @@ class Replica:
 
     async def _load_once(self, install: Callable[[bytes], Awaitable[object]]) -> None:
         keys, host = self._keys, self._host
-        applied = host.applied_index  # before the question: more may be by the time of the answer
+        applied = host.applied_index  # read before the request; more may be applied meanwhile
         answer = await self._client.txn([], [get(keys.head), get(keys.leader), get(keys.snapshot)])
         heads, leaders, pointers = (response.response_range.kvs for response in answer.responses)
         revision = answer.header.revision
@@ -185,11 +185,11 @@ class Replica:
         return body
 
     async def _read_log(self, revision: int, head: Head) -> None:
-        """Takes up the entries behind the applied one, which etcd has to have."""
+        """Reads the entries after the applied index. Raises Corrupt if etcd lacks any."""
         keys, wanted = self._keys, self._host.applied_index + 1
         if wanted > head.index:
             return
-        # The first one may stand in the middle of its group.
+        # The first wanted entry may be in the middle of a batch.
         found = await self._client.range(
             keys.log, keys.entries(wanted + 1), revision=revision, limit=1, newest_first=True
         )
@@ -230,7 +230,7 @@ class Replica:
                 self._on_leader(pair.value.decode("utf-8", "replace"), pair.create_revision)
         elif pair.key == keys.snapshot and not deleted:
             pointer = SnapshotPointer.decode(pair.value)
-            if pointer.index > self._seen_index:  # the log begins anew, above this (`consistency_check`)
+            if pointer.index > self._seen_index:  # the log was restarted at a higher index (`consistency_check`)
                 raise Compacted(f"a snapshot replaced the entries up to {pointer.index}")
             self.first_index = max(self.first_index, pointer.index + 1)
         elif pair.key.startswith(keys.log) and not deleted:
@@ -244,13 +244,13 @@ class Replica:
     # Applying
 
     def advance(self, head: Head) -> None:
-        """This one was seen in etcd."""
+        """Records a head that was seen in etcd, unless a newer one is known."""
         if head.revision > self.head.revision:
             self.head = head
             COMMIT_INDEX.value = head.index
 
     def accept(self, entries: Sequence[LogEntry]) -> None:
-        """Entries that are in etcd; those that are known already are passed over."""
+        """Queues committed entries to be applied, skipping those already applied."""
         applied = self._host.applied_index
         for entry in entries:
             if entry.index > applied:
@@ -281,13 +281,13 @@ class Replica:
                 self._draining = True
                 self._loop.call_soon(self._drain)
                 return
-        if self._ready:  # what a snapshot covered meanwhile
+        if self._ready:  # drop entries that a snapshot has covered meanwhile
             applied = self._host.applied_index
             self._ready = {index: entry for index, entry in self._ready.items() if index > applied}
         self._on_applied()
 
     def _end_covered(self) -> None:
-        """A snapshot took the place of entries: what they led to on this member, nobody will know."""
+        """Fails the waiters of entries that a snapshot replaced: their results are unknown on this member."""
         applied = self._host.applied_index
         for index in [index for index in self._waiting if index <= applied]:
             for future in self._waiting.pop(index):
@@ -296,8 +296,8 @@ class Replica:
                     future.exception()
 
     def outcome(self, index: int) -> asyncio.Future[Any]:
-        """Of the entry at this index, once it is applied. Fails with Unavailable where it is not known, because the
-        state came with a snapshot or the entry is long ago, and with what ended this replica."""
+        """Returns a future for the result of applying the entry at `index`. It fails with Unavailable if a snapshot
+        covered the entry or the result is no longer cached, and with the replica's error if the replica has failed."""
         future: asyncio.Future[Any] = self._loop.create_future()
         if index in self._outcomes:
             future.set_result(self._outcomes[index])
@@ -319,7 +319,7 @@ class Replica:
                 future.exception()
 
     def fail(self, error: CloudlessError) -> None:
-        """Nothing is applied any more; all that wait get the error."""
+        """Stops applying entries and fails all waiters with `error`."""
         if not self._failure.done():
             self._failure.set_exception(error)
             self._failure.exception()

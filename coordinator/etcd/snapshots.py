@@ -29,11 +29,12 @@ async def store_snapshot(
     trailing: int,
     tables: TableParts | None = None,
 ) -> tuple[int, int, int]:
-    """For the leader of `term`. `trailing` entries stay in the log behind the snapshot's. Returns how many bytes it
-    stored, how many keys of the log it removed, and etcd's revision after that; three zeros where etcd has one that is
-    as new: the log behind an older one may be gone.
+    """Stores a snapshot as the leader of `term`, keeping `trailing` entries before it in the log.
 
-    Raises DiskFull, and Unavailable (LeadershipLost: another one leads by now).
+    Returns the bytes stored, the number of log keys removed, and etcd's new revision. Returns three zeros if etcd
+    already has a snapshot at least as new: the entries after an older one may be gone.
+
+    Raises DiskFull, and Unavailable (LeadershipLost: another member is now the leader).
     """
     stored = (await client.range(keys.snapshot)).kvs
     if stored and SnapshotPointer.decode(stored[0].value).index >= snapshot.index:
@@ -49,7 +50,7 @@ async def store_snapshot(
     keep_from = max(1, snapshot.index - trailing)
     last_dropped = await client.range(keys.log, keys.entries(keep_from), limit=1, newest_first=True)
     operations = [put(keys.snapshot, pointer.encode())]
-    if last_dropped.kvs:  # that group may reach over the border: it stays
+    if last_dropped.kvs:  # keep this batch: it may extend past `keep_from`
         operations.append(delete(keys.log, last_dropped.kvs[0].key))
     answer = await client.txn(unchanged, operations)
     if not answer.succeeded:
@@ -69,8 +70,8 @@ async def begin_with(
     nonce: str,
     tables: TableParts | None = None,
 ) -> bool:
-    """Makes a snapshot the whole log: the next entry comes right behind it, whatever was there before. False, and
-    nothing is changed, where `head` is no longer the newest entry. Raises DiskFull, Unavailable."""
+    """Replaces the whole log with a snapshot; the next entry follows it directly. Returns False, changing nothing, if
+    `head` is no longer the newest entry. Raises DiskFull, Unavailable."""
     unchanged = [if_modified_at(keys.head, head.revision)]
     pointer = await _store_parts(client, keys, snapshot, unchanged, tables, crc32=crc32, nonce=nonce)
     if pointer is None:
@@ -96,7 +97,7 @@ async def _store_parts(
     crc32: int,
     nonce: str,
 ) -> SnapshotPointer | None:
-    """None: what has to be unchanged is not."""
+    """Returns None if one of the `unchanged` conditions fails."""
     parts = [snapshot.body[at : at + PART_BYTES] for at in range(0, len(snapshot.body), PART_BYTES)]
     pointer = SnapshotPointer(snapshot.index, snapshot.term, len(parts), len(snapshot.body), crc32, nonce)
     for number, part in enumerate(parts):

@@ -29,7 +29,7 @@ _PIECE_BYTES: Final = PART_BYTES - 2**16  # leaves room for data that compressio
 
 @dataclass(frozen=True, slots=True)
 class TableParts:
-    """The tables of one coordinator, as etcd gets and gives them. `bytes_max`: larger ones are not stored."""
+    """Transfers one coordinator's tables to and from etcd. Tables larger than `bytes_max` are not stored."""
 
     tables: Tables
     run_blocking: RunBlocking
@@ -69,8 +69,8 @@ class TableParts:
             yield await self.run_blocking(functools.partial(_compressed, copy, offset))
 
     async def fetch(self, client: EtcdClient, keys: Keys, pointer: SnapshotPointer, *, revision: int) -> None:
-        """Installs the snapshot's tables, unless it has none or those here are as new. Raises Compacted, Corrupt,
-        DiskFull, Unavailable."""
+        """Installs the snapshot's tables, unless it has none or the local ones are at least as new. Raises Compacted,
+        Corrupt, DiskFull, Unavailable."""
         tables = self.tables
         if pointer.tables_index <= tables.file.index:
             return
