@@ -1,4 +1,4 @@
-"""What a backup must hold to count as one of the present fabric, and when a change calls for an early one."""
+"""Decides whether a backup covers the current fabric, and when a change requires an early backup."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Final
 from cloudless.coordinator.core.state import State
 from cloudless.resources import KINDS
 
-# Scheduled snapshots come and go all day, as objects and runs do. The backup interval bounds their loss.
+# Scheduled snapshots change frequently, like objects and runs. The backup interval bounds their loss.
 _IMPORTANT: Final = frozenset(kind.singular for kind in KINDS if kind.name != "VolumeSnapshot")
 DOWNLOADED: Final = "cluster.backup_downloaded"
 GAP_MS_MIN: Final = 2_500
@@ -43,7 +43,7 @@ def _change_times_ms(state: State) -> Iterator[int]:
 
 
 def last_download(state: State, place: str) -> BackupCopy | None:
-    """The newest backup that a user downloaded to another machine, for as long as its event is kept."""
+    """The newest backup that a user downloaded to another machine, while its event is retained."""
     for event in state.events.newest_first():
         if event.type == DOWNLOADED:
             return BackupCopy(place, int(event.metadata["taken_at_ms"]), int(event.metadata["fabric_changed_at_ms"]))

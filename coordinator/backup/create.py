@@ -38,7 +38,7 @@ BACKUP_SECONDS: Final = Histogram("cloudless_backup_encode_duration_seconds", "T
 BACKUP_BYTES: Final = Gauge("cloudless_backup_size_bytes", "Size of the newest backup.")
 
 ReadIdentity = Callable[[], Mapping[str, bytes]]
-"""Reads the identity's files (ca/root.pem, tokens.key, ...) by path below the data folder. Blocks."""
+"""Reads the identity files (ca/root.pem, tokens.key, ...) by path below the data directory. Blocks."""
 
 log = structlog.get_logger(__name__)
 tracer = trace.get_tracer("cloudless.backups.file_format")
@@ -46,8 +46,8 @@ tracer = trace.get_tracer("cloudless.backups.file_format")
 
 @dataclass(frozen=True, slots=True)
 class Contents:
-    """What a backup is made of: `state` has the hash that `info` says; `identity` maps paths to contents.
-    `tables` is a temporary file; None: the backup has no tables."""
+    """The contents of a backup. `info` holds the hash of `state`; `identity` maps paths to contents. `tables` is a
+    temporary file; None: the backup has no tables."""
 
     info: BackupInfo
     state: bytes
@@ -63,7 +63,7 @@ class Contents:
 
 @dataclass(frozen=True, slots=True)
 class Backup:
-    """A backup to be read once: `pieces` in order are the file, `total_bytes` long."""
+    """A backup that can be read once: the concatenated `pieces` are the file of `total_bytes`."""
 
     info: BackupInfo
     total_bytes: int
@@ -71,7 +71,7 @@ class Backup:
 
 
 class Backups:
-    """Takes one backup at a time, for each holds the encoded state in memory. Event loop only."""
+    """Takes one backup at a time, because each holds the encoded state in memory. Event loop only."""
 
     def __init__(self, store: Store[State], read_identity: ReadIdentity, clock: Clock) -> None:
         self._store = store
@@ -81,7 +81,7 @@ class Backups:
 
     @asynccontextmanager
     async def take(self, *, with_tables: bool = True) -> AsyncIterator[Backup]:
-        """A backup of the newest state here, while the block runs. Raises ResourceExhausted (BackupUnderWay),
+        """Yields a backup of the latest local state, valid within the block. Raises ResourceExhausted (BackupUnderWay),
         FailedPrecondition (BackupFormatTooOld)."""
         if not with_tables and self._store.snapshot.state.table(BucketUsage):
             raise FailedPrecondition(
@@ -115,8 +115,9 @@ class Backups:
 async def read_contents(
     store: Store[State], read_identity: ReadIdentity, clock: Clock, *, with_tables: bool = True
 ) -> AsyncIterator[Contents]:
-    """The newest state that is applied here, while the block runs; what was acknowledged anywhere before is in it only
-    after `store.read_barrier`. Raises OSError where the identity cannot be read, and what `Tables.copy` raises."""
+    """Yields the latest locally applied state, valid within the block. Call `store.read_barrier` first to include all
+    writes that any coordinator has acknowledged. Raises OSError if the identity cannot be read, and what `Tables.copy`
+    raises."""
     taken, copy = await store.tables.copy(lambda: store.snapshot) if with_tables else (store.snapshot, None)
     try:
         yield await _contents(taken, None if copy is None else copy.path, store.status().engine, read_identity, clock)
@@ -144,14 +145,14 @@ async def _contents(
 
 
 def _encode(taken: Snapshot[State], read_identity: ReadIdentity) -> tuple[bytes, str, Mapping[str, bytes]]:
-    """In a thread. The bytes of the state are those that its hash is made of, so that one encoding serves both."""
+    """Runs in a thread. Encodes the state once, for both the backup and its hash."""
     with gc_tuning.paused():
         state = states.encode(taken.state, index=0, term=0)
     return state, hashlib.sha256(state).hexdigest(), read_identity()
 
 
 async def _in_threads(pieces: Iterator[bytes]) -> AsyncIterator[bytes]:
-    """Hashing a piece takes milliseconds, which the event loop has better uses for."""
+    """Produces the pieces in a thread, because hashing one would block the event loop for milliseconds."""
     while True:
         piece = await asyncio.to_thread(next, pieces, b"")
         if not piece:

@@ -32,7 +32,7 @@ _ROOT: Final = "ca/root.pem"
 
 @dataclass(frozen=True, slots=True)
 class StoredBackup:
-    """A whole file. `made_at_ms`: wall clock, to the second, as its name says."""
+    """A complete backup file. `made_at_ms` is the wall-clock time in its name, to the second."""
 
     path: Path
     made_at_ms: int
@@ -47,11 +47,12 @@ def restore_time_ms(data_dir: Path) -> int | None:
 
 
 class BackupFolder:
-    """Every method blocks, and raises OSError where the folder cannot be used.
+    """Every method blocks, and raises OSError if the directory cannot be used.
 
-    `ahead_ms` is the backup interval. A file from further ahead was named under a wrong clock, and counts as oldest.
-    `restored_at_ms` gives the time of a restore that an admin has not accepted yet, or None. Retention then spares the
-    files from before it, some of which are newer than the restored one."""
+    `ahead_ms` is the backup interval. A file dated further than that in the future was named under a wrong clock, and
+    counts as oldest. `restored_at_ms` gives the time of a restore that an admin has not accepted yet, or None.
+    Retention then spares the files from before it, some of which are newer than the restored one.
+    """
 
     def __init__(
         self,
@@ -72,15 +73,15 @@ class BackupFolder:
         self._half = re.compile(rf"\.{whole}\.[a-z0-9_]+")  # as BackupWriter names them
 
     def newest(self, *, now_ms: int) -> StoredBackup | None:
-        """None: there is none of this coordinator."""
+        """Returns this coordinator's newest backup, or None."""
         return max(self._stored(), key=self._age_order(now_ms), default=None)
 
     def write(self, pieces: Iterable[bytes], *, size_bytes: int, now_ms: int, stopped: Callable[[], bool]) -> Path:
-        """Stores a backup, then removes what is older than the newest `keep`. The file appears whole or not at all:
-        not, when `stopped` says so (InterruptedError).
+        """Stores a backup atomically, then deletes the surplus beyond `keep`.
 
-        Raises DiskFull where the log would have too little room beside it; Corrupt, where the disk gives back
-        something else than it got."""
+        Raises InterruptedError if `stopped` returns True, DiskFull if too little space would remain for the log, and
+        Corrupt if the data read back differs from the data written.
+        """
         OsFilesystem().make_dir(self.directory)
         self._remove_halves()
         self._check_room(size_bytes)
@@ -90,29 +91,30 @@ class BackupFolder:
                 if stopped():
                     raise InterruptedError("the coordinator is stopping")
                 writer.write(piece)
-                writer.sync()  # piece by piece: the log's own syncs wait for what the disk still has to do
+                writer.sync()  # sync each piece: the log's syncs wait for all pending disk writes
             writer.finish()
         self._remove_old(path, now_ms)
         return path
 
     def surplus(self, names: Iterable[str], *, newest: str, keep: int, now_ms: int) -> list[str]:
-        """Those of this coordinator beyond `keep`. One that followed another within the interval goes first,
-        so that a day of many changes does not displace the backups of earlier days. `newest` is in the directory."""
+        """Returns this coordinator's backups in excess of `keep`. Those taken within the interval after another go
+        first, so that a day of many changes does not displace the backups of earlier days. `newest` is in the
+        directory."""
         others = sorted((one for one in self._parsed(names) if one.path.name != newest), key=self._age_order(now_ms))
         try:
             founded_at_ms = _founded_at_ms(self.directory / newest) if len(others) >= keep else 0
         except Corrupt:
-            return []  # nothing goes in favour of a damaged one
+            return []  # delete nothing if the newest backup is damaged
         if founded_at_ms <= now_ms:  # else one of the two clocks was wrong
-            # Older ones are of a fabric that this one replaced under the same settings, and may be all that is left.
+            # Older files belong to a previous fabric with the same settings, and may be its only remaining copies.
             others = [one for one in others if one.made_at_ms >= founded_at_ms]
         if (restored_at_ms := self._restored_at_ms()) is not None:
-            # One that is ahead may be from before a restore on a machine whose clock is behind.
+            # A file dated in the future may predate a restore on a machine whose clock is behind.
             others = [one for one in others if restored_at_ms < one.made_at_ms <= now_ms]
         early: list[StoredBackup] = []
         spaced: list[StoredBackup] = []
         for one in others:
-            # Names are cut to the second.
+            # Times in file names are truncated to the second.
             is_early = spaced and 0 <= one.made_at_ms - spaced[-1].made_at_ms < self._ahead_ms - 1000
             (early if is_early else spaced).append(one)
         return [old.path.name for old in [*early, *spaced][: max(0, len(others) + 1 - keep)]]
@@ -128,7 +130,7 @@ class BackupFolder:
             try:
                 made_at = datetime.strptime(match[1], _TIME).replace(tzinfo=UTC)
             except ValueError:
-                continue  # no time: the file is somebody else's
+                continue  # not a valid time, so not our file
             found.append(StoredBackup(self.directory / name, int(made_at.timestamp()) * 1000))
         return found
 
@@ -145,7 +147,7 @@ class BackupFolder:
             )
 
     def _remove_halves(self) -> None:
-        """Of a process that was killed: only one at a time writes here under this id."""
+        """Deletes partial files left by a killed process. Only one process at a time writes here under this id."""
         for name in OsFilesystem().list_names(self.directory):
             if self._half.fullmatch(name):
                 (self.directory / name).unlink(missing_ok=True)
@@ -157,8 +159,8 @@ class BackupFolder:
 
 
 def holds(path: Path, made: Contents, *, or_newer: bool) -> bool:
-    """Whether this file is whole and has exactly this state and identity; with `or_newer`, also whether it has later
-    entries of the same fabric. The state stands for the tables: it names the last entry that changed them. Blocks."""
+    """Whether this file is intact and has exactly this state and identity or, with `or_newer`, a later state of the
+    same fabric. The tables need no comparison: the state records the last entry that changed them. Blocks."""
     try:
         info, identity = _read_identity(path)
     except (Corrupt, OSError):
@@ -188,4 +190,4 @@ def _read_identity(path: Path) -> tuple[backup.BackupInfo, dict[str, bytes]]:
 
 class _Nowhere:
     def write(self, data: bytes, /) -> None:
-        """Its hash is all that is asked for."""
+        """Discards the data; only its hash is needed."""

@@ -46,15 +46,16 @@ log = structlog.get_logger(__name__)
 
 
 def begin_if_asked(config: CoordinatorConfig) -> None:
-    """Turns a request for recovery into one for a restore. Blocks; call it with the folder locked.
+    """Turns a request for recovery into one for a restore. Blocks; call it with the data directory locked.
 
     Raises Corrupt, DiskFull, OSError; FailedPrecondition: NothingToRecover, OldCoordinatorsRun, MemberRemoved,
-    CoordinatorTooOld. The folder is as it was then."""
+    CoordinatorTooOld. On these errors the directory is unchanged.
+    """
     data_dir = config.data_dir
     request, saved = data_dir / recovery.REQUEST_FILE, data_dir / _SAVED
     info = backup.verify(saved) if saved.exists() else None
     if info is not None and not (data_dir / f"{LEFT}{info.index}").exists():
-        saved.unlink()  # nothing was moved yet, and the log may have gone on since
+        saved.unlink()  # nothing was moved yet, and the log may have grown since
         info = None
     if info is None and not request.exists():
         return
@@ -64,7 +65,7 @@ def begin_if_asked(config: CoordinatorConfig) -> None:
         saved.rename(data_dir / backup.REQUEST_FILE)
         sync_directory(data_dir)
         log.warning("recovery.begun", index=info.index, term=info.term, state_hash=info.state_hash)
-    request.unlink(missing_ok=True)  # once begun, it is completed
+    request.unlink(missing_ok=True)  # from here on, the recovery no longer needs the request
     sync_directory(data_dir)
 
 
@@ -121,7 +122,7 @@ def _write_backup(config: CoordinatorConfig, path: Path, temporaries: ExitStack)
 
 
 def _move_away(data_dir: Path, target: Path) -> None:
-    """May be repeated from wherever it was cut off."""
+    """Moves the data directory's contents to `target`. Safe to repeat after an interruption."""
     make_private_directory(target)
     stay = {backup.LOCK_FILE, backup.FORCE_FILE, recovery.REQUEST_FILE, _SAVED}
     for path in sorted(data_dir.iterdir()):
@@ -132,5 +133,5 @@ def _move_away(data_dir: Path, target: Path) -> None:
 
 
 def may_stay(name: str) -> bool:
-    """Whether a folder that is restored into may hold this: backups, and what a recovery left."""
+    """Whether a restore target may contain this entry: scheduled backups, or data set aside by a recovery."""
     return name == schedule.FOLDER or name.startswith(LEFT)

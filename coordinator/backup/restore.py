@@ -64,13 +64,13 @@ log = structlog.get_logger(__name__)
 
 
 def restore_if_asked(config: CoordinatorConfig) -> BackupInfo | None:
-    """Restores where the data folder holds a request, or finishes what an earlier start began. Returns the backup for
-    as long as `after_restore` has not been done; else None. Blocks; call it with the folder locked, before anything
-    else is made in it.
+    """Restores a backup if the data directory holds a request, or completes an interrupted restore. Returns the
+    backup's info until `after_restore` has finished, else None. Blocks; call it with the directory locked, before
+    anything else is created in it.
 
     Raises Corrupt, DiskFull, OSError; FailedPrecondition: DataDirNotEmpty, BackupTooNew, OldCoordinatorsRun;
-    InvalidArgument: WrongTrustDomain, CoordinatorIdUsed; and as `quorum_recovery.begin_if_asked`.
-    The folder is as it was then.
+    InvalidArgument: WrongTrustDomain, CoordinatorIdUsed; and as `quorum_recovery.begin_if_asked`. On these errors the
+    directory is unchanged.
     """
     data_dir = config.data_dir
     quorum_recovery.begin_if_asked(config)
@@ -91,8 +91,8 @@ def restore_if_asked(config: CoordinatorConfig) -> BackupInfo | None:
 
 
 def restore(path: Path, data_dir: Path, *, coordinator_id: str) -> BackupInfo:
-    """Makes an empty data folder that of a new fabric, which continues the backup at `path` with this one coordinator.
-    Blocks. See the module.
+    """Restores the backup at `path` into an empty data directory, as a new cluster with only this coordinator. Blocks.
+    See the module.
 
     Raises Corrupt (nothing of it was used), FailedPrecondition (DataDirNotEmpty, BackupTooNew, OldCoordinatorsRun),
     InvalidArgument (CoordinatorIdUsed), DiskFull, OSError.
@@ -134,7 +134,7 @@ def _extract(path: Path, draft: Path, coordinator_id: str) -> BackupInfo:
         state, _, _ = states.decode((draft / STATE).read_bytes())
         if state.trust_domain != info.trust_domain:
             raise _unusable(path, f"its state belongs to trust domain {state.trust_domain}")
-        # Read and written once more: what is restored is what this version understands of it.
+        # Hashing the decoded state shows whether this version dropped fields that it does not know.
         if states.state_hash(state) != info.state_hash:
             raise _unusable(path, "this version does not understand all of its state")
         known = state.coordinators.get(coordinator_id)
@@ -173,7 +173,7 @@ def _place_tables(path: Path, draft: Path, *, rows_index: int, index: int) -> No
 
 
 def _publish(data_dir: Path) -> None:
-    """Moves what is whole to its place. May be repeated from wherever it was cut off."""
+    """Moves the completed restore into place. Safe to repeat after an interruption."""
     whole = data_dir / _WHOLE
     for made in sorted(whole.iterdir()):
         made.rename(data_dir / made.name)
@@ -185,12 +185,13 @@ def _publish(data_dir: Path) -> None:
 
 
 async def after_restore(store: Store[State], info: BackupInfo, own_id: str, *, data_dir: Path) -> None:
-    """Lets the restored fabric forget the coordinators of the lost one, and say in its events what happened. Waits for
-    this coordinator's own announcement. To be run by the coordinator that was restored, beside its other work; what was
-    cut off is repeated by its next start. Raises what `Store.propose` raises."""
+    """Removes the old coordinators from the restored fabric and records an event, once this coordinator has announced
+    itself. The restored coordinator runs it in the background; the next start repeats it if it is interrupted. Raises
+    what `Store.propose` raises."""
     await _announced(store, own_id)
     actor = f"coordinator/{own_id}"
-    # The same at every try; and another one than of an earlier restore, whose answers the state may remember.
+    # Request ids must be stable across retries, but differ from those of an earlier restore, whose results the state
+    # may still cache.
     origin = f"restore/{info.state_hash[:32]}/{info.created_at_ms}"
     known = store.snapshot.state.coordinators
     for name in sorted(known):

@@ -48,8 +48,8 @@ log = structlog.get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class BackupStatus:
-    """`interval_ms` 0: none are made. `last_at_ms`: when the newest one was last known to be current (wall clock); 0:
-    there is none. `failure`: why the last attempt failed; empty: it did not."""
+    """`interval_ms` is 0 if scheduled backups are off. `last_at_ms` is the wall-clock time at which the newest backup
+    was last known to be current, or 0 if there is none. `failure` is why the last attempt failed, or empty."""
 
     interval_ms: int = 0
     last_at_ms: int = 0
@@ -95,13 +95,13 @@ class ScheduledBackups:
         return BackupStatus(self._interval_ms, self._last_at_ms, self._failure or self._uploads.failure, copies)
 
     def _in_bucket(self) -> coverage.BackupCopy | None:
-        """The newest backup once it is uploaded; until then, what was known of the one before."""
+        """The newest backup once it is uploaded; until then, the previously uploaded one."""
         if self._newest is not None and self._uploads.uploaded == self._newest:
             return coverage.BackupCopy(BUCKET, self._last_at_ms, self._covered_ms)
         return self._uploaded
 
     async def run(self) -> None:
-        """Makes one whenever it is due; never returns, whatever fails."""
+        """Takes a backup whenever one is due. Never returns, and survives failed attempts."""
         if self._interval_ms == 0:
             await asyncio.Event().wait()
         async with asyncio.TaskGroup() as group:
@@ -112,7 +112,7 @@ class ScheduledBackups:
     async def _keep_current(self) -> None:
         if (newest := await self._find_newest()) is not None:
             self._place = await asyncio.to_thread(self._find_place)
-            # One from the future was named under a wrong clock, and vouches for no change.
+            # A backup dated in the future was named under a wrong clock, so assume that it covers no changes.
             covered_ms = newest.made_at_ms if newest.made_at_ms <= self._clock.now_ms() else 0
             self._current(newest.path, newest.made_at_ms, covered_ms)
         while True:
@@ -130,7 +130,7 @@ class ScheduledBackups:
                 self._uploads.poke()
 
     async def _until_due(self) -> None:
-        """In steps: the wall clock may jump, and a sleeping machine's monotonic clock stands still."""
+        """Sleeps in short steps: the wall clock may jump, and the monotonic clock stops during suspend."""
         seen_index = -1
         while (delay_ms := self._delay_ms()) > 0:
             await asyncio.sleep(min(delay_ms, coverage.GAP_MS_MIN) / 1000)
@@ -143,14 +143,14 @@ class ScheduledBackups:
 
     async def purge(self, index: int, *, delete: bool) -> list[str]:
         """Writes a new backup. With `delete`, then deletes those in the data directory that were taken up to this
-        entry. Returns the copies that are left for the operator to delete, in words. Raises CloudlessError, OSError."""
+        entry. Returns descriptions of the copies that the operator must delete. Raises CloudlessError, OSError."""
         async with self._writing:
             default, own = (self._data_dir / FOLDER).resolve(), self._folder.directory.resolve()
             inside = {default, own} if own.is_relative_to(self._data_dir.resolve()) else {default}
             old = [path for each in inside for path in await asyncio.to_thread(purge.backups_up_to, each, index)]
             elsewhere = [] if own in inside else await asyncio.to_thread(purge.backups_up_to, own, index)
             if old or elsewhere:
-                # A file's name has its second, and must not be that of one to be deleted.
+                # File names have a resolution of one second; avoid the name of a file that will be deleted.
                 newest = await self._find_newest()
                 now_ms = max(self._clock.now_ms(), newest.made_at_ms + 1000 if newest else 0)
                 async with read_contents(self._store, self._read_identity, self._clock) as made:
@@ -166,7 +166,7 @@ class ScheduledBackups:
             return [*left, f"the earlier backups in {own}"] if elsewhere else left
 
     def _restored_at_ms(self) -> int | None:
-        """Of a restore that no admin has accepted yet. For any thread; blocks."""
+        """The time of a restore that no admin has accepted yet, or None. Thread-safe; blocks."""
         snapshot = self._store.snapshot
         return restore_time_ms(self._data_dir) if maintenance_of(snapshot.state).suspended(snapshot.index) else None
 
@@ -183,7 +183,7 @@ class ScheduledBackups:
         try:
             return await asyncio.to_thread(self._folder.newest, now_ms=self._clock.now_ms())
         except OSError:
-            return None  # then an attempt is due, and says why it fails
+            return None  # an attempt is then due, and reports the error
 
     def _find_place(self) -> str:
         return NETWORK_DIRECTORY if is_network_directory(self._folder.directory) else DISK
@@ -200,7 +200,7 @@ class ScheduledBackups:
         covered_ms = await asyncio.to_thread(coverage.fabric_changed_at_ms, self._store.snapshot.state)
         async with read_contents(self._store, self._read_identity, self._clock) as made:
             newest = await asyncio.to_thread(self._folder.newest, now_ms=now_ms)
-            # Started anew without a leader, a coordinator does not know yet which last entries are committed.
+            # After a restart without a leader, a coordinator does not know yet whether its last entries are committed.
             uncertain = not self._store.leader_id
             if newest is not None and await asyncio.to_thread(holds, newest.path, made, or_newer=uncertain):
                 SCHEDULED.labels("unchanged").inc()
@@ -223,7 +223,7 @@ class ScheduledBackups:
                 stopped=stopping.is_set,
             )
         except asyncio.CancelledError:
-            stopping.set()  # the thread does not hear of it otherwise
+            stopping.set()  # cancellation does not reach the thread
             raise
         log.info("backup.scheduled", path=str(path), index=made.info.index, state_hash=made.info.state_hash)
         return path

@@ -51,7 +51,7 @@ class BackupUploads:
     def __init__(
         self, settings: BackupConfig, folder: BackupFolder, clock: Clock, announce: Callable[[str], Awaitable[None]]
     ) -> None:
-        self.failure = ""  # of the last attempt
+        self.failure = ""  # why the last attempt failed, or empty
         self.uploaded: Path | None = None  # the newest backup that is known to be in the bucket; set by its thread
         self._s3 = settings.s3
         self._folder = folder
@@ -60,11 +60,11 @@ class BackupUploads:
         self._due = asyncio.Event()
 
     def poke(self) -> None:
-        """The newest backup may have changed."""
+        """Signals that the newest backup may have changed."""
         self._due.set()
 
     async def run(self) -> None:
-        """Never returns, whatever fails."""
+        """Uploads whenever poked, retrying with backoff. Never returns."""
         delay_s, announced = RETRY_DELAY_S_MIN, ""
         while True:
             self._due.clear()
@@ -75,7 +75,7 @@ class BackupUploads:
                 self.failure = f"it is not uploaded: {cause}"
                 UPLOADS.labels("failed").inc()
                 reason = error.reason if isinstance(error, CloudlessError) else type(error).__name__
-                if reason != announced:  # once for each cause: an endpoint may be away for days
+                if reason != announced:  # once per cause: an endpoint may be down for days
                     log.warning("backup.upload_failed", cause=cause)
                     with contextlib.suppress(CloudlessError):
                         await self._announce(cause)
