@@ -40,23 +40,23 @@ RUNS = Counter("cloudless_reconcile_total", "Reconciles by result.", ["loop", "r
 LEADERSHIP_LOST = "LeadershipLost"
 BACKOFF_MS_MIN = 100
 BACKOFF_MS_MAX = 30_000
-# A wall clock that jumps must not make a deadline sleep for ever, and a deadline in the past must not spin.
+# Bounds on the wake-up delay: a wall-clock jump must not cause an endless sleep, nor a past deadline a busy loop.
 WAKE_MS_MIN = 20
 WAKE_MS_MAX = 60_000
-# So many plans in a row that changed something, for one key, are no progress any more but a quarrel. A plan is
-# bounded (core.reconcile.draft), so that a workload on 100 000 nodes takes several hundred.
+# After this many consecutive plans with changes, a key is considered to be oscillating. Plans are bounded in size
+# (core.reconcile.draft), so a workload on 100 000 nodes legitimately takes several hundred.
 UNSETTLED_PLANS = 2000
-CONCURRENCY = 8  # plans of different keys whose proposals are under way at once
+CONCURRENCY = 8  # most keys with proposals in flight at once
 _KEYS_PER_TURN = 2000
-_SHORT_S = 0.005  # of plans that take no longer one may follow the other at once
-_REST = 3.0  # so many times as long as a long plan took, at most, a busy event loop is left to other work
+_SHORT_S = 0.005  # no pause follows a plan that took at most this long
+_REST = 3.0  # after a longer plan, yield to a busy event loop for up to this multiple of its duration
 _PROBE_S = 0.001  # a sleep of this length that takes less than `_SHORT_S` shows an idle event loop
 _LONG_S = 0.02
-_REST_SETTLED = 8.0  # a key whose plan took `_LONG_S` and found nothing to do waits so many times as long
+_REST_SETTLED = 8.0  # a key whose empty plan took over `_LONG_S` waits this multiple of that duration
 
 
 class Key(Protocol):
-    """Names what is reconciled, as a str or a tuple of them. Ordered: the same seed then gives the same run."""
+    """Identifies a resource to reconcile: a str or a tuple of them. Ordered, so that a seed reproduces a run."""
 
     def __lt__(self, other: Any, /) -> bool: ...
     def __hash__(self) -> int: ...
@@ -67,17 +67,17 @@ K = TypeVar("K", bound="Key")
 
 
 class Plan(Protocol):
-    """What a reconcile function decided."""
+    """The result of a reconcile function."""
 
     @property
     def commands(self) -> tuple[Any, ...]:
-        """To propose, in this order; empty: all is as it should be. A command with a field `planned_at_index` gets
-        the index of the state that it was planned on."""
+        """The commands to propose, in order; empty if the key has converged. A `planned_at_index` field is set to the
+        index of the state that the plan was based on."""
         ...
 
     @property
     def wake_at_ms(self) -> int | None:
-        """The fabric's time at which to look again although nothing changed; None: not needed."""
+        """The fabric time at which to reconcile again even without a change, or None."""
         ...
 
 
@@ -87,7 +87,7 @@ the fabric (`Store.now_ms`)."""
 
 
 class ReconcileLoop(Generic[S, K]):
-    """One loop over one kind of key. All methods belong to the event loop."""
+    """A reconcile loop for one kind of key. Event loop only."""
 
     def __init__(
         self,
@@ -104,11 +104,10 @@ class ReconcileLoop(Generic[S, K]):
         describe: Callable[[Any], tracing.Attributes] = lambda plan: {},
         exclusive: Callable[[Any], bool] = lambda plan: False,
     ) -> None:
-        """`dirty` names the keys that a batch may concern, `all_keys` those of a state, both in the order in which
-        they are looked at; `rng` gives the seeds and the jitter; `actor` is written into the log
-        (`system/reconciler`); `name` labels metrics and log lines; `seconds` is the store's timer unless given;
-        `describe` says of a plan what its span shall tell; no other plan is made until an `exclusive` one is
-        applied, because they would conflict."""
+        """`dirty` returns the keys that a batch may affect and `all_keys` all keys of a state, both in processing
+        order. `rng` supplies seeds and jitter. `actor` is written to the log (`system/reconciler`). `name` labels
+        metrics and log lines. `seconds` defaults to the store's timer. `describe` returns a plan's span attributes. No
+        other plan is made until an `exclusive` one is applied, because they would conflict."""
         self._store = store
         self._name = name
         self._dirty_of = dirty
@@ -129,7 +128,7 @@ class ReconcileLoop(Generic[S, K]):
         self._store.on_leadership(self.set_leading)
 
     def set_leading(self, leading: bool) -> None:
-        """Starts or stops at once. What a stopped loop had proposed may still be committed, if it was in time."""
+        """Starts or stops the loop immediately. Proposals made before a stop may still be committed."""
         if leading and self._term is None and not self._stopped:
             log.info("reconcile.started", loop=self._name)
             self._term = _Term(self)
@@ -139,13 +138,13 @@ class ReconcileLoop(Generic[S, K]):
             self._term = None
 
     def mark(self, key: K) -> None:
-        """Asks for a reconcile of this key, for a reason that the store does not know (an observation in memory).
-        No effect while not leading: a new leader looks at every key anyway."""
+        """Requests a reconcile of this key for a change outside the store, such as an in-memory observation. Does
+        nothing on a follower: a new leader reconciles every key anyway."""
         if self._term is not None:
             self._term.mark(key)
 
     async def stop(self) -> None:
-        """Stops for good; returns when nothing of the loop runs any more. May be repeated."""
+        """Stops permanently, and returns when all tasks of the loop have finished. Idempotent."""
         self._stopped = True
         self.set_leading(False)
         if self._ended:
@@ -160,10 +159,10 @@ class _Term(Generic[S, K]):
         self._owner = owner
         self._number = owner._store.term
         self._dirty: dict[K, None] = {}  # in the order of marking
-        self._busy: set[K] = set()  # their proposals are under way, or they rest
-        self._again: set[K] = set()  # busy ones that were marked meanwhile
-        self._causes: dict[K, str] = {}  # of those that entries marked: the traces that these are part of
-        self._exclusive: asyncio.Task[None] | None = None  # proposes the plan that all others wait for
+        self._busy: set[K] = set()  # keys with proposals in flight, or being throttled
+        self._again: set[K] = set()  # busy keys that were marked again
+        self._causes: dict[K, str] = {}  # traceparent of the entry that marked each key
+        self._exclusive: asyncio.Task[None] | None = None  # the task proposing an exclusive plan
         self._timers: dict[K, asyncio.TimerHandle] = {}
         self._failures: dict[K, int] = {}
         self._streaks: dict[K, int] = {}
@@ -200,10 +199,10 @@ class _Term(Generic[S, K]):
             task.cancel()
         return tasks
 
-    # What to look at
+    # Marking keys
 
     def mark(self, key: K, cause: str | None = None) -> None:
-        """`cause`: the traceparent of the entry that is the reason, which may be empty; None: it is another one."""
+        """`cause` is the traceparent, possibly empty, of the triggering log entry; None for other triggers."""
         if cause is not None and not self._causes.get(key):
             self._causes[key] = cause
         if key in self._busy:
@@ -227,20 +226,20 @@ class _Term(Generic[S, K]):
             timer.cancel()
 
     async def _follow(self) -> None:
-        """Follows the store for as long as the term lasts; from the list again when that ended early."""
+        """Watches the store for the whole term, and relists if the watch fails."""
         while True:
             try:
                 await self._list_and_watch()
             except (WatchLagged, Compacted) as error:
                 log.warning("reconcile.relist", loop=self._owner._name, cause=error.message)
-            except Unavailable:  # the store closed or failed; whoever owns both stops this loop
+            except Unavailable:  # the store closed or failed; its owner also stops this loop
                 return
             except Exception as error:
                 log.error("reconcile.watch_failed", loop=self._owner._name, exc_info=error)
                 await asyncio.sleep(BACKOFF_MS_MAX / 1000)
 
     async def _list_and_watch(self) -> None:
-        """Marks every key of the state, then those that commits concern."""
+        """Marks every key of the state, then the keys that each commit affects."""
         owner = self._owner
         snapshot = owner._store.snapshot
         watch = owner._store.watch(snapshot.index)
@@ -253,16 +252,16 @@ class _Term(Generic[S, K]):
                 for batch in batches:
                     for key in owner._dirty_of(batch):
                         self.mark(key, batch.traceparent)
-                if len(batches) == TAKEN_MAX:  # what is there already does not yield
+                if len(batches) == TAKEN_MAX:  # reading buffered batches does not yield to the event loop
                     await asyncio.sleep(0)
         finally:
             watch.close()
 
-    # What to do
+    # Planning and proposing
 
     async def _plan_forever(self) -> None:
-        """Plans one key after the other, and lets the event loop turn between two. After a long plan, whatever else is
-        to be done, heartbeats to be read among it, is done before the next one."""
+        """Plans one key at a time, yielding to the event loop in between. After a long plan, pending work such as
+        heartbeats runs before the next plan."""
         while True:
             await self._work.wait()
             await self._slots.acquire()
@@ -286,8 +285,8 @@ class _Term(Generic[S, K]):
             await (self._until_idle(_REST * took_s) if took_s > _SHORT_S else asyncio.sleep(0))
 
     async def _rest(self, key: K, rest_s: float) -> None:
-        """What happens to the key meanwhile (a workload of thousands gets a report for each replica) leads to one plan,
-        not to many. Other keys do not wait."""
+        """Throttles one key, so that changes meanwhile (such as a report for each of thousands of replicas) coalesce
+        into one plan. Other keys are not delayed."""
         await asyncio.sleep(rest_s)
         self._busy.discard(key)
         self._resume(key)
@@ -301,7 +300,7 @@ class _Term(Generic[S, K]):
                 return
 
     def _plan(self, key: K) -> bool:
-        """Reconciles a key. True: its proposals are under way, and hold a slot."""
+        """Reconciles a key. Returns True if its proposals are now in flight and hold a slot."""
         owner = self._owner
         snapshot = owner._store.snapshot
         self._cancel_timer(key)
@@ -347,7 +346,7 @@ class _Term(Generic[S, K]):
             self._busy.discard(key)
             self._slots.release()
         if isinstance(refusal, CloudlessError) and refusal.reason == LEADERSHIP_LOST:
-            RUNS.labels(owner._name, "superseded").inc()  # this loop is stopped; the next leader looks at every key
+            RUNS.labels(owner._name, "superseded").inc()  # this loop is stopped; the next leader reconciles every key
         elif isinstance(refusal, CloudlessError):
             log.info(
                 "reconcile.refused",
@@ -382,12 +381,12 @@ class _Term(Generic[S, K]):
     def _retry(self, key: K, result: str) -> None:
         RUNS.labels(self._owner._name, result).inc()
         failures = self._failures[key] = self._failures.get(key, 0) + 1
-        self._causes.setdefault(key, tracing.traceparent())  # the same one as before
+        self._causes.setdefault(key, tracing.traceparent())  # keep the retry in the same trace
         self._back_off(key, failures)
         self._resume(key)
 
     def _resume(self, key: K) -> None:
-        """Something happened to the key while it was busy: that is a reason to look at once."""
+        """Requeues the key immediately if it was marked while busy."""
         if key in self._again:
             self._again.discard(key)
             self.mark(key)

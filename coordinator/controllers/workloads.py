@@ -35,7 +35,7 @@ def workload_loop(
     scheduler: SchedulerConfig,
     rng: random.Random,
 ) -> ReconcileLoop[State, WorkloadKey]:
-    """Keeps every workload as its spec wants it. `usages` gives what nodes use now, by id."""
+    """Returns the loop that reconciles workloads with their specs. `usages` returns current usage by node id."""
     weights = weights_of(scheduler)
 
     def reconcile(state: State, key: WorkloadKey, now_ms: int, seed: int) -> workload.Plan:
@@ -74,13 +74,14 @@ def workload_loop(
 
 
 def _is_batch(plan: workload.Plan) -> bool:
-    """Plans that are made on one state choose the same nodes, so that most of a second batch would be refused."""
+    """Whether the plan places many replicas. Plans based on the same state choose the same nodes, so most of a
+    concurrent second batch would be rejected."""
     planned = (each for command in plan.commands if isinstance(command, ApplyPlan) for each in command.replicas)
     return sum(bool(each.placement.node_id) for each in planned) >= _BATCH_MIN
 
 
 def _described(plan: workload.Plan) -> Mapping[str, str | int]:
-    """What was decided, for whoever reads the trace."""
+    """Returns the span attributes that summarise a plan."""
     decided = [command for command in plan.commands if isinstance(command, ApplyPlan)]
     nodes = [planned.placement.node_id for command in decided for planned in command.replicas]
     return {
