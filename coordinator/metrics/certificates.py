@@ -20,7 +20,7 @@ GAUGES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
 
 
 def samples(state: State, *, now_ms: int, named_max: int) -> Iterator[tuple[str, float, tuple[str, ...]]]:
-    """Name, value and labels. Of more than `named_max` hosts, those that expire first have their own series."""
+    """Name, value and labels. At most `named_max` hosts get their own series: those that expire first."""
     records = [each for each in state.table(HostCertificate).values() if each.namespace]
     states = Counter(status_of(state, each.namespace, each.host, now_ms=now_ms).state for each in records)
     yield from (("cloudless_ingress_certificates", states[word], (word,)) for word in (PENDING, FAILED, READY, EXPIRED))

@@ -31,7 +31,8 @@ from cloudless.core.policy import Policy
 from cloudless.core.spec import ResourceAmounts
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
 
-# Nodes, and workloads, with figures of their own. Where there are more, only those that are away, or lack replicas.
+# The most nodes, and workloads, with their own series. Above this, only nodes that are not ready and workloads that
+# lack replicas get them.
 NAMED_MAX: Final = 250
 _PER_TURN: Final = 250
 
@@ -51,7 +52,7 @@ _GAUGES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
     "cloudless_replicas": ("Replicas by phase.", ("phase",)),
     "cloudless_volumes": ("Persistent volumes by phase.", ("phase",)),
     "cloudless_policies": ("Policies in force.", ()),
-    # of single nodes and workloads
+    # Per node and per workload
     "cloudless_node_info": (
         "Always 1; the labels describe the node.",
         ("node", "region", "zone", "device_class", "arch", "version"),
@@ -81,11 +82,11 @@ _GAUGES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
 
 
 DISK_FREE_BYTES: Final = Gauge("cloudless_raft_disk_free_bytes", "Free space of the log's file system.")
-DISK_FREE_BYTES.set(math.nan)  # not looked at yet, or there is no log here: 0 would be a full disk
+DISK_FREE_BYTES.set(math.nan)  # not measured yet, or no local log; 0 would mean a full disk
 
 
 async def measure_disk(log_directory: Path) -> None:
-    """Looks anew at how much room the log has: others fill the disk, too, while nothing is written."""
+    """Measures the free space for the log again: other processes can fill the disk while the log is idle."""
     try:
         DISK_FREE_BYTES.set((await asyncio.to_thread(shutil.disk_usage, log_directory)).free)
     except OSError:
@@ -93,7 +94,7 @@ async def measure_disk(log_directory: Path) -> None:
 
 
 class _Latest(Collector):
-    """What was counted last; nothing while another coordinator leads."""
+    """The most recently collected metrics; empty on a follower."""
 
     families: Iterable[GaugeMetricFamily] = ()
 
@@ -109,7 +110,7 @@ REGISTRY.register(_latest)
 
 
 async def count(store: Store[State], live: Callable[[str], LiveNode | None]) -> None:
-    """Counts anew what `/metrics` tells. `live`: what a connected node last said of itself."""
+    """Recomputes the fabric-wide metrics. `live` returns the last report of a connected node."""
     families: Iterable[GaugeMetricFamily] = ()
     if store.leading:
         sheet = _Sheet()
@@ -157,12 +158,13 @@ async def _count_nodes(sheet: _Sheet, state: State, live: Callable[[str], LiveNo
     for amount, of in (("offered", offered), ("reserved", reserved), ("used", used)):
         sheet.put("cloudless_cpu_cores", of.cpu_millis / 1000, amount)
         sheet.put("cloudless_memory_bytes", of.memory_bytes, amount)
-        if of is not used:  # what a device stores is not told apart from what its owner does
+        if of is not used:  # nodes do not report the fabric's storage use separately from the owner's
             sheet.put("cloudless_storage_bytes", of.storage_bytes, amount)
 
 
 def _named(nodes: Mapping[str, Node]) -> Container[str]:
-    """Ids of the nodes that have figures of their own: of many that are away, the steadiest, who should not be."""
+    """The ids of nodes with their own series. Above `NAMED_MAX`, only the normally most reliable of the nodes that are
+    not ready."""
     if len(nodes) <= NAMED_MAX:
         return nodes
     away = [node for node in nodes.values() if node.state is not NodeState.READY]
@@ -198,7 +200,7 @@ def _tell_node(sheet: _Sheet, node: Node, said: LiveNode | None, of: Mapping[str
 
 
 def _count_volumes(sheet: _Sheet, state: State) -> None:
-    """Of more than `NAMED_MAX` volumes, the fullest have series of their own."""
+    """At most `NAMED_MAX` volumes get their own series: the fullest."""
     volumes = state.table(PersistentVolume).values()
     phases = Counter(volume.status.phase for volume in volumes)
     for phase in VolumePhase:

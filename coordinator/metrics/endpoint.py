@@ -18,7 +18,7 @@ from cloudless.observe.metrics import Guard
 
 
 def guard(certificate: ServerCertificate, *, trust_domain: str, state: Callable[[], State], clock: Clock) -> Guard:
-    """Lets in who is a viewer of all namespaces at that moment. Raises ssl.SSLError, OSError."""
+    """Admits clients that are viewers of all namespaces at the time of the request. Raises ssl.SSLError, OSError."""
     authentication = Authentication(trust_domain=trust_domain, state=state, clock=clock)
 
     def refusal(certificate_der: bytes) -> str:

@@ -30,7 +30,7 @@ Sample = tuple[str, float, tuple[str, ...]]  # name, value and labels
 
 
 def samples(state: State, *, now_ms: int, named_max: int) -> Iterator[Sample]:
-    """Of more than `named_max` volumes, the most overdue and those with the longest pauses have their own series."""
+    """Per-volume series are limited to `named_max` volumes: the most overdue, and those with the longest pauses."""
     phases = Counter(each.status.phase for each in state.table(VolumeSnapshot).values())
     yield from (("cloudless_volume_snapshots", phases[phase], (phase,)) for phase in SnapshotPhase)
     volumes = state.table(PersistentVolume)
