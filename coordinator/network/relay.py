@@ -26,7 +26,7 @@ from cloudless.identity import proof
 
 log = structlog.get_logger(__name__)
 
-_AT_ONCE: Final = 64  # datagrams, then a pause: at most 6,400 a second, about a tenth of a core
+_AT_ONCE: Final = 64  # datagrams per burst: at most 6,400 a second, about a tenth of a core
 _PAUSE_S: Final = 0.01
 
 RELAYED_BYTES = Counter("cloudless_relay_bytes_total", "Bytes relayed between nodes that have no direct path.")
@@ -34,7 +34,7 @@ RELAY_NODES = Gauge("cloudless_relay_nodes", "Nodes that can be reached through 
 
 
 class RelayPort:
-    """Event loop only. `nodes` gives the fabric's nodes as they are now; `bytes_per_s` is relayed at most."""
+    """Event loop only. `nodes` returns the fabric's current nodes; `bytes_per_s` limits the relayed traffic."""
 
     def __init__(self, listener: UdpSocket, nodes: Callable[[], Mapping[str, Node]], *, bytes_per_s: int) -> None:
         def is_key(node_id: str, key: bytes) -> bool:
@@ -54,7 +54,7 @@ class RelayPort:
 
     @classmethod
     def open(cls, address: str, nodes: Callable[[], Mapping[str, Node]], *, bytes_per_s: int) -> Self | None:
-        """At `address`, host:port; None where that cannot be had: the coordinator does all else without."""
+        """Binds `address` (host:port). Returns None if that fails; the coordinator then runs without a relay."""
         host, _, port = address.rpartition(":")
         try:
             listener = UdpSocket(host.strip("[]"), int(port))

@@ -1,4 +1,4 @@
-"""What ingress nodes and users get of the certificates: key pairs, challenges and the status."""
+"""Reads key pairs, challenges and certificate status for ingress nodes and users."""
 
 from __future__ import annotations
 

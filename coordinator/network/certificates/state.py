@@ -76,7 +76,7 @@ def stored_secret(state: State, record: HostCertificate) -> SecretRecord | None:
 
 def put_host_certificate(t: Transition, command: PutHostCertificate) -> ApplyResult:
     record, host = command.certificate, command.certificate.host
-    if host and not is_dns_name(host.removeprefix("*.")):  # the empty host stands for all other names
+    if host and not is_dns_name(host.removeprefix("*.")):  # the empty host is the catch-all
         raise InvalidArgument(f"{host[:80]!r} is no host name", reason="BadName")
     before = find(t.state, host) or HostCertificate(host)
     if command.secret is not None:
@@ -89,7 +89,7 @@ def put_host_certificate(t: Transition, command: PutHostCertificate) -> ApplyRes
     for part, name in ((record.stored, certificate_secret(host)), (record.order, order_secret(host))):
         if part is None and (NAMESPACE, name) in t.state.table(SecretRecord):
             delete_secret(t, DeleteSecret(NAMESPACE, name))
-    t.events.clear()  # those of the secrets would repeat the following ones
+    t.events.clear()  # the secrets' events would duplicate the certificate's
     _tell(t, before, record)
     if replace(record, revision=0) != HostCertificate(host):
         t.put(TABLE, record)

@@ -12,15 +12,14 @@ from cloudless.core.service import CatalogueNode, is_reachable
 
 
 def has_address(node: Node, replica: Replica) -> bool:
-    """Whether the replica, which runs on this node, has an address of its own at which others may reach it. A node
-    speaks for its own subnets alone, whatever it says of its replicas. What is on the network of the device itself has
-    none."""
+    """Whether the replica on this node has its own reachable address. A reported address counts only if it is in the
+    node's subnets. Replicas on the host network have none."""
     address = replica.status.address
     return node.network is not None and is_reachable(address) and holds(node.network.subnets, address)
 
 
 def residents_of(state: State, node_id: str) -> CatalogueNode | None:
-    """The replicas with an address on this node; None: it has no place in the network."""
+    """The replicas with an address on this node; None if the node has no subnet."""
     node = state.nodes.get(node_id)
     if node is None or node.network is None or not node.network.subnets:
         return None
@@ -30,14 +29,14 @@ def residents_of(state: State, node_id: str) -> CatalogueNode | None:
         subnets=node.network.subnets,
         region=node.region,
         zone=node.zone,
-        replicas={  # of two that say the same address, the newer one has it
+        replicas={  # if two report the same address, the newer one wins
             replica.status.address: replica.namespace for replica in replicas if has_address(node, replica)
         },
     )
 
 
 def nodes_touched(before: State, after: State, changes: Iterable[Change]) -> frozenset[str]:
-    """The nodes whose residents may differ between two states, those that are gone included."""
+    """The nodes whose `residents_of` may differ between two states, including removed nodes."""
     touched: set[str] = set()
     for change in changes:
         if change.kind == "replica":
@@ -50,7 +49,7 @@ def nodes_touched(before: State, after: State, changes: Iterable[Change]) -> fro
 
 
 def _lives(state: State, replica_id: str) -> tuple[str, str]:
-    """On which node and at which address; empty: nowhere."""
+    """The replica's node id and address; both empty if it has no address."""
     replica = state.replicas.get(replica_id)
     return (replica.node_id, replica.status.address) if replica is not None and replica.status.address else ("", "")
 

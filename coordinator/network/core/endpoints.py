@@ -34,8 +34,8 @@ _ANY_ORDINAL: Final = (ORDINAL_LABELS[0], "*")  # in the index, stands for the l
 
 
 class Selection:
-    """Finds the workloads that services select, in the state that it followed last. The index is made when a selector
-    first needs it, and kept up by what changed since."""
+    """Finds the workloads that services select, in the state it last followed. The index is built on first use and then
+    updated incrementally."""
 
     def __init__(self, state: State) -> None:
         self._state = state
@@ -47,7 +47,7 @@ class Selection:
         self._state = state
 
     def workloads_of(self, service: Service) -> tuple[WorkloadKey, ...]:
-        """The keys of those that may have replicas which the service selects."""
+        """The keys of the workloads whose replicas the service may select."""
         namespace = service.metadata.namespace
         return tuple({key: None for part in service.spec.parts for key in self._workloads_of(namespace, part)})
 
@@ -90,7 +90,7 @@ def _possible_labels(record: WorkloadRecord) -> _Labels:
 
 
 def _of_workloads(selector: Mapping[str, str]) -> _Labels:
-    """What a workload needs among its `_possible_labels` for the selector to match one of its replicas."""
+    """The labels that a workload's `_possible_labels` must include for the selector to match one of its replicas."""
     return frozenset(_ANY_ORDINAL if pair[0] in ORDINAL_LABELS else pair for pair in selector.items())
 
 
@@ -110,8 +110,8 @@ def selects(selector: Mapping[str, str], labels: Mapping[str, str]) -> bool:
 def endpoints_of(state: State, service: Service, selection: Selection | None = None) -> tuple[ServiceEndpoint, ...]:
     """The replicas that get new connections, by id, and the addresses that the service names.
 
-    A node that is out of reach of the coordinators may well be in reach of its peers: its replicas serve where there
-    are no others. A replica without an address of its own (`has_address`) is left out.
+    A node that is unreachable from the coordinators may still be reachable from its peers, so its replicas are used if
+    there are no others. A replica without an address of its own (`has_address`) is left out.
     """
     near: list[ServiceEndpoint] = []
     far: list[ServiceEndpoint] = []
@@ -165,7 +165,7 @@ def _hostname(service: Service, replica: Replica, spec: WorkloadSpec | None) -> 
 
 
 def _target(port: ServicePort, spec: WorkloadSpec | None) -> int:
-    """The port of a replica; 0: its generation has none of that name."""
+    """The target port on a replica; 0 if its generation has no port of that name."""
     text = port.target_port
     if text.isascii() and text.isdigit():
         return int(text)
@@ -178,14 +178,14 @@ def _target(port: ServicePort, spec: WorkloadSpec | None) -> int:
 
 
 def entrances_of(state: State, service: Service) -> tuple[str, ...]:
-    """The nodes that its selector chooses for the node ports; empty without one, which means all."""
+    """The nodes that the service selects for its node ports. Empty without a selector, which means all nodes."""
     wanted = service.spec.node_selector.items()
     chosen = (id_ for id_, node in state.nodes.items() if all(value_of(node, key) == value for key, value in wanted))
     return tuple(sorted(chosen)) if wanted else ()
 
 
 def entry_of(state: State, service: Service, selection: Selection | None = None) -> CatalogueService:
-    """What nodes are told of the service."""
+    """The service's catalog entry, as sent to nodes."""
     ports, entrances = service.ports, entrances_of(state, service)
     if service.spec.node_selector and not entrances:
         ports = tuple(replace(port, node_port=0) for port in ports)
@@ -211,7 +211,7 @@ def entry_of(state: State, service: Service, selection: Selection | None = None)
 
 
 def services_touched(before: State, after: State, changes: Iterable[Change]) -> frozenset[Key]:
-    """The services whose entries may differ between two states, those that are gone included."""
+    """The services whose entries may differ between two states, including deleted ones."""
     if not before.table(Service) and not after.table(Service):
         return frozenset()
     touched: set[Key] = set()
@@ -235,7 +235,7 @@ def services_touched(before: State, after: State, changes: Iterable[Change]) -> 
 
 
 def _said(state: State, replica_id: str) -> tuple[object, ...] | None:
-    """What endpoints show of a replica; None: it is none."""
+    """The replica's fields that affect endpoints; None if it cannot be an endpoint."""
     replica = state.replicas.get(replica_id)
     if replica is None or not _serves(replica, not_ready=True) or not is_reachable(replica.status.address):
         return None
@@ -248,13 +248,13 @@ def _reach(state: State, node_id: str) -> tuple[object, ...] | None:
 
 
 def _describes(state: State, node_id: str) -> tuple[object, ...] | None:
-    """What a node is chosen by."""
+    """The node's fields that selectors match."""
     node = state.nodes.get(node_id)
     return None if node is None else (node.labels, node.region, node.zone, node.device)
 
 
 def _selecting(before: State, after: State, workloads: set[WorkloadKey]) -> Iterable[Key]:
-    """The services that select one of these workloads, with the labels that it has or had."""
+    """The services that select one of these workloads by its old or new labels."""
     labels: dict[str, list[_Labels]] = {}
     for key in workloads:
         records = [record for state in (before, after) if (record := state.workloads.get(key)) is not None]

@@ -18,19 +18,19 @@ _HAS_IT = frozenset({ReplicaPhase.RUNNING, ReplicaPhase.READY})
 
 
 def repository(image: str) -> tuple[str, str]:
-    """Registry and repository, as every name of the same one has them."""
+    """The normalised registry and repository of an image."""
     name = image_name(image)
     return name.registry, name.repository
 
 
 def is_assigned(state: State, node_id: str, image: str) -> bool:
-    """Whether the node is to run anything of the image's repository."""
+    """Whether a replica assigned to the node uses the image's repository."""
     wanted = repository(image)
     return any(_names(state.spec_of(replica), wanted) for replica in state.replicas_on(node_id))
 
 
 def running(state: State, image: str) -> frozenset[str]:
-    """Nodes on which something of the image's repository runs, whatever its tag: layers are often the same."""
+    """The nodes that run any tag of the image's repository; tags often share layers."""
     wanted = repository(image)
     return frozenset(
         replica.node_id
@@ -50,8 +50,8 @@ def candidates(
     without: Collection[str],
     most: int,
 ) -> list[str]:
-    """Nodes to ask, the best first: likely ones before others, then by how near they are. Left out are those on battery
-    or on a metered link. Askers find different orders among equals, so that not all of them go to one."""
+    """The nodes to ask for an image, best first: `likely` ones, then by proximity. Nodes on battery or a metered link
+    are excluded. Ties are ordered differently for each asker, to spread the load."""
     own = state.nodes.get(asker) or Node()
 
     def rank(node_id: str) -> tuple[bool, int, int]:

@@ -13,7 +13,7 @@ from cloudless.errors import FailedPrecondition
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """A TCP port. `name`: in words."""
+    """A TCP address and port. `name` describes it for users."""
 
     name: str
     address: str
@@ -21,7 +21,7 @@ class Destination:
 
 
 def of_service(service: Service, port: int = 0) -> Destination:
-    """`port`: 0 is its first one. Raises FailedPrecondition where it has no address or no TCP port."""
+    """`port` 0 selects the service's first TCP port. Raises FailedPrecondition if it has no address or no such port."""
     name = f"service {service.metadata.namespace}/{service.metadata.name}"
     if not service.virtual_ip:
         raise FailedPrecondition(
@@ -45,7 +45,7 @@ def of_replica(state: State, replica: Replica, port: int = 0) -> Destination:
 
 
 def tcp_ports(spec: WorkloadSpec | None) -> list[int]:
-    """Those that the containers declare."""
+    """The TCP ports that the containers declare."""
     return [
         each.container_port
         for container in (spec.containers if spec is not None else ())
@@ -55,7 +55,7 @@ def tcp_ports(spec: WorkloadSpec | None) -> list[int]:
 
 
 def _chosen(name: str, ports: list[int], port: int) -> int:
-    """Only ports that are told: who may look at everything may not try what else is open."""
+    """Allows only declared ports, so that read access cannot be used to scan for others."""
     if ports and port in (0, *ports):
         return port or ports[0]
     what = f"TCP port {port}" if port else "TCP port"

@@ -24,8 +24,8 @@ from cloudless.core.spec import Metadata
 from cloudless.errors import NotFound
 
 SCHEMA: Final = 17
-PORTS_MAX: Final = 16_384  # of a report
-_BYTES_MAX: Final = 512 * 1024  # of its texts: an entry may have 1 MiB
+PORTS_MAX: Final = 16_384  # per report
+_BYTES_MAX: Final = 512 * 1024  # of a report's strings; a log entry is limited to 1 MiB
 _TEXT_MAX: Final = 120
 
 
@@ -75,7 +75,7 @@ def command_of(node_id: str, report: service_pb2.NodePortReport) -> ReportNodePo
 
 
 def is_news(state: State, command: ReportNodePorts) -> bool:
-    """Whether the log should and can take it."""
+    """Whether the report changes anything and all coordinators support the command."""
     node = state.nodes.get(command.node_id)
     if node is None or versions.schema_of_all(state) < SCHEMA:
         return False

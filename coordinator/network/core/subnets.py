@@ -20,11 +20,11 @@ _SCHEMA_OF_RELAYS: Final = 9
 _SCHEMA_OF_REASONS: Final = 11
 ENDPOINTS_MAX: Final = 16
 SUBNETS_MAX: Final = 8
-_SUBNET_LENGTH_MAX: Final = 32  # no IPv4 network is longer; a node's word goes into the log
+_SUBNET_LENGTH_MAX: Final = 32  # longer than any IPv4 CIDR; bounds node input that goes into the log
 
 
 def is_understood(state: State) -> bool:
-    """Whether every coordinator knows entries that tell of it."""
+    """Whether every coordinator supports the log entries for the overlay network."""
     return versions.schema_of_all(state) >= SCHEMA
 
 
@@ -37,9 +37,12 @@ def report(
     seen: str,
     own_subnets: Sequence[str] = (),
 ) -> ReportNetwork:
-    """The entry for what a node told. `seen`: where its session comes from, as gRPC writes it (`ipv4:192.0.2.7:40000`):
-    behind a NAT, that is the only address at which others may find it. What is no address is left out, and so is a new
-    subnet that lies neither in `replicas` nor in one of `own_subnets`: all others send there what is for it."""
+    """Builds the command for a node's network report.
+
+    `seen` is the session's peer address in gRPC's format (`ipv4:192.0.2.7:40000`); behind a NAT, it is the only address
+    at which peers may reach the node. Invalid addresses are dropped. So is a new subnet outside both `replicas` and
+    `own_subnets`, because all other nodes would route its traffic to this node.
+    """
     found: dict[str, None] = {}
     inside = (subnets.endpoint(text, told.port) for text in (*told.addresses, host_of_peer(seen)))
     for text in (*told.outside, *inside):
@@ -61,7 +64,7 @@ def report(
 
 
 def _outside(state: State, node_id: str, subnet: str, networks: Sequence[str]) -> str:
-    """Why the node cannot ask for this subnet; empty: it can, or `placed` says why not."""
+    """Why this subnet is outside the allowed networks. Empty if it is allowed, or if `placed` rejects it anyway."""
     node = state.nodes.get(node_id)
     had = node.network.subnets if node is not None and node.network is not None else ()
     if not subnets.blocks(subnet) or subnet in had or subnets.lies_in(subnet, networks):
@@ -73,8 +76,8 @@ def _outside(state: State, node_id: str, subnet: str, networks: Sequence[str]) -
 
 
 def _too_much(state: State, node_id: str, subnet: str, held: Sequence[str]) -> str:
-    """Why the node cannot have this subnet beside those that it still uses; empty: it can. All that is a node's is no
-    more than the largest subnet that it may ask for, or a few nodes could take the fabric's whole network."""
+    """Why the node cannot have this subnet in addition to those it still uses; empty if it can. A node's subnets
+    together may not exceed the largest single subnet, or a few nodes could take the fabric's whole network."""
     node = state.nodes.get(node_id)
     had = node.network.subnets if node is not None and node.network is not None else ()
     kept = [each for each in had if each != subnet and each in held]
@@ -92,9 +95,9 @@ def host_of_peer(peer: str) -> str:
 
 
 def placed(state: State, node: Node, command: ReportNetwork) -> NodeNetwork:
-    """The node's place as it follows from what the node says. A node keeps what it has; a subnet that its operator has
-    set is taken unless it is out of the question or belongs to another node, and one that its replicas no longer use is
-    given back."""
+    """Computes the node's subnets and endpoints from its report. A node keeps its current subnet, unless its operator
+    configured another that is valid and does not overlap another node's. Old subnets are released once no replica uses
+    them."""
     had = node.network.subnets if node.network else ()
     refused = command.subnet_refused
     if command.subnet:

@@ -19,8 +19,9 @@ from cloudless.resources.networkpolicy.matching import denied_by_policy
 
 
 def admit(state: State, node_id: str, *, namespace: str, replica_id: str, port: int) -> Replica:
-    """The replica, for one of `namespace` that runs on the node. Raises NotFound (`ReplicaNotFound`) and
-    PermissionDenied (`NamespaceNotHere`, `NamespaceKeptOut`, `PortNotDeclared`, `NetworkPolicyDenied`)."""
+    """Returns the target replica if a replica of `namespace` on the node may reach it. Raises NotFound
+    (`ReplicaNotFound`) and PermissionDenied (`NamespaceNotHere`, `NamespaceKeptOut`, `PortNotDeclared`,
+    `NetworkPolicyDenied`)."""
     if not any(each.namespace == namespace and not each.stopping for each in state.replicas_on(node_id)):
         raise PermissionDenied(f"no replica of namespace {namespace} runs on node {node_id}", reason="NamespaceNotHere")
     replica = state.replicas.get(replica_id)

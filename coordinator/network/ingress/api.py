@@ -53,11 +53,11 @@ class Ingresses:
         self._users = Users(Envelope.of(backend.keyring))
         self._statuses: tuple[int, Statuses] | None = None
         self._admissions = Admissions(backend)
-        self._writing: list[tuple[Key, IngressSpec]] = []  # not in the state yet, but they count against the shares
+        self._writing: list[tuple[Key, IngressSpec]] = []  # writes in flight, which already count against the shares
 
     def _statuses_of(self, state: State) -> Statuses:
         now_ms = self._backend.clock.now_ms()
-        if allowance.is_background():  # their caches are not for several threads
+        if allowance.is_background():  # the cached statuses are not thread-safe
             return Statuses(state, self._users, now_ms=now_ms)
         if self._statuses is None or self._statuses[0] != now_ms // 1000 or self._statuses[1].state is not state:
             self._statuses = now_ms // 1000, Statuses(state, self._users, now_ms=now_ms)
@@ -67,7 +67,7 @@ class Ingresses:
         return await work_pool.compute(ingress.metadata.namespace, lambda: _to_proto(self._statuses_of(state), ingress))
 
     async def _admit(self, metadata: Metadata, spec: IngressSpec, *, dry_run: bool) -> tuple[PolicyFinding, ...]:
-        """Returns what audit rules found. Raises PermissionDenied (PolicyDenied)."""
+        """Returns the findings of audit rules. Raises PermissionDenied (PolicyDenied)."""
         state, caller = self._backend.state, current().caller
         role = role_in(caller, metadata.namespace)
         policies.refuse_denied_secrets(state, metadata, spec, actor=caller.actor, role=role)

@@ -36,7 +36,7 @@ from cloudless.resources.ingress.model import Ingress
 
 log = structlog.get_logger(__name__)
 
-GATHER_S: Final = 0.02  # so that the ingresses of one `apply` make few tables
+GATHER_S: Final = 0.02  # batches the ingresses of one `apply` into few tables
 RECORD_PAUSE_S: Final = 0.2  # between two entries of one node
 RETRY_S: Final = 1.0
 TOKENS_MAX: Final = 1024
@@ -78,7 +78,7 @@ class Feed:
                 found.node_changed()
         if changes is None or any(change.kind in _SOURCES for change in changes):
             if not self.labelled:
-                self._built, self._parts, self._stale = None, [], True  # they hold keys
+                self._built, self._parts, self._stale = None, [], True  # they hold private keys
                 if self._building is not None:
                     self._building.cancel()
                     self._building = None
@@ -99,8 +99,8 @@ class Feed:
         return self._built is not None and self._built.locked
 
     def parts(self, *, index_min: int) -> list[pb.IngressTable] | None:
-        """The table, as the same list until it changes. None: that of a state since `index_min` is still being built,
-        and the links are woken when it is done."""
+        """Returns the table; the list is the same object until it changes. Returns None while a table at `index_min` or
+        later is still being built; the links are woken when it is ready."""
         if self._building is None and (self._stale or self._index < index_min):
             snapshot, envelope = self.store.snapshot, self._envelope()
             self._users = self._users or Users(envelope)
@@ -122,7 +122,7 @@ class Feed:
         began_ms = self._clock.monotonic_ms()
         try:
             self._keep(snapshot, *await work_pool.run(_SHARE, build), began_ms=began_ms)
-        except Exception as error:  # no session is there to fail, and the nodes must not keep an old table for good
+        except Exception as error:  # no session would report this error; retry, or the nodes would keep a stale table
             log.error("ingress.table_failed", exc_info=error)
             await asyncio.sleep(RETRY_S)
             self._stale = True
@@ -149,20 +149,20 @@ class Feed:
 def _build(
     snapshot: Snapshot[State], envelope: Envelope, users: Users, before: table.Built | None, now_ms: int
 ) -> _Result:
-    """Without parts if the table is that of `before`."""
+    """The parts are None if the table equals that of `before`."""
     built = table.build(snapshot.state, envelope, users, now_ms=now_ms)
     same = before is not None and built.table == before.table
     return built, None if same else table.parts_of(built.table, snapshot.index)
 
 
 class Link:
-    """One session's share of the feed."""
+    """The feed's state for one session."""
 
     def __init__(self, feed: Feed, peer: IngressPeer) -> None:
         self.peer = peer
         self._feed = feed
         self._sent: list[pb.IngressTable] | None = None
-        self._index_min = 0  # of its first table; 0: it has not asked for one
+        self._index_min = 0  # lowest index of its first table; 0 until it asks for one
         self._running = peer.running
         self._report: pb.IngressReport | None = None
         self._recording: asyncio.Task[None] | None = None

@@ -1,4 +1,4 @@
-"""Asks the policies about an ingress."""
+"""Evaluates policies for an ingress."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def may_serve_any_host(state: State, metadata: Metadata) -> bool:
 
 
 def refuse_denied_secrets(state: State, metadata: Metadata, spec: IngressSpec, *, actor: str, role: str) -> None:
-    """Where a policy denies a workload of this name and author a secret, the ingress cannot use it either."""
+    """Rejects the ingress's secrets if a policy would deny them to a workload with the same name and author."""
     names = {entry.secret for entry in spec.tls} | {spec.basic_auth.secret if spec.basic_auth else ""}
     if not (names := names - {""}):
         return

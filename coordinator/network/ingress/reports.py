@@ -1,4 +1,4 @@
-"""Turns what an ingress node says into a command. A node is not trusted, so every part is checked and bounded."""
+"""Turns an ingress node's report into a command. A node is not trusted, so every part is checked and bounded."""
 
 from __future__ import annotations
 

@@ -25,14 +25,15 @@ def check_shares(specs: Mapping[Key, IngressSpec], key: Key, spec: IngressSpec) 
     rules, own_rules = (sum(len(each.rules) or 1 for each in some) for some in (specs.values(), own))
     more = (len(spec.rules) or 1) - ((len(before.rules) or 1) if before else 0)
     _check(namespace, "rules", RULES_MAX, used=rules, own=own_rules, more=more)
-    if room(CERTIFICATES_MAX, used=rules, own=own_rules) < (len(spec.rules) or 1):  # else counting them is needless
+    # otherwise there is no need to count certificates
+    if room(CERTIFICATES_MAX, used=rules, own=own_rules) < (len(spec.rules) or 1):
         old = _certificates(specs)
         more = _certificates({**specs, key: spec})[namespace] - old[namespace]
         _check(namespace, "certificates", CERTIFICATES_MAX, used=old.total(), own=old[namespace], more=more)
 
 
 def _certificates(specs: Mapping[Key, IngressSpec]) -> Counter[str]:
-    """By namespace."""
+    """Counts the certificates of each namespace."""
     owners = {
         host: namespace
         for (namespace, _), spec in specs.items()

@@ -1,4 +1,4 @@
-"""Where an ingress answers, and why it does not. It is computed from the state when an ingress is read."""
+"""Computes an ingress's addresses and problems from the state, when the ingress is read."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ from cloudless.resources.ingress.model import (
 
 PROBLEMS_MAX: Final = 32
 _DENIALS_MAX: Final = 5
-_RULE_UNITS: Final = 10  # of the allowance, with the conversion to a message
+_RULE_UNITS: Final = 10  # work allowance per rule, including conversion to a message
 _REMEDIES: Final = {
     "ProxyMissing": "install haproxy on node {node}",
     "PortTaken": "free the port on node {node}, or change ingress.listen in its agent's settings",
@@ -199,7 +199,7 @@ def ingresses_touched(before: State, after: State, changes: Iterable[Change]) ->
 
 
 def _node_view(state: State, node_id: str) -> tuple[object, int]:
-    """What statuses show of a node, and the revision of its table."""
+    """The node's fields that affect ingress statuses, and the revision of its table."""
     node = state.nodes.get(node_id)
     if node is None or not is_ingress_node(node):
         return None, 0

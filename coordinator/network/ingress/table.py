@@ -27,9 +27,9 @@ from cloudless.resources.ingress.model import ACME, SECRET, TIMEOUT_MS_DEFAULT, 
 
 log = structlog.get_logger(__name__)
 
-PART_BYTES: Final = 2**20  # the transport takes four times as much
+PART_BYTES: Final = 2**20  # a quarter of the transport's message limit
 RETRY_MS: Final = 5_000  # after a secret could not be decrypted
-_ENTRY_UNITS: Final = 8  # of the allowance, for one route or certificate
+_ENTRY_UNITS: Final = 8  # work allowance per route or certificate
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +56,7 @@ def _ordered(routes: list[tuple[Route, pb.IngressRoute]], confined: Collection[K
         rest = pb.IngressRoute()
         rest.CopyFrom(first)
         rest.id, rest.host = f"{first.namespace}/{first.ingress}/default-any", ""
-        if not first.redirect_to_https:  # no certificate would fit
+        if not first.redirect_to_https:  # no certificate would match
             routes = [*routes, (replace(route, host=""), rest)]
     return [message for _, message in sorted(routes, key=lambda pair: precedence(pair[0]))]
 

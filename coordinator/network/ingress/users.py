@@ -1,4 +1,4 @@
-"""The users of an ingress with basic authentication. Whatever goes wrong with the secret closes the routes."""
+"""The users of an ingress with basic authentication. Any problem with the secret closes the routes."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from cloudless.resources.ingress.model import IngressProblem
 
 UNREADABLE = "SecretUnreadable"
 _KEPT_MAX = 8192
-_SECRET_UNITS = 2000  # of the allowance: a plain password is hashed 5,000 times
+_SECRET_UNITS = 2000  # work allowance per secret: a plain password is hashed 5,000 times
 
 
 class Users:
-    """Keeps the hashes of each secret until it is written again."""
+    """Caches the password hashes of each secret until the secret changes."""
 
     def __init__(self, envelope: Envelope) -> None:
         self._envelope = envelope
@@ -48,7 +48,7 @@ class Users:
             found = passwords.users_of(self._envelope.open(record), seed=seed)
         except passwords.BadUsers as error:
             found = IngressProblem("SecretInvalid", f"secret {name} has no usable users: {error}", passwords.REMEDY)
-        except CloudlessError as error:  # not kept: the master key may come back
+        except CloudlessError as error:  # not cached: the master key may become available
             return IngressProblem(UNREADABLE, f"secret {name} cannot be decrypted: {error.message}", error.remedy)
         if len(self._known) >= _KEPT_MAX:
             self._known.clear()

@@ -15,7 +15,7 @@ from cloudless.core.spec import Metadata
 from cloudless.errors import NotFound, ResourceExhausted
 from cloudless.resources.networkpolicy.model import NetworkPolicy, NetworkPolicySpec
 
-NETWORKPOLICIES_MAX: Final = 1000  # every node knows them all
+NETWORKPOLICIES_MAX: Final = 1000  # every node receives all of them
 
 
 @quick_frozen

@@ -106,7 +106,7 @@ class Discovery:
             yield answer
 
     async def DeleteService(self, request: Any, context: Any) -> Any:
-        if not self._backend.remembers():  # else it is gone by this very call
+        if not self._backend.remembers():  # on a retry, the first attempt has already deleted it
             _find(self._backend.state, request)
         expected = request.expected_revision if request.HasField("expected_revision") else None
         await self._backend.write(DeleteService(namespace_or_default(request.namespace), request.name, expected))
@@ -114,7 +114,7 @@ class Discovery:
 
 
 def _check_node_ports(state: State, metadata: Metadata, spec: ServiceSpec) -> None:
-    """Ports of the nodes are opened by administrators of the namespace. Others may change the rest of the service."""
+    """Opening node ports requires the admin role in the namespace. Other users may change the rest of the service."""
     stored = state.table(Service).get((metadata.namespace, metadata.name))
     same_nodes = stored is not None and stored.spec.node_selector == spec.node_selector
     before = _published(stored.spec) if stored is not None and same_nodes else Counter()
@@ -137,7 +137,7 @@ def _published(spec: ServiceSpec) -> Counter[tuple[object, ...]]:
 
 
 def _read(message: Any) -> tuple[Metadata, ServiceSpec]:
-    """A service with its defaults, as it may be stored. Raises InvalidArgument that lists every violation."""
+    """Validates a service and fills in its defaults. Raises InvalidArgument that lists every violation."""
     metadata = defaults.metadata_of(from_proto(message.metadata, Metadata))
     spec = from_proto(message.spec, ServiceSpec)
     violations = list(validate_service(metadata, spec))

@@ -27,7 +27,7 @@ class _Holders:
         self._held[port].append((address, holder))
 
     def of(self, port: _Port, address: str) -> str:
-        """Empty: the port is free at this address."""
+        """The holder of the port at this address; empty if it is free."""
         return next((holder for other, holder in self._held.get(port, ()) if addresses_overlap(address, other)), "")
 
 
@@ -86,7 +86,7 @@ def _automatic(ports: tuple[ServicePort, ...], before: Service | None, holders: 
 
 
 def _holders(state: State, own: tuple[str, str]) -> tuple[_Holders, dict[str, int]]:
-    """With the rank of each holder: a refusal names the first, and its text is replicated state."""
+    """Also returns each holder's rank. A conflict error names the first holder, and its text is replicated state."""
     holders, order = _Holders(), dict[str, int]()
     for key, service in sorted(state.table(Service).items()):
         for port in service.ports if key != own else ():

@@ -21,13 +21,13 @@ from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import InvalidArgument, NotFound, ResourceExhausted
 
-SERVICES_MAX: Final = 10_000  # every node knows them all
+SERVICES_MAX: Final = 10_000  # every node receives all of them
 
 
 @quick_frozen
 class PutService(Command):
-    """Creates or replaces a service. `expected_revision` of 0: it must not exist. `network` (CIDR) is what a virtual IP
-    is taken from, where the service needs one and has none."""
+    """Creates or replaces a service. `expected_revision` of 0: it must not exist. A virtual IP is allocated from
+    `network` (CIDR) if the service needs one and has none."""
 
     metadata: Metadata = Metadata()
     spec: ServiceSpec = ServiceSpec()
@@ -91,13 +91,13 @@ def delete_service(t: Transition, command: DeleteService) -> ApplyResult:
 
 
 def _lowest_free(t: Transition, text: str) -> str:
-    """The lowest address of the network that no service has; its first and last are never given."""
+    """The lowest unallocated address of the network, excluding its first and last address."""
     try:
         network = IPv4Network(text)
     except ValueError:
         raise InvalidArgument(f"{text[:40]!r} is no network of virtual IPs", reason="BadNetwork") from None
     taken = {service.virtual_ip for service in t.state.table(Service).values()}
-    # Among one more than are taken, one is free.
+    # At least one of the first len(taken) + 1 addresses is free.
     for offset in range(1, min(len(taken) + 2, network.num_addresses - 1)):
         address = str(network[offset])
         if address not in taken:

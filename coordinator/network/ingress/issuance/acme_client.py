@@ -29,7 +29,7 @@ TIMEOUT_S: Final = 20
 _NONCE_ATTEMPTS: Final = 5
 _TEXT_MAX: Final = 600
 _URL_MAX: Final = 2048
-_RATE_LIMIT_MS: Final = 3_600_000  # where the CA names no time
+_RATE_LIMIT_MS: Final = 3_600_000  # used if the CA sends no Retry-After
 _TOKEN: Final = re.compile(r"[A-Za-z0-9_-]{22,128}")
 _REMEDIES: Final = {
     "rateLimited": "wait for the next attempt; an earlier one would be refused too",
@@ -57,7 +57,7 @@ class AcmeFailure(Exception):
 @dataclass(frozen=True, slots=True)
 class NewOrder:
     url: str
-    token: str = ""  # empty: the account has proved the name recently
+    token: str = ""  # empty if the account has recently validated the name
     key_authorization: str = ""
 
 
@@ -74,7 +74,7 @@ class _Network(client.ClientNetwork):
         self.retry_after = response.headers.get("Retry-After", "")
 
     def post(self, *args: Any, **kwargs: Any) -> requests.Response:
-        """The library repeats a request with a refused nonce only once, and a busy CA may refuse more."""
+        """The library retries a rejected nonce only once, and a busy CA may reject several."""
         for _ in range(_NONCE_ATTEMPTS - 1):
             try:
                 return super().post(*args, **kwargs)

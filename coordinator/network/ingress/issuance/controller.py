@@ -54,8 +54,8 @@ ATTEMPTS: Final = Counter(
 ACTOR: Final = "system/certificates"
 FABRIC_TTL_MS: Final = 30 * 24 * 3_600_000
 LOOK_INTERVAL_S: Final = 0.2
-_NODES_INTERVAL_MS: Final = 1_000  # nodes change too often to look at every host each time
-_RETRY_MS: Final = 60_000  # of a local step; nothing is written unless the outcome differs
+_NODES_INTERVAL_MS: Final = 1_000  # nodes change too often to recheck every host each time
+_RETRY_MS: Final = 60_000  # for local steps; nothing is written unless the outcome differs
 _POLL_DELAYS_MS: Final = (250, 500, 1_000, 2_000, 4_000, 8_000, *(15_000,) * 40)
 _ACME_THREADS: Final = 4
 _WRITES_MAX: Final = 16
@@ -81,7 +81,7 @@ class CertificateController:
 
 
 class _Term:
-    """One term of leadership. The log rejects what it proposes later."""
+    """The controller during one term of leadership. The log rejects its proposals after the term."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
@@ -94,7 +94,7 @@ class _Term:
         self._pacer: OrderPacer | None = None
         self._writes = asyncio.Semaphore(_WRITES_MAX)
         self._turns: WeakValueDictionary[tuple[str, bool], asyncio.Semaphore] = WeakValueDictionary()
-        self._threads = ThreadPoolExecutor(_ACME_THREADS, "acme")  # a slow CA must not occupy the default ones
+        self._threads = ThreadPoolExecutor(_ACME_THREADS, "acme")  # a slow CA must not occupy the default executor
         self._account: tuple[int, AcmeClient] | None = None  # by the revision of its secret
         self._opening = asyncio.Lock()
         self._seen: tuple[object, ...] = ()
@@ -150,7 +150,7 @@ class _Term:
     def _plan(
         self, state: State, issuers: Issuers, busy: Collection[str], holds: Mapping[str, tuple[Step, int]], now_ms: int
     ) -> tuple[set[str], list[_Work], int]:
-        """All hosts, the work for those that are not `busy`, and when to look again. It runs in a thread, because a
+        """All hosts, the work for those that are not `busy`, and when to plan again. It runs in a thread, because a
         fabric may have thousands of hosts; nothing else uses the pacer."""
         wanted, wake_at_ms = _wanted(state), now_ms + _RETRY_MS
         work: list[_Work] = []
@@ -205,7 +205,7 @@ class _Term:
         except CloudlessError as error:
             log.warning("certificate.postponed", host=host, reason=error.reason, cause=error.message)
             self._hold(step, 2_000 if error.retryable and not isinstance(error, ResourceExhausted) else _RETRY_MS)
-        except Exception as error:  # one host must not end the coordinator
+        except Exception as error:  # one host's failure must not crash the coordinator
             log.error("certificate.bug", host=host, exc_info=error)
             self._hold(step, _RETRY_MS)
         finally:
@@ -213,7 +213,8 @@ class _Term:
             self._wake_at_ms = 0
 
     def _turn(self, step: Step) -> asyncio.Semaphore:
-        """A namespace queues one round of work for the shared threads and writes, so no other waits for its backlog."""
+        """Limits each namespace to one round of work queued for the shared threads and writes, so that its backlog does
+        not delay other namespaces."""
         asks_ca = step.action in (Action.ORDER, Action.ADVANCE)
         turn = asyncio.Semaphore(_ACME_THREADS if asks_ca else _WRITES_MAX)
         return self._turns.setdefault((step.record.namespace, asks_ca), turn)
@@ -263,7 +264,7 @@ class _Term:
             except InvalidArgument as error:
                 what = f"the CA's certificate is unusable: {error.message}"
                 raise AcmeFailure(what, "check the clocks and the CA", order_lost=True) from None
-            except ResourceExhausted as error:  # no room for the secret, which must not cost an order a minute
+            except ResourceExhausted as error:  # the secret cannot be stored; back off instead of ordering every minute
                 raise AcmeFailure(error.message, error.remedy) from None
         except AcmeFailure as failure:
             self._polls.pop(host, None)
@@ -303,7 +304,7 @@ class _Term:
         await self._put(replace(step.record, order=order), (order_secret(host), OPAQUE, {"tls.key": key}))
 
     async def _advance(self, client: AcmeClient, step: Step, order: AcmeOrder) -> bool:
-        """False: it has been asked for too long."""
+        """Advances the order by one step. Returns False once all polls are used up."""
         host = step.record.host
         secret = self._backend.state.table(SecretRecord)[NAMESPACE, order_secret(host)]
         key = self._envelope.open(secret).get("tls.key", b"")

@@ -20,9 +20,9 @@ _HOUR_MS: Final = 3_600_000
 _DAY_MS: Final = 24 * _HOUR_MS
 HOURLY_FAILURES: Final = 72  # later attempts are daily
 EDIT_DELAY_MS: Final = 15 * 60_000  # after a failure, before an edit of the ingress brings another attempt
-RETRY_AFTER_MS_MAX: Final = 8 * _DAY_MS  # the longest window of a rate limit is a week
+RETRY_AFTER_MS_MAX: Final = 8 * _DAY_MS  # the longest rate-limit window is a week
 NODES_PATIENCE_MS: Final = 30_000  # before the status names the nodes that do not answer a challenge
-NODES_WAIT_MS: Final = 120_000  # before validation goes on without them
+NODES_WAIT_MS: Final = 120_000  # before validation proceeds without them
 
 
 class Action(enum.Enum):
@@ -115,7 +115,8 @@ def failed(
 
 
 def _retire(record: HostCertificate, now_ms: int) -> Step:
-    """Keeps what cost or would cost a share of the CA's rate limits, in case the ingress comes back."""
+    """Retires an unused host. Keeps its ACME certificate and backoff for a while, so that recreating the ingress does
+    not count against the CA's rate limits."""
     stored, backoff, ends = record.stored, record.backoff, []
     if stored is not None and stored.issuer == ACME and now_ms < stored.renew_at_ms:
         ends.append(stored.renew_at_ms)

@@ -25,7 +25,7 @@ _CURVES: Final = ("secp256r1", "secp384r1", "secp521r1")
 
 @dataclass(frozen=True, slots=True)
 class KeyPair:
-    """The PEM texts are encoded anew, so they hold nothing else."""
+    """The PEM data is re-encoded, so it contains nothing but the chain and the key."""
 
     chain_pem: bytes
     key_pem: bytes = field(repr=False)
@@ -35,7 +35,7 @@ class KeyPair:
 
 
 def validate(chain_pem: bytes, key_pem: bytes, *, host: str, now_ms: int) -> KeyPair:
-    """Any certificate fits the empty host. Blocks. Raises InvalidArgument (BadCertificate), without key material."""
+    """Any certificate matches the empty host. Blocks. Raises InvalidArgument (BadCertificate), without key material."""
     if max(len(chain_pem), len(key_pem)) > PEM_BYTES_MAX:
         raise _bad(f"tls.crt or tls.key is larger than {PEM_BYTES_MAX >> 10} KiB", "leave out the root certificates")
     try:

@@ -68,5 +68,5 @@ def _canonical(names: Iterable[str]) -> frozenset[str]:
 def _host_of(url: str) -> str:
     try:
         return urlsplit(url).hostname or ""
-    except ValueError:  # a node reported it
+    except ValueError:  # untrusted input from a node
         return ""

@@ -52,7 +52,7 @@ class OrderPacer:
 
 
 def _obstacle(record: HostCertificate, used: Counter[_Counter]) -> str:
-    """The texts are stored, so they have no number that changes."""
+    """Why the order must wait; empty if it need not. The text is stored, so it contains no changing numbers."""
     namespace = record.namespace
     pools: list[tuple[str, int, _Counter, str]] = [("namespace", ORDERS_MAX, ("all",), namespace)]
     if not _is_renewal(record):
