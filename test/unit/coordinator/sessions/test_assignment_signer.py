@@ -1,4 +1,4 @@
-"""What a coordinator signs for a node, when it renews it, and to whom it sends it."""
+"""Signing of assignments and renewal of leases by a coordinator."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def test_the_certificates_go_out_once_and_again_when_they_change(tmp_path: Path)
     run(story)
 
 
-def test_a_lease_is_renewed_within_its_interval_and_each_node_at_times_of_its_own(tmp_path: Path) -> None:
+def test_lease_renewal_is_jittered_within_its_interval(tmp_path: Path) -> None:
     async def story(loop: asyncio.AbstractEventLoop) -> None:
         clock = SimClock(loop)
         fabric = Fabric(tmp_path, clock=clock)
@@ -80,7 +80,7 @@ def test_a_lease_is_renewed_within_its_interval_and_each_node_at_times_of_its_ow
     run(story)
 
 
-def test_a_coordinator_whose_clock_was_set_back_or_ahead_signs_what_holds(tmp_path: Path) -> None:
+def test_signed_assignments_verify_despite_coordinator_clock_skew(tmp_path: Path) -> None:
     async def story(loop: asyncio.AbstractEventLoop) -> None:
         clock = SimClock(loop)
         fabric = Fabric(tmp_path, clock=clock)
@@ -216,7 +216,7 @@ async def _session(loop: asyncio.AbstractEventLoop, directory: Path, *, lease_ms
     return Session(node, hub), store
 
 
-def test_a_connected_node_is_renewed_and_runs_on_when_its_coordinator_falls(tmp_path: Path) -> None:
+def test_node_keeps_running_until_its_lease_expires_after_a_disconnect(tmp_path: Path) -> None:
     async def story(loop: asyncio.AbstractEventLoop) -> None:
         session, store = await _session(loop, tmp_path, lease_ms=120_000)
         node = session.node
@@ -276,7 +276,7 @@ def test_a_coordinator_without_a_leader_renews_nothing(tmp_path: Path) -> None:
     run(story)
 
 
-def test_an_agent_that_knows_no_signatures_is_told_as_before(tmp_path: Path) -> None:
+def test_agent_without_signature_support_gets_unsigned_assignments(tmp_path: Path) -> None:
     async def story(loop: asyncio.AbstractEventLoop) -> None:
         session, store = await _session(loop, tmp_path, lease_ms=120_000)
         async with session.node.agent():
@@ -294,8 +294,8 @@ def test_an_agent_that_knows_no_signatures_is_told_as_before(tmp_path: Path) -> 
     run(story)
 
 
-def test_what_does_not_verify_is_not_acted_on(tmp_path: Path) -> None:
-    """A coordinator of another authority cannot be on the stream; were it, the node would stay with what it has."""
+def test_agent_ignores_assignments_that_fail_verification(tmp_path: Path) -> None:
+    """A coordinator of another CA cannot open the stream. If it could, the node would keep its current state."""
 
     async def story(loop: asyncio.AbstractEventLoop) -> None:
         session, store = await _session(loop, tmp_path, lease_ms=120_000)

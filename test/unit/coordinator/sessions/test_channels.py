@@ -1,4 +1,4 @@
-"""Channels: asked for over the session, dialled by the node, joined by an id that is good once."""
+"""Channels: requested over the session, dialled by the node, and matched by a single-use id."""
 
 import asyncio
 import itertools
@@ -76,7 +76,7 @@ async def test_frames_go_both_ways_until_the_node_ends_it(rig):
 
 
 @scenario
-async def test_the_coordinator_ends_it(rig):
+async def test_closing_on_the_coordinator_ends_the_channel_for_both_sides(rig):
     channel, near, serving = await rig.joined()
     async with channel:
         waiting = asyncio.ensure_future(channel.receive())
@@ -152,7 +152,7 @@ async def test_a_slow_reader_slows_the_node_down_and_loses_nothing(rig):
 
 
 @scenario
-async def test_an_id_is_good_once_and_for_its_node_alone(rig):
+async def test_channel_id_is_single_use_and_bound_to_its_node(rig):
     opening = rig.open()
     channel_id = (await rig.asked.get()).channel_id
     _, thief = await rig.dial(channel_id, node="n2")
@@ -172,7 +172,7 @@ async def test_an_id_is_good_once_and_for_its_node_alone(rig):
 
 
 @scenario
-async def test_a_first_frame_that_is_no_id(rig):
+async def test_first_frame_without_a_channel_id_is_refused(rig):
     near, far = pair()
     serving = asyncio.ensure_future(rig.table.accept("n1", far))
     await near.send(log_frame(b"x"))
@@ -184,7 +184,7 @@ async def test_a_first_frame_that_is_no_id(rig):
 
 
 @scenario
-async def test_a_node_that_does_not_dial(rig):
+async def test_open_times_out_when_the_node_does_not_dial(rig):
     opening = rig.open()
     channel_id = (await rig.asked.get()).channel_id
     with pytest.raises(Unavailable) as caught:
@@ -197,7 +197,7 @@ async def test_a_node_that_does_not_dial(rig):
 
 
 @scenario
-async def test_a_session_that_ends_meanwhile(rig):
+async def test_open_fails_when_the_session_ends(rig):
     opening = rig.open()
     other = rig.open("n2")
     await rig.asked.get()
@@ -241,7 +241,7 @@ async def test_a_removed_node_keeps_no_channel(rig):
 
 
 @scenario
-async def test_the_number_is_bounded(rig):
+async def test_channels_per_node_are_limited(rig):
     waiting = [rig.open() for _ in range(module.CHANNELS_PER_NODE_MAX)]
     await asyncio.sleep(1)
     with pytest.raises(ResourceExhausted) as caught:

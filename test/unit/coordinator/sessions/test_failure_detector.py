@@ -1,4 +1,4 @@
-"""What a leader makes of what it hears of nodes, and of not having heard anything for a while."""
+"""The leader's failure detector under stalls, backlogs and sessions on other coordinators."""
 
 import asyncio
 from pathlib import Path
@@ -68,7 +68,7 @@ def scenario(holder=HERE):
 
 
 @scenario()
-async def test_a_node_that_moved_while_the_leader_stood_still_is_where_it_is_heard_next(rig):
+async def test_node_that_moved_during_a_leader_stall_stays_ready(rig):
     await asyncio.sleep(3)
     rig.loop.advance(10)
     # What waited is read at once: a last heartbeat, before it is noticed how late it is, and the session's end.
@@ -82,7 +82,7 @@ async def test_a_node_that_moved_while_the_leader_stood_still_is_where_it_is_hea
 
 
 @scenario()
-async def test_a_standstill_that_ends_with_a_lease_counts_against_nobody(rig):
+async def test_leader_stall_past_a_timeout_does_not_mark_the_node_unreachable(rig):
     """The node's heartbeats wait to be read; the timer that judges it comes first."""
     for _ in range(3):
         await asyncio.sleep(1)
@@ -94,7 +94,7 @@ async def test_a_standstill_that_ends_with_a_lease_counts_against_nobody(rig):
 
 
 @scenario()
-async def test_a_standstill_while_a_verdict_is_recorded_counts_against_no_other_node(rig):
+async def test_leader_stall_during_a_proposal_does_not_affect_other_nodes(rig):
     await rig.store.propose(c.EnrollNode(token_id="t1", node_id="n2", public_key_sha256="k"), actor="user/test")
     await rig.store.propose(c.ReportNode("n2", NodeState.READY, "connected"), actor="node/n2")
     propose = rig.store.propose
@@ -119,7 +119,7 @@ async def test_a_standstill_while_a_verdict_is_recorded_counts_against_no_other_
 
 
 @scenario("c2")
-async def test_a_node_that_only_the_log_speaks_for_is_given_up_no_more_often_than_a_silent_one(rig):
+async def test_node_seen_only_in_the_log_flaps_no_faster_than_the_timeout(rig):
     """Its coordinator can write, but cannot tell this one what it hears."""
     rig.leases.holder_lost("c2")
     for _ in range(30):
@@ -131,7 +131,7 @@ async def test_a_node_that_only_the_log_speaks_for_is_given_up_no_more_often_tha
 
 
 @scenario()
-async def test_the_logs_word_does_not_stand_against_a_session(rig):
+async def test_ready_entry_in_the_log_does_not_override_a_disconnect(rig):
     rig.leases.heard("n1", at_ms=rig.now())
     rig.leases.recorded_ready("n1")
     rig.leases.disconnected("n1", left="left: told to")
@@ -140,7 +140,7 @@ async def test_the_logs_word_does_not_stand_against_a_session(rig):
 
 
 @scenario()
-async def test_what_a_busy_coordinator_has_not_read_yet_is_nobodys_silence(rig):
+async def test_read_backlog_is_not_counted_as_node_silence(rig):
     for _ in range(150):  # so long that two heartbeats that do not come are enough
         await asyncio.sleep(1)
         rig.leases.heard("n1", at_ms=rig.now(), late_ms=0)

@@ -299,7 +299,7 @@ async def test_assignments_follow_the_store_and_nothing_is_repeated(rig):
 
 
 @scenario
-async def test_only_what_is_new_becomes_an_entry(rig):
+async def test_only_changed_replica_statuses_are_logged(rig):
     agent = (await Agent(rig, "n1").hello()).keep_beating()
     await rig.until_node(NodeState.READY)
     await rig.deploy("r1", "r2")
@@ -397,7 +397,7 @@ async def test_silence_is_noticed_then_the_lease_ends(rig):
 
 
 @scenario
-async def test_a_broken_stream_is_noticed_sooner_and_a_quick_return_is_none(rig):
+async def test_broken_stream_is_detected_early_unless_the_agent_reconnects(rig):
     agent = (await Agent(rig, "n1").hello()).keep_beating()
     await rig.until_node(NodeState.READY)
     agent.vanish()
@@ -414,7 +414,7 @@ async def test_a_broken_stream_is_noticed_sooner_and_a_quick_return_is_none(rig)
 
 
 @scenario
-async def test_a_third_of_the_heartbeats_lost_is_no_reason(rig):
+async def test_node_stays_ready_with_30_percent_heartbeat_loss(rig):
     agent = await Agent(rig, "n1").hello()
     await rig.until_node(NodeState.READY)
     for second in range(300):
@@ -564,7 +564,7 @@ def test_after_a_power_cut_the_half_open_session_gives_way_within_the_timeout(bo
 
 
 @scenario
-async def test_what_the_former_self_had_sent_does_not_speak_against_the_newcomer(rig):
+async def test_late_heartbeat_of_the_previous_agent_does_not_block_a_restarted_one(rig):
     former = (await Agent(rig, "n1").hello()).keep_beating()
     await rig.until_node(NodeState.READY)
     await asyncio.sleep(7.3)
@@ -577,7 +577,7 @@ async def test_what_the_former_self_had_sent_does_not_speak_against_the_newcomer
 
 
 @scenario
-async def test_who_is_not_a_member_is_refused(rig):
+async def test_unknown_node_is_refused(rig):
     with pytest.raises(PermissionDenied) as caught:
         await Agent(rig, "stranger").serving
     assert caught.value.reason == "NodeRemoved"
@@ -601,8 +601,8 @@ async def test_a_removed_node_is_thrown_out(rig):
 
 @scenario
 async def test_a_removed_device_is_not_told_what_its_successor_runs(rig):
-    """A coordinator that was behind hears all at once of the removal, of another device of that name, and of what that
-    one shall run."""
+    """A lagging coordinator sees the removal, a new device with the same name, and that device's replicas all at
+    once."""
     known = rig.node().public_key_sha256
     agent = Agent(rig, "n1", is_other=lambda node: node.public_key_sha256 != known)
     (await agent.hello()).keep_beating()
@@ -766,7 +766,7 @@ async def test_a_wrong_clock_is_measured_recorded_and_told(rig):
 
 
 @scenario
-async def test_an_owner_is_left_out_until_every_coordinator_understands_it(rig):
+async def test_owner_terms_are_omitted_until_all_coordinators_support_them(rig):
     await rig.propose(c.AnnounceCoordinator(coordinator_id="c1", version="0.2", log_schema=2))
     owned = dataclasses.replace(DEVICE, owner=OwnerTerms(accepting=True))
     await Agent(rig, "n1").hello(device=owned, skew_ms=9000)
@@ -779,7 +779,7 @@ async def test_an_owner_is_left_out_until_every_coordinator_understands_it(rig):
     assert (node.reliability.first_ready_at_ms > 0, node.clock_skew_ms) == (True, 9000)
 
 
-def test_steady_nodes_are_recorded_now_and_then_and_failed_starts_soon(tmp_path):
+def test_reliability_is_recorded_periodically_and_soon_after_a_failed_start(tmp_path):
     async def story(rig):
         agent = (await Agent(rig, "n1").hello()).keep_beating(every_s=60)
         await rig.until_node(NodeState.READY)
@@ -819,7 +819,7 @@ def test_steady_nodes_are_recorded_now_and_then_and_failed_starts_soon(tmp_path)
 
 
 @scenario
-async def test_a_node_gets_a_subnet_and_is_told_who_else_has_one(rig):
+async def test_node_gets_a_subnet_and_the_peer_map(rig):
     one = (await Agent(rig, "n1").hello()).keep_beating()
     two = (await Agent(rig, "n2").hello()).keep_beating()
     endpoints = pb.NodeEndpoints(port=8445, addresses=["192.0.2.1", "127.0.0.1", "?"])
@@ -842,7 +842,7 @@ async def test_a_node_gets_a_subnet_and_is_told_who_else_has_one(rig):
 
 
 @scenario
-async def test_what_a_replica_was_refused_is_an_event_now_and_then(rig):
+async def test_egress_denial_events_are_rate_limited(rig):
     agent = (await Agent(rig, "n1").hello()).keep_beating()
     await rig.until_node(NodeState.READY)
     await rig.deploy("r1")
@@ -878,7 +878,7 @@ async def test_a_node_is_asked_to_meet_another_that_cannot_reach_it(rig):
 
 
 @scenario
-async def test_other_labels_of_a_workload_are_looked_at_where_services_or_policies_may_choose_by_them(rig):
+async def test_label_change_reaches_the_catalog_only_if_services_or_policies_exist(rig):
     noted = []
     rig.hub._catalogue.note = lambda before, after, changes: noted.extend(changes)
     (await Agent(rig, "n1").hello()).keep_beating()

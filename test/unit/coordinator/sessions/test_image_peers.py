@@ -1,4 +1,4 @@
-"""Which node is asked for a blob that another one wants, who may want it, and what is handed on at a time."""
+"""Peer-to-peer image blobs: source selection, authorization and concurrency limits."""
 
 import asyncio
 import contextlib
@@ -102,7 +102,7 @@ async def refused(found):
     return error.value.reason
 
 
-def test_the_best_comes_first(state):
+def test_candidates_are_ordered_by_likelihood_and_locality(state):
     usages = FakeHub().usages()
 
     def order(**options):
@@ -131,7 +131,7 @@ def test_the_best_comes_first(state):
         ("", [], False),
     ],
 )
-def test_a_node_gets_what_it_was_told_to_run_or_pull(state, image, by_hand, may):
+def test_node_may_fetch_only_assigned_or_manually_pulled_images(state, image, by_hand, may):
     async def tell(found, hub):
         hub.pulled_by_hand = lambda node_id: by_hand
         hub.repository = "docker.io/library/nginx" if by_hand else REPOSITORY
@@ -151,7 +151,7 @@ def test_a_node_gets_what_it_was_told_to_run_or_pull(state, image, by_hand, may)
         pb.FetchBlobStart(image=APP, digest=DIGEST, not_from=["n"] * 2000),
     ],
 )
-def test_what_makes_no_sense_is_refused(state, wanted):
+def test_invalid_blob_request_is_refused(state, wanted):
     async def tell(found, hub):
         assert await refused(found.source("n1", wanted)) in ("BadDigest", "TooManyNodes")
         assert hub.asked == []
@@ -159,7 +159,7 @@ def test_what_makes_no_sense_is_refused(state, wanted):
     story(tell, state)
 
 
-def test_who_answers_first_gives_it_and_is_remembered(state):
+def test_responding_peer_serves_the_blob_and_is_remembered(state):
     async def tell(found, hub):
         async with found.source("asker", wants("Registry.LAN:443/team/app:other")) as source:
             assert (source.node_id, source.blob_bytes) == ("far", 7)
@@ -177,7 +177,7 @@ def test_who_answers_first_gives_it_and_is_remembered(state):
     story(tell, state, n1="silent", near="BlobNotFound", there="breaks", far="has")
 
 
-def test_nobody_has_it(state):
+def test_request_fails_when_no_peer_has_the_blob(state):
     async def tell(found, hub):
         assert await refused(found.source("asker", wants())) == "NoNeighbour"
         assert sorted(hub.asked) == ["far", "n1", "near", "there"]
@@ -185,7 +185,7 @@ def test_nobody_has_it(state):
     story(tell, state, n1="NotServing", near="BlobNotFound", far="BlobNotFound")
 
 
-def test_who_has_it_and_serves_others_may_be_asked_again(state):
+def test_busy_peer_may_be_asked_again(state):
     async def tell(found, hub):
         assert await refused(found.source("asker", wants())) == "NeighboursBusy"
         hub.answers["n1"] = "has"
@@ -195,7 +195,7 @@ def test_who_has_it_and_serves_others_may_be_asked_again(state):
     story(tell, state, n1="NeighbourBusy", near="BlobNotFound")
 
 
-def test_nodes_that_say_nothing_hold_nobody_up_for_long(state):
+def test_silent_peers_time_out_together(state):
     async def tell(found, hub):
         began_s = asyncio.get_running_loop().time()
         assert await refused(found.source("asker", wants())) == "NoNeighbour"
@@ -204,7 +204,7 @@ def test_nodes_that_say_nothing_hold_nobody_up_for_long(state):
     story(tell, state, n1="silent", near="silent", there="silent", far="silent")
 
 
-def test_no_more_than_a_few_at_a_time(state):
+def test_concurrent_transfers_are_limited_per_node_and_in_total(state):
     async def tell(found, hub):
         async with contextlib.AsyncExitStack() as stack:
             for _ in range(image_peers.PER_NODE_MAX):
@@ -218,7 +218,7 @@ def test_no_more_than_a_few_at_a_time(state):
     story(tell, state, at_once=image_peers.PER_NODE_MAX + 1, far="has")
 
 
-def test_only_who_got_something_may_say_that_it_was_altered(state):
+def test_only_a_recipient_may_report_an_altered_blob(state):
     async def tell(found, hub):
         said = wants(altered_by="far")
         assert found.altered("asker", said) is None
@@ -233,8 +233,9 @@ def test_only_who_got_something_may_say_that_it_was_altered(state):
     story(tell, state, far="has")
 
 
-def test_who_lacks_a_blob_of_one_repository_is_still_asked_for_it_of_another(state):
-    """Nodes answer by repository: else one that asks under a name of its own would hide from others who has it."""
+def test_blob_misses_are_cached_per_repository(state):
+    """Nodes answer by repository. Otherwise a request under another name would hide the blob's holders from other
+    nodes."""
 
     async def tell(found, hub):
         hub.by_hand = ["evil.lan/x"]

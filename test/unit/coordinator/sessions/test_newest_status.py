@@ -1,4 +1,4 @@
-"""What a node said to another coordinator, which stood still meanwhile, comes behind what it says here."""
+"""A status report delayed by a stalled coordinator is applied after the node's newer report."""
 
 import asyncio
 import contextlib
@@ -74,7 +74,7 @@ async def fabric(loop):
     return store, hub, near, tasks
 
 
-def test_the_log_comes_back_to_the_newest_word_of_the_session_that_stands():
+def test_stale_status_in_the_log_is_corrected_from_the_live_session():
     async def story(loop):
         store, hub, near, tasks = await fabric(loop)
         report = pb.ReplicaReport(sequence=1, full=True)

@@ -26,7 +26,7 @@ def learnt(known, message):
 
 
 @given(changes, st.sets(st.integers(0, 12)))
-def test_a_node_that_hears_now_and_then_knows_what_one_knows_that_asks_anew(steps, heard_at):
+def test_incremental_map_updates_match_a_full_map(steps, heard_at):
     maps, nodes, known, version = NetworkMaps("10.160.0.0/11"), {}, {}, None
     for number, (name, node) in enumerate(steps):
         nodes.pop(name, None)
@@ -43,7 +43,7 @@ def test_a_node_that_hears_now_and_then_knows_what_one_knows_that_asks_anew(step
     assert other.digest == maps.digest, "another coordinator that came to the same map names it alike"
 
 
-def test_who_is_too_far_behind_is_told_everything(monkeypatch):
+def test_node_too_far_behind_gets_the_full_map(monkeypatch):
     monkeypatch.setattr(overlay_map, "_CHANGES_KEPT", 2)
     maps = NetworkMaps("10.160.0.0/11")
     maps._changes = type(maps._changes)(maxlen=2)

@@ -255,7 +255,7 @@ async def test_a_broken_session_elsewhere_is_noticed_and_a_goodbye_at_once(rig):
 
 @pytest.mark.parametrize("route", [("c1", "c2"), ("c2", "c1"), ("c2", "c3")])
 @pytest.mark.parametrize("away_s", [0.05, 0.8, 1.6])
-def test_an_agent_that_moves_was_never_away(route, away_s):
+def test_agent_that_switches_coordinators_stays_ready(route, away_s):
     @scenario
     async def story(rig):
         agent = Agent(rig, "n1", route[0])
@@ -289,8 +289,8 @@ async def test_a_half_open_session_gives_way_to_the_newer_one(rig):
 
 
 @scenario
-async def test_an_old_session_that_ends_late_costs_no_node(rig):
-    """Its coordinator stood still while the agent moved: what it reads then, and tells, looks fresher than it is."""
+async def test_late_end_of_an_old_session_keeps_the_node_ready(rig):
+    """Its coordinator stalled while the agent moved, so its observations look fresher than they are."""
     await asyncio.sleep(0.02)
     Agent(rig, "n1", "c2")  # its heartbeats come just after c2 has told c1 of the ones before
     await rig.until_node(NodeState.READY)
@@ -325,7 +325,7 @@ async def test_a_second_agent_with_the_identity_is_refused_by_the_other_coordina
 
 
 @pytest.mark.parametrize("first", ["i1", "i2"])
-def test_of_two_agents_that_came_while_the_coordinators_were_apart_one_stays(first):
+def test_duplicate_agents_admitted_during_a_partition_are_resolved_after_it(first):
     @scenario
     async def story(rig):
         rig.cut_off("c2")
@@ -381,7 +381,7 @@ async def test_a_restarted_agent_comes_to_another_coordinator(rig):
 
 @pytest.mark.parametrize("hub", ["c1", "c2"])
 @pytest.mark.parametrize("late_s", [(1.1,), (0.9, 1.2), (2.5,)])
-def test_what_the_former_self_had_sent_may_come_late(hub, late_s):
+def test_late_heartbeats_of_the_previous_agent_cause_no_identity_conflict(hub, late_s):
     """The agent was restarted on a lossy link: the kernel goes on sending what its former process had said."""
 
     @scenario
@@ -461,7 +461,7 @@ async def test_a_removed_node_that_takes_no_message_is_given_up_after_a_while(ri
 
 
 @scenario
-async def test_agents_of_a_coordinator_that_fell_have_time_to_move(rig):
+async def test_agents_of_a_failed_coordinator_have_time_to_move(rig):
     agents = [Agent(rig, name, "c2") for name in ("n1", "n2")]
     await rig.until_node(NodeState.READY, "n2")
     await asyncio.sleep(10)
@@ -482,7 +482,7 @@ async def test_agents_of_a_coordinator_that_fell_have_time_to_move(rig):
 
 
 @scenario
-async def test_a_coordinator_that_stops_says_nothing_of_its_nodes(rig):
+async def test_stopping_coordinator_does_not_report_its_nodes_as_gone(rig):
     agent = Agent(rig, "n1", "c2")
     await rig.until_node(NodeState.READY)
     await asyncio.sleep(5)
@@ -513,7 +513,7 @@ async def test_a_coordinator_that_was_restarted_knows_of_no_node_and_none_is_los
 
 
 @scenario
-async def test_a_new_leader_gives_everybody_time(rig):
+async def test_new_leader_gives_nodes_a_grace_period(rig):
     agents = [Agent(rig, "n1", "c1"), Agent(rig, "n2", "c2"), Agent(rig, "n3", "c3")]
     for name in ("n1", "n2", "n3"):
         await rig.until_node(NodeState.READY, name)
@@ -535,8 +535,8 @@ async def test_a_new_leader_gives_everybody_time(rig):
 
 
 @scenario
-async def test_who_leads_no_more_judges_no_more(rig):
-    """It was stopped for a while: to it, everybody is silent. Its judgements are refused by the log."""
+async def test_deposed_leader_cannot_mark_nodes_unreachable(rig):
+    """After a stall every node looks silent to it. Its proposals are refused because of their term."""
     agents = [Agent(rig, "n1", "c1"), Agent(rig, "n2", "c2")]
     await rig.until_node(NodeState.READY, "n2")
     await asyncio.sleep(5)
@@ -738,7 +738,7 @@ async def test_a_removed_coordinator_is_forgotten(rig):
 
 
 @pytest.mark.parametrize("stopped_s", [3, 10, 600])
-def test_a_leader_that_stood_still_blames_nobody(stopped_s):
+def test_leader_stall_marks_no_live_node_unreachable(stopped_s):
     @scenario
     async def story(rig):
         Agent(rig, "n1", "c1")
@@ -757,7 +757,7 @@ def test_a_leader_that_stood_still_blames_nobody(stopped_s):
     story()
 
 
-def test_a_use_that_was_told_is_the_same_as_one_that_was_heard():
+def test_relayed_usage_matches_the_reported_usage():
     usage = NodeUsage(
         cpu_millis=1,
         memory_bytes=2,
@@ -776,7 +776,7 @@ def test_a_use_that_was_told_is_the_same_as_one_that_was_heard():
 
 @pytest.mark.parametrize("how", ["silent", "broken"])
 @pytest.mark.parametrize("hub", ["c1", "c2"])
-def test_a_sudden_loss_is_recorded_within_the_bars(hub, how):
+def test_sudden_loss_is_recorded_within_the_latency_bounds(hub, how):
     """Of a node that is connected to the leader, and of one that is connected to another coordinator."""
 
     @scenario
@@ -805,7 +805,7 @@ def test_a_sudden_loss_is_recorded_within_the_bars(hub, how):
 
 
 @scenario
-async def test_a_third_of_the_heartbeats_lost_is_no_reason_in_half_an_hour(rig):
+async def test_nodes_stay_ready_for_half_an_hour_with_30_percent_heartbeat_loss(rig):
     """From the first one on, with the leader and with another coordinator."""
     for name, hub in (("n1", "c1"), ("n2", "c2"), ("n3", "c3")):
         Agent(rig, name, hub, loss=0.3)

@@ -182,7 +182,7 @@ def test_silence_is_noticed_after_two_intervals_and_never_before(hub, usage, nod
 
 
 @pytest.mark.parametrize("hub", ["c1", "c2"])
-def test_a_device_that_changes_its_power_source_is_never_given_up_and_gets_its_detection_time_back(hub):
+def test_power_source_changes_cause_no_false_alarm_and_keep_the_detection_time(hub):
     async def story(fabric):
         device = fabric.add(MAINS, hub)
         await asyncio.sleep(120)
@@ -224,7 +224,7 @@ def test_a_node_cannot_announce_a_longer_interval_than_it_was_given():
     play(story)
 
 
-def test_a_crowd_that_returns_slowly_and_loses_sessions_is_not_given_up_but_who_stays_away_is():
+def test_slow_mass_reconnect_marks_only_the_absent_node_unreachable():
     async def story(fabric):
         for number in range(30):
             await fabric.store.propose(c.ReportNode(f"n{number}", NodeState.READY), actor="coordinator/c1")
