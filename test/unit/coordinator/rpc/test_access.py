@@ -173,7 +173,7 @@ async def test_a_role_opens_its_namespace_and_no_other(method: str, request_: An
                 assert ("every namespace" if namespace == "*" else f"namespace {namespace}") in denied.message
 
 
-async def test_who_was_let_through_is_looked_at_again_once_anything_differs() -> None:
+async def test_cached_authorization_is_not_reused_for_another_caller_or_namespace() -> None:
     async def handler(call: Call, request: Any) -> str:
         return "done"
 
@@ -253,7 +253,7 @@ def _unauthenticated(world: World, certificate: CertificateInfo) -> str:
     return caught.value.reason
 
 
-def test_who_is_not_let_in() -> None:
+def test_invalid_certificates_are_unauthenticated_with_a_reason() -> None:
     world = World()
     assert _unauthenticated(world, world.certificate("user", "nobody")) == "UserUnknown"
     assert _unauthenticated(world, world.certificate("node", "n1")) == "NodeRemoved"
@@ -278,7 +278,7 @@ class Context:
         return {"x509_pem_cert": [self.pem]}
 
 
-def test_a_person_who_called_before_is_looked_at_anew_once_something_changed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cached_principal_is_rechecked_after_a_state_change_or_expiry(monkeypatch: pytest.MonkeyPatch) -> None:
     world = World()
     alice, node = world.certificate("user", "alice"), world.certificate("node", "n1")
     monkeypatch.setattr(authentication, "read_certificate", {b"alice": alice, b"n1": node}.__getitem__)
@@ -366,7 +366,7 @@ async def test_a_removed_coordinator_is_refused_and_its_streams_end() -> None:
 
 
 @pytest.mark.parametrize("ttl_ms", [3_000, 60_000, 3_600_000, DAY_MS])
-def test_when_a_certificate_was_issued_can_be_told(tmp_path: Any, ttl_ms: int) -> None:
+def test_issue_time_is_derived_from_the_certificate(tmp_path: Any, ttl_ms: int) -> None:
     fabric = Fabric(tmp_path / "ca")
     credentials = fabric.member("node", "n1", ttl_ms=ttl_ms)
     info = read_certificate(credentials.chain_pem)
@@ -474,7 +474,7 @@ async def test_a_stream_that_was_ended_leaves_nothing_to_the_garbage_collector()
         gc.enable()
 
 
-async def test_the_watcher_notices_by_itself() -> None:
+async def test_stream_watcher_ends_the_stream_of_a_revoked_user() -> None:
     world = World()
     stream = Stream(world, world.user(RoleBinding(VIEWER, "default")), WATCH, control_pb2.WatchWorkloadsRequest())
     await stream.began.wait()

@@ -1,4 +1,4 @@
-"""Which calls wait until the state is current, which are looked at again, and what callers are told of coordinators."""
+"""Read consistency: which calls wait for a read barrier or are retried, and how callers learn coordinator addresses."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ async def test_reads_wait_and_writes_do_not() -> None:
 
 
 @pytest.mark.parametrize("reason", ["UserRevoked", "CertificateExpired", "NodeRemoved", "WrongTrustDomain"])
-async def test_who_stays_out_causes_no_barrier(reason: str) -> None:
+async def test_unauthenticated_caller_causes_no_barrier(reason: str) -> None:
     def refuse(call: Call) -> Principal:
         raise Unauthenticated("no", reason=reason)
 
@@ -100,7 +100,7 @@ async def test_who_stays_out_causes_no_barrier(reason: str) -> None:
     assert (caught.value.reason, store.barriers) == (reason, 0)
 
 
-async def test_a_node_that_asks_for_what_people_read_causes_no_barrier() -> None:
+async def test_node_calling_a_user_rpc_causes_no_barrier() -> None:
     store, denied = FakeStore(), PermissionDenied("no", reason="NotForThisCaller")
     with pytest.raises(PermissionDenied):
         await ask(store, call(GET), denied, known=lambda call: Principal("node", "n1", "", 0))
@@ -114,7 +114,7 @@ async def test_a_node_waits_for_the_barrier_in_a_read_that_is_meant_for_nodes(me
     assert store.barriers == (0 if METHODS[method].own_barrier else 1)
 
 
-async def test_without_a_leader_nobody_is_called_unknown() -> None:
+async def test_unknown_user_gets_no_leader_error_without_a_leader() -> None:
     """Started anew, a coordinator has an empty state until it hears of one."""
     unknown = Unauthenticated("who?", reason="UserUnknown")
     stale = call(GET, cloudless_consistency="stale")
@@ -127,7 +127,7 @@ async def test_without_a_leader_nobody_is_called_unknown() -> None:
         await ask(FakeStore(leading=True), stale, unknown, authenticated=False)
 
 
-async def test_who_was_added_just_now_reads_behind_the_barrier() -> None:
+async def test_user_unknown_to_local_state_reads_after_the_barrier() -> None:
     def unknown(call: Call) -> Principal:
         raise Unauthenticated("who?", reason="UserUnknown")
 
@@ -161,9 +161,7 @@ async def test_stale_reads_need_no_leader() -> None:
         (Conflict("it changed"), False),
     ],
 )
-async def test_a_follower_looks_again_before_it_refuses_what_it_may_not_know_yet(
-    refusal: CloudlessError, again: bool
-) -> None:
+async def test_follower_retries_after_a_barrier_if_a_refusal_may_be_stale(refusal: CloudlessError, again: bool) -> None:
     store = FakeStore()
     if again:
         assert await ask(store, call(UPDATE), refusal) == ("answer", 2)
@@ -178,7 +176,7 @@ async def test_a_follower_looks_again_before_it_refuses_what_it_may_not_know_yet
         await ask(FakeStore(leading=True), call(UPDATE), refusal)
 
 
-async def test_a_stream_is_looked_at_again_only_before_it_began() -> None:
+async def test_stream_is_retried_only_before_it_begins() -> None:
     unknown = Unauthenticated("who?", reason="NodeRemoved")
     assert await ask(FakeStore(), call(CONNECT, streaming=True), unknown, authenticated=False) == ("answer", 2)
     with pytest.raises(NotFound):
@@ -206,7 +204,7 @@ class Context:
         self.trailers = trailers
 
 
-async def test_who_knows_other_coordinators_is_told_those_that_are() -> None:
+async def test_caller_with_outdated_coordinator_addresses_gets_the_current_ones() -> None:
     there = SimpleNamespace(addresses=("a:1", "b:2"))
     learning = Learning(lambda: there.addresses)
 

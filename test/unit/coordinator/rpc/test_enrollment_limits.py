@@ -1,4 +1,4 @@
-"""What each address may have open at the listener for strangers."""
+"""Per-address limits on open calls at the enrollment listener."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from cloudless.errors import Unavailable
         ("unix:", ""),
     ],
 )
-def test_calls_are_counted_by_who_has_the_address(peer: str, source: str) -> None:
+def test_peer_address_maps_to_its_rate_limit_source(peer: str, source: str) -> None:
     assert source_of(peer) == source
 
 
@@ -58,7 +58,7 @@ async def end(task: asyncio.Task[None]) -> None:
     await asyncio.wait((task,))
 
 
-async def test_one_address_has_its_share_and_the_others_theirs() -> None:
+async def test_open_calls_are_limited_per_address_and_in_total() -> None:
     callers = Callers(per_address=2, total=3)
     first = await callers.call("192.0.2.1")
     await callers.call("192.0.2.1")

@@ -152,7 +152,7 @@ def test_a_page_goes_on_after_the_last_key_whatever_changed_meanwhile() -> None:
     assert second.revision == first.revision == 4, "a watch from it sees all that changed between the pages"
 
 
-def test_a_page_token_is_good_for_its_question_only() -> None:
+def test_page_token_is_valid_only_for_its_query() -> None:
     history = History()
     for number in range(4):
         history.put("default", f"w{number}")
@@ -278,7 +278,7 @@ def test_ids_by_unique_prefix() -> None:
             listing.by_prefix(TOKENS, history.state, missing)
 
 
-def test_what_is_changed_is_named_by_its_whole_id() -> None:
+def test_exact_lookup_refuses_a_prefix() -> None:
     """A script that removes pi-1 a second time must not remove pi-10."""
     history = History()
     for name in ("pi-10", "pi-2", "pi-20", "pi-21", "pi-22"):
@@ -332,7 +332,7 @@ async def test_a_resumed_watch_sends_the_changes_after_its_revision() -> None:
     assert await _watched(history, ListOptions(), from_revision=1) == [("b", 2), ("-a", 3)]
 
 
-async def test_a_resumed_watch_whose_states_are_gone_ends_at_what_is_so() -> None:
+async def test_resumed_watch_converges_after_its_states_were_dropped() -> None:
     history = History()
     for name in ("kept", "changed", "deleted", "back"):
         history.put("default", name, app="web")
@@ -355,7 +355,7 @@ async def test_a_resumed_watch_whose_states_are_gone_ends_at_what_is_so() -> Non
         assert [revision for _, revision in without] == sorted(revision for _, revision in without)
 
 
-async def test_what_ceases_to_match_is_reported_as_gone() -> None:
+async def test_object_that_stops_matching_is_reported_as_deleted() -> None:
     history = History()
     history.put("default", "a", app="web")
     history.put("default", "b", app="web")
@@ -363,7 +363,7 @@ async def test_what_ceases_to_match_is_reported_as_gone() -> None:
     assert await _watched(history, ListOptions(label_selector="app=web"), from_revision=1) == [("b", 2), ("-a", 3)]
 
 
-async def test_what_never_matched_is_not_reported() -> None:
+async def test_object_that_never_matched_is_not_reported() -> None:
     history = History()
     history.put("default", "a", app="db")
     history.put("default", "b", app="web")
@@ -374,7 +374,7 @@ async def test_what_never_matched_is_not_reported() -> None:
     assert [name for name, _ in seen] == ["b"]
 
 
-async def test_a_watch_that_breaks_anywhere_goes_on_from_its_last_message_and_misses_nothing() -> None:
+async def test_interrupted_watch_resumes_without_missing_items() -> None:
     history: Any = History()
     history.put("default", "web", app="web")
     replicas = tuple(PlannedReplica(f"web-{number}", 1) for number in range(3))

@@ -73,7 +73,7 @@ async def _failure(call: Any) -> grpc.aio.AioRpcError:
 
 
 @pytest.mark.parametrize("cls", sorted(set(BY_CODE.values()), key=lambda cls: cls.code))
-async def test_each_error_arrives_as_itself(served: Any, cls: Any) -> None:
+async def test_each_error_class_round_trips(served: Any, cls: Any) -> None:
     server, channel = served
 
     async def handler(request: bytes, context: Any) -> bytes:
@@ -94,7 +94,7 @@ async def test_each_error_arrives_as_itself(served: Any, cls: Any) -> None:
         )
 
 
-async def test_nothing_of_a_bug_reaches_the_caller(served: Any) -> None:
+async def test_unexpected_exception_details_do_not_reach_the_caller(served: Any) -> None:
     server, channel = served
 
     async def handler(request: bytes, context: Any) -> bytes:
@@ -241,7 +241,7 @@ async def test_sending_on_a_closed_stream_is_unavailable() -> None:
         await stream.send(b"")
 
 
-async def test_names_made_up_by_strangers_share_one_metric(served: Any) -> None:
+async def test_unknown_method_names_share_one_metric_label(served: Any) -> None:
     server, channel = served
 
     async def handler(request: bytes, context: Any) -> bytes:

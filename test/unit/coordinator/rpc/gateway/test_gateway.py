@@ -1,4 +1,4 @@
-"""HTTP requests as calls: the table of routes, and what path, query and body make of a message."""
+"""The HTTP gateway: the route table, and the mapping of path, query and body to a message."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ BOTH_WAYS = {"WorkloadService/Exec", "WorkloadService/PortForward", "WorkloadSer
 BEHIND_AIRFLOW = {"AirflowService/ListDags", "AirflowService/SearchDagRuns", "AirflowService/ListTaskInstances"}
 
 
-def test_every_call_for_people_has_a_route_unless_the_caller_streams():
+def test_every_user_rpc_has_a_route_unless_it_is_client_streaming():
     wanted = {
         name.removeprefix(access.API)
         for name, method in METHODS.items()
@@ -44,7 +44,7 @@ def test_each_route_is_found_and_no_other_one():
 @pytest.mark.parametrize(
     "path", ["/", "/v1", "/v1/workloads/", "/v1/workloads/a/b/c", "/v1/workloads/web:", "/v2/nodes"]
 )
-def test_what_is_no_path(path):
+def test_unknown_path_matches_no_route(path):
     assert find(path) == {}
 
 
@@ -54,7 +54,7 @@ def filled(message, body=None, **parameters):
     return message
 
 
-def test_fields_are_named_as_in_the_file_or_in_camel_case_and_without_what_lies_around_them():
+def test_parameters_accept_snake_case_camel_case_and_unqualified_names():
     request = control_pb2.ListReplicasRequest
     wanted = request(options=control_pb2.ListOptions(namespace="shop", page_size=7, all_namespaces=True), node_id="n1")
     assert filled(request(), namespace="shop", page_size="7", all_namespaces="", node_id="n1") == wanted
@@ -77,7 +77,7 @@ def test_secrets_are_base64(value):
 
 @pytest.mark.parametrize("data", [{"password": "p@ssw0rd"}, {"password": "pässword"}, {"password": "p"}, "p@ssw0rd"])
 def test_a_secret_that_is_no_base64_is_refused_and_not_quoted(data):
-    """It would become another one, and nobody could look."""
+    """A lenient decode would store a different secret, which nobody could inspect."""
     with pytest.raises(InvalidArgument) as refused:
         filled(secret_pb2.PutSecretRequest(), {"data": data})
     assert refused.value.reason == "BadValue"
@@ -112,7 +112,7 @@ def test_path_and_body_make_one_request():
         (b"", {"name": "\udc80"}, "BadValue", "name"),
     ],
 )
-def test_what_cannot_be_understood_is_named(body, parameters, reason, words):
+def test_bad_request_error_names_the_cause(body, parameters, reason, words):
     with pytest.raises(InvalidArgument) as refused:
         fill(control_pb2.ScaleWorkloadRequest(), parameters.items(), body)
     assert refused.value.reason == reason
@@ -128,7 +128,7 @@ def test_what_cannot_be_understood_is_named(body, parameters, reason, words):
         (control_pb2.ControlRolloutRequest, {"action": "stop"}, "action must be one of pause, resume, promote, undo"),
     ],
 )
-def test_what_a_field_takes_is_said(message, parameters, words):
+def test_bad_value_error_names_the_accepted_values(message, parameters, words):
     with pytest.raises(InvalidArgument, match=words):
         fill(message(), parameters.items(), b"")
 
@@ -165,7 +165,7 @@ def test_manifests_are_taken_as_they_are_written():
         (control_pb2.ApplyWorkloadsRequest, MANIFEST + NODE, "body:6: only workloads"),
     ],
 )
-def test_what_is_wrong_with_a_manifest_is_said_with_its_line(kind, body, words):
+def test_invalid_manifest_is_refused_with_the_cause(kind, body, words):
     with pytest.raises(InvalidArgument, match=words) as refused:
         fill_workloads(kind(), body, [])
     assert refused.value.reason == "BadManifest"

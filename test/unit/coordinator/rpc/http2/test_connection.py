@@ -1,4 +1,4 @@
-"""A connection of the coordinator's HTTP/2 server between a socket that the test plays and its calls."""
+"""One connection of the coordinator's HTTP/2 server, over a fake socket."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def call(stream: int, data: bytes = b"") -> bytes:
     return request(stream) + frame(client.DATA, client.END_STREAM, stream, message(data))
 
 
-async def test_a_quiet_peer_is_asked_and_given_up_a_minute_later() -> None:
+async def test_idle_peer_is_pinged_and_dropped_a_minute_later() -> None:
     connection, socket = connect()
 
     async def after(seconds: int) -> list[tuple[int, int]]:
@@ -86,7 +86,7 @@ async def test_a_quiet_peer_is_asked_and_given_up_a_minute_later() -> None:
     connection.check()
 
 
-async def test_its_pings_are_answered_however_many() -> None:
+async def test_pings_are_answered_without_limit() -> None:
     """Ours ask every ten seconds, on connections with nothing else for weeks."""
     connection, socket = connect()
     for _ in range(20_000):
@@ -97,7 +97,7 @@ async def test_its_pings_are_answered_however_many() -> None:
     assert socket.kinds().count((client.PING, 0)) == 20_000
 
 
-async def test_many_calls_at_once_are_begun_in_turns_and_no_more_is_read_meanwhile() -> None:
+async def test_burst_of_calls_pauses_reading_until_they_are_started() -> None:
     begun = 0
 
     async def handler(request: bytes, context: Any) -> bytes:
@@ -119,7 +119,7 @@ async def test_many_calls_at_once_are_begun_in_turns_and_no_more_is_read_meanwhi
     assert connection.calls == {}
 
 
-async def test_a_lone_answer_leaves_at_once_and_others_together() -> None:
+async def test_single_response_is_written_at_once_and_several_are_batched() -> None:
     waiting: list[asyncio.Future[None]] = []
 
     async def handler(request: bytes, context: Any) -> bytes:
@@ -153,7 +153,7 @@ async def test_a_lone_answer_leaves_at_once_and_others_together() -> None:
     assert pieces == [1, 8, 2]
 
 
-async def test_who_negotiated_something_else_is_hung_up_on() -> None:
+async def test_connection_without_negotiated_h2_is_aborted() -> None:
     connection, socket = connect(ssl_object=Certificateless())
     assert (socket.closed, socket.sent) == ("aborted", b"")
     connection.data_received(b"GET / HTTP/1.1\r\n\r\n")
@@ -161,7 +161,7 @@ async def test_who_negotiated_something_else_is_hung_up_on() -> None:
 
 
 @pytest.mark.parametrize("data", [b"GET / HTTP/1.1\r\nHost: here\r\n\r\n", bytes(100)])
-async def test_who_speaks_something_else_is_told_and_hung_up_on(data: bytes) -> None:
+async def test_other_protocol_gets_goaway_and_is_closed(data: bytes) -> None:
     connection, socket = connect()
     connection.data_received(data)
     await turn()
@@ -173,7 +173,7 @@ async def test_who_speaks_something_else_is_told_and_hung_up_on(data: bytes) -> 
     assert connection.closed.done()
 
 
-async def test_in_the_clear_the_peer_closes_first() -> None:
+async def test_plaintext_connection_half_closes_and_waits_for_the_peer() -> None:
     """Else it may lose the last answer: a socket that is closed with something unread resets the connection."""
 
     class Clear(Socket):
@@ -197,7 +197,7 @@ async def test_in_the_clear_the_peer_closes_first() -> None:
     connection.connection_lost(None)
 
 
-async def test_a_request_that_is_none_of_grpcs_gets_an_answer() -> None:
+async def test_non_grpc_request_gets_a_response() -> None:
     connection, socket = connect()
     await turn()
     socket.kinds()
@@ -208,8 +208,8 @@ async def test_a_request_that_is_none_of_grpcs_gets_an_answer() -> None:
     assert socket.closed == ""
 
 
-async def test_a_connection_that_takes_leave_ends_with_the_last_answer_not_the_last_handler() -> None:
-    """An answer may need more room than the client gives at once."""
+async def test_graceful_close_waits_until_the_last_response_is_sent() -> None:
+    """A response may exceed the client's flow-control window."""
 
     async def handler(request: bytes, context: Any) -> bytes:
         return bytes(100_000)
@@ -230,7 +230,7 @@ async def test_a_connection_that_takes_leave_ends_with_the_last_answer_not_the_l
     assert sum(len(each.payload) for each in frames(socket.sent) if each.kind == client.DATA) == 100_005
 
 
-async def test_a_handler_hears_once_that_its_call_was_given_up() -> None:
+async def test_handler_is_cancelled_only_once() -> None:
     """First the client cancels, then it hangs up: what the handler does about the first may not be cut off."""
     cleaned, go = asyncio.Event(), asyncio.Event()
 
@@ -255,7 +255,7 @@ async def test_a_handler_hears_once_that_its_call_was_given_up() -> None:
     assert connection.calls == {}
 
 
-async def test_messages_of_nothing_that_nobody_reads_have_a_limit_too() -> None:
+async def test_unread_empty_messages_are_limited_by_flow_control() -> None:
     async def handler(requests: Any, context: Any) -> bytes:
         await asyncio.Event().wait()
         return b""
@@ -276,8 +276,8 @@ async def test_messages_of_nothing_that_nobody_reads_have_a_limit_too() -> None:
 
 
 @pytest.mark.parametrize("how", ["given up", "cut off", "answered"])
-async def test_who_reads_beside_the_handler_learns_that_the_call_is_over(how: str) -> None:
-    """And does not take it for the end of what the client had to say, such as of a file."""
+async def test_concurrent_reader_gets_an_error_when_the_call_ends(how: str) -> None:
+    """It must not mistake this for the end of the client's stream, such as the end of a file."""
     reading: list[asyncio.Task[Any]] = []
 
     async def handler(requests: Any, context: Any) -> bytes:

@@ -1,4 +1,4 @@
-"""Who comes to the coordinator's HTTP/2 server, before anything is known of them."""
+"""How the coordinator's HTTP/2 server accepts connections, before authentication."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ async def until(condition: Callable[[], object]) -> None:
             await asyncio.sleep(0)
 
 
-async def test_those_who_come_together_are_met_one_in_each_turn_of_the_loop(port: Port) -> None:
+async def test_one_connection_is_accepted_per_loop_iteration(port: Port) -> None:
     loop, turn, met = asyncio.get_running_loop(), 0, list[int]()
 
     def count() -> None:
@@ -68,7 +68,7 @@ async def test_those_who_come_together_are_met_one_in_each_turn_of_the_loop(port
         client.close()
 
 
-async def test_who_says_nothing_is_hung_up_on(port: Port, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_silent_client_is_disconnected(port: Port, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(listener, "_PATIENCE_S", 0.05)
     listening = Listener(port, None, asyncio.Protocol)
     client = come(port, b"")
@@ -77,9 +77,7 @@ async def test_who_says_nothing_is_hung_up_on(port: Port, monkeypatch: pytest.Mo
     client.close()
 
 
-async def test_a_process_without_files_left_takes_connections_later(
-    port: Port, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_accept_resumes_after_file_descriptor_exhaustion(port: Port, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(listener, "_PAUSE_S", 0.01)
     met = asyncio.Event()
 
@@ -97,7 +95,7 @@ async def test_a_process_without_files_left_takes_connections_later(
     client.close()
 
 
-async def test_closing_hangs_up_on_whoever_was_not_met(port: Port) -> None:
+async def test_close_disconnects_pending_clients(port: Port) -> None:
     listening = Listener(port, None, asyncio.Protocol)
     silent, speaking = come(port, b""), come(port, b"hello")
     await until(lambda: listening._silent)

@@ -14,7 +14,7 @@ def head(*more: tuple[str, str]) -> Head:
     return metadata.head("".join(f"{name}\0{value}\0" for name, value in (*CALL, *more)).encode("latin-1"))
 
 
-def test_what_a_handler_gets_to_see() -> None:
+def test_request_headers_are_parsed_into_metadata() -> None:
     some = ("user-agent", "me"), ("some", "thing, else"), ("grpc-encoding", "gzip"), ("grpc-accept-encoding", "gzip")
     assert head(*some, ("a-bin", "AA==,/w"), ("host", "here")) == Head(
         "/a.B/C", (("user-agent", "me"), ("some", "thing, else"), ("a-bin", b"\0"), ("a-bin", b"\xff")), encoding="gzip"
@@ -42,7 +42,7 @@ def test_timeouts(text: str, seconds: float) -> None:
         ("content-type", "text/html"),
     ],
 )
-def test_what_is_no_call_is_refused_with_the_reason(field: tuple[str, str]) -> None:
+def test_invalid_request_headers_are_refused(field: tuple[str, str]) -> None:
     assert head(field).refusal
 
 

@@ -126,12 +126,12 @@ def test_arguments_of_another_type_are_refused(session: Session) -> None:
         (b"\0\0", http2.MALFORMED, b""),
     ],
 )
-def test_what_is_no_message_is_said_once(session: Session, data: bytes, kind: int, payload: bytes) -> None:
+def test_malformed_message_is_reported_once(session: Session, data: bytes, kind: int, payload: bytes) -> None:
     records = session.receive(request(1) + frame(client.DATA, client.END_STREAM, 1, data))
     assert records[1:] == [(kind, 1, payload)]
 
 
-def test_whoever_still_sends_is_told_that_nobody_listens(session: Session) -> None:
+def test_ending_a_call_resets_a_stream_that_is_still_sending(session: Session) -> None:
     session.receive(request(1) + request(3, flags=client.END_STREAM))
     session.answer(1, b"a", ENDED)
     session.answer(3, None, ENDED)
@@ -165,7 +165,7 @@ def _pour(session: Session, windows: Windows, stream: int, data: bytes) -> bool:
     return True
 
 
-def test_no_room_is_ever_lost(session: Session) -> None:
+def test_flow_control_window_never_leaks(session: Session) -> None:
     """A connection that lost a byte with each message would stand still after days."""
     windows, padded = greeted(session), bytes([200]) + message(b"x" * 3000) + bytes(200)
     many = 20_000  # 64 MB, of 16 that a connection may have under way
@@ -193,7 +193,7 @@ def test_no_room_is_ever_lost(session: Session) -> None:
     assert windows.connection > 2**23
 
 
-def test_who_is_held_has_to_stop_and_goes_on_after(session: Session) -> None:
+def test_held_stream_exhausts_its_window_and_resumes_on_release(session: Session) -> None:
     windows, data = greeted(session), message(bytes(16_000))
     session.receive(request(1) + request(3))
     session.hold(1, True)
@@ -207,7 +207,7 @@ def test_who_is_held_has_to_stop_and_goes_on_after(session: Session) -> None:
         assert _pour(session, windows, 1, data)
 
 
-def test_a_stream_that_always_has_something_to_send_keeps_little(session: Session) -> None:
+def test_busy_stream_uses_bounded_memory(session: Session) -> None:
     """So it is with a backup of hundreds of MB to somebody who takes it slowly."""
 
     def memory() -> int:
@@ -242,7 +242,7 @@ def test_a_flood_ends_the_connection(session: Session, flood: bytes) -> None:
         session.receive(b"")
 
 
-def test_streams_beyond_the_limit_end_the_connection_of_who_knows_it(session: Session) -> None:
+def test_exceeding_an_acknowledged_stream_limit_ends_the_connection(session: Session) -> None:
     streams = range(1, 2 * http2.STREAMS_MAX + 1, 2)
     assert len(session.receive(b"".join(map(request, streams)))) == http2.STREAMS_MAX
     assert session.receive(request(streams.stop)) == []
@@ -256,7 +256,7 @@ def test_a_flood_of_refused_streams_ends_the_connection(session: Session) -> Non
     assert breaks(session, map(request, range(1, 2**17, 2)))
 
 
-def test_who_begins_calls_and_gives_them_up_for_ever_is_stopped(session: Session) -> None:
+def test_rapid_reset_flood_ends_the_connection(session: Session) -> None:
     streams = range(1, 2**20, 2)
     calls = (request(stream) + frame(client.RST_STREAM, 0, stream, CANCEL) for stream in streams)
     assert breaks(session, calls, read=True)
@@ -270,7 +270,7 @@ def test_header_fields_have_a_limit(session: Session) -> None:
     assert [what for what, _, _ in session.receive(request(3))] == [http2.GONE, http2.REQUEST]
 
 
-def test_both_ways_to_take_leave(session: Session) -> None:
+def test_goaway_from_either_side_ends_the_session(session: Session) -> None:
     session.receive(request(1))
     session.leave()
     assert kinds(session)[-1] == (client.GOAWAY, 0)
