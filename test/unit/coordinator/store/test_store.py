@@ -258,7 +258,7 @@ async def test_a_proposal_of_unknown_outcome_is_repeated_with_the_same_bytes(dis
     assert store.snapshot.state.applied == 1
 
 
-async def test_repeating_ends_with_time_with_the_caller_and_with_the_store(disk):
+async def test_retries_end_on_timeout_cancellation_or_close(disk):
     store, engine = await open_unsure(disk, ["before"] * 10**6, propose_timeout_s=0.1)
     with pytest.raises(Unavailable) as caught:
         await put(store, "a")
@@ -279,14 +279,14 @@ async def test_repeating_ends_with_time_with_the_caller_and_with_the_store(disk)
 
 
 @pytest.mark.parametrize("reason", ["StoreClosed", "NoLeader"])
-async def test_what_is_not_repeated(disk, reason):
+async def test_fenced_or_non_retryable_proposal_is_sent_once(disk, reason):
     store, engine = await open_unsure(disk, ["before"], reason=reason)
     with pytest.raises(Unavailable):
         await put(store, "a", term=store.term if reason == "NoLeader" else None)
     assert len(engine.proposed) == 1
 
 
-async def test_an_engines_own_entries_move_the_index_and_nothing_else(disk):
+async def test_internal_engine_entries_only_advance_the_index(disk):
     store = await open_store(disk)
     watch = store.watch()
     await put(store, "a")
@@ -307,7 +307,7 @@ async def test_an_engines_own_entries_move_the_index_and_nothing_else(disk):
     assert report.last_index == 3
 
 
-async def test_states_are_kept_for_those_who_watch_and_for_nobody_else(disk):
+async def test_old_states_are_retained_only_for_open_watches(disk):
     store = await open_store(disk)
     slow, quick = store.watch(), store.watch()
     for i in range(300):
@@ -433,7 +433,7 @@ async def test_it_starts_on_a_full_disk_and_serves_reads(disk):
     await put(again, "b")
 
 
-async def test_a_failed_sync_fails_the_store_for_good(disk):
+async def test_failed_sync_fails_the_store_permanently(disk):
     store = await open_store(disk)
     await put(store, "a", 1)
     watch = store.watch()
@@ -663,7 +663,7 @@ async def test_a_watch_goes_on_over_a_restart_as_far_as_the_log_reaches(disk):
         again.watch(51)
 
 
-async def test_a_slow_watcher_is_told(disk, monkeypatch):
+async def test_slow_watcher_gets_watch_lagged(disk, monkeypatch):
     monkeypatch.setattr(feed, "WATCH_BATCHES", 10)
     store = await open_store(disk)
     watch = store.watch(0)
