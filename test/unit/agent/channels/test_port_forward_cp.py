@@ -143,7 +143,7 @@ async def test_each_side_ends_its_own_direction(node: Node) -> None:
 
 
 @pytest.mark.parametrize("first", ["client", "replica"])
-async def test_one_half_open_goes_on(node: Node, first: str) -> None:
+async def test_half_closed_connection_keeps_the_other_direction_open(node: Node, first: str) -> None:
     async with Server() as server:
         pipe = node.open(port=pb.PortOpen(replica_id="r1", port=server.port))
         await pipe.until("ready")
@@ -188,7 +188,7 @@ async def test_a_client_that_goes_away_resets_the_connection(node: Node, end: Ex
         writer.close()
 
 
-async def test_a_channel_that_takes_nothing_holds_the_replica_back(node: Node) -> None:
+async def test_full_channel_applies_backpressure_to_the_replica(node: Node) -> None:
     async with Server() as server:
         pipe = node.open(room=3, port=pb.PortOpen(replica_id="r1", port=server.port))
         await pipe.until("ready")
@@ -217,15 +217,17 @@ async def test_a_channel_that_takes_nothing_holds_the_replica_back(node: Node) -
         (pb.PortOpen(replica_id="r1", port=1), "256.0.0.1", "PortUnreachable"),
     ],
 )
-async def test_ports_that_are_not_reached(node: Node, order: pb.PortOpen, address: str, reason: str) -> None:
+async def test_unreachable_port_ends_the_channel_with_a_reason(
+    node: Node, order: pb.PortOpen, address: str, reason: str
+) -> None:
     node.where = address
     end = (await node.open(port=order).until("end"))[-1].end
     assert end.error_reason == reason
     assert end.error_message
 
 
-async def test_no_more_than_a_window_is_under_way_and_neither_direction_waits_for_the_other(node: Node) -> None:
-    """The client acknowledges nothing, so that what the replica sends stands still; what it sends itself goes on."""
+async def test_each_direction_has_its_own_flow_control_window(node: Node) -> None:
+    """The client acknowledges nothing, so the replica's output stalls while the client's input keeps flowing."""
     async with Server() as server:
         pipe = node.open(port=pb.PortOpen(replica_id="r1", port=server.port))
         await pipe.until("ready")
@@ -246,7 +248,7 @@ async def test_no_more_than_a_window_is_under_way_and_neither_direction_waits_fo
         writer.transport.abort()
 
 
-async def test_who_sends_more_than_a_window_is_cut(node: Node) -> None:
+async def test_exceeding_the_window_ends_the_channel(node: Node) -> None:
     async with Server() as server:
         pipe = node.open(port=pb.PortOpen(replica_id="r1", port=server.port))
         await pipe.until("ready")
@@ -255,7 +257,7 @@ async def test_who_sends_more_than_a_window_is_cut(node: Node) -> None:
         assert (await pipe.until("end"))[-1].end.error_reason == "WindowExceeded"
 
 
-async def test_a_frame_that_has_no_place_ends_the_connection(node: Node) -> None:
+async def test_unexpected_frame_ends_the_connection(node: Node) -> None:
     async with Server() as server:
         pipe = node.open(port=pb.PortOpen(replica_id="r1", port=server.port))
         await pipe.until("ready")
@@ -312,7 +314,7 @@ async def test_an_upload_that_is_not_whole_leaves_nothing(node: Node) -> None:
         assert os.listdir(node.files) == []
 
 
-async def test_files_of_what_does_not_run(node: Node) -> None:
+async def test_copy_with_an_invalid_target_is_refused_with_a_reason(node: Node) -> None:
     for order, reason in [
         (pb.CopyOpen(replica_id="other", path="/x"), "ReplicaNotFound"),
         (pb.CopyOpen(replica_id="r1", container="none", path="/x"), "ContainerNotFound"),
@@ -328,7 +330,7 @@ async def test_files_of_what_does_not_run(node: Node) -> None:
 # Usage -----------------------------------------------------------------------------------------------------
 
 
-async def test_usage_is_measured_between_two_looks(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_usage_is_measured_between_two_samples(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     looks = 0
 
     async def stats(replica_id: str, container: str) -> ContainerStats:
@@ -349,7 +351,7 @@ async def test_usage_is_measured_between_two_looks(node: Node, monkeypatch: pyte
 # Rights ----------------------------------------------------------------------------------------------------
 
 
-def test_reaching_in_needs_the_right_to_exec() -> None:
+def test_port_forward_and_copy_require_exec_permission() -> None:
     exec_ = METHODS[API + "WorkloadService/Exec"].access
     for method in ("PortForward", "Copy"):
         rule = METHODS[API + f"WorkloadService/{method}"].access

@@ -130,7 +130,7 @@ def logged(frames: list[pb.ChannelRequest]) -> bytes:
     return b"".join(f.log.data for f in frames if f.WhichOneof("frame") == "log")
 
 
-async def test_logs_begin_with_the_channels_id_and_end_with_the_end(node: Node) -> None:
+async def test_log_channel_starts_with_its_id_and_closes_with_an_end_frame(node: Node) -> None:
     node.log(b"a\nb\nc\n")
     frames = await node.open(logs=pb.LogsOpen(replica_id="r1", tail_lines=2)).all()
     kinds = [f.WhichOneof("frame") for f in frames]
@@ -160,7 +160,7 @@ async def test_an_agent_that_cannot_list_its_replicas_does_not_call_one_absent(n
     assert (end.error_code, end.error_reason) == (Unavailable.code, "AgentStarting")
 
 
-async def test_the_log_of_a_replica_that_is_being_removed_is_what_was_kept(node: Node, tmp_path: Path) -> None:
+async def test_retained_log_is_served_while_a_replica_is_being_removed(node: Node, tmp_path: Path) -> None:
     kept = KeptLogs(tmp_path / "kept", bytes_max=2**20, hours=1)
     node.server = ChannelServer(
         node.runtime,
@@ -206,7 +206,7 @@ async def test_following_ends_when_the_other_side_hangs_up(node: Node, end: Exce
         {"exec": pb.ExecOpen(replica_id="r1", command=["x"], stdin=True)},
     ],
 )
-async def test_who_hung_up_leaves_nothing_to_the_garbage_collector(node: Node, order: dict[str, Any]) -> None:
+async def test_closed_channel_is_freed_without_the_garbage_collector(node: Node, order: dict[str, Any]) -> None:
     """A stream that stays keeps the connection to the coordinator open."""
 
     async def program(request: ExecRequest, streams: FakeExec) -> int:
@@ -250,7 +250,9 @@ async def test_who_hung_up_leaves_nothing_to_the_garbage_collector(node: Node, o
         ({}, "invalid_argument", "UnknownChannel", ""),
     ],
 )
-async def test_refusals_are_the_end(node: Node, order: dict[str, Any], code: str, reason: str, remedy: str) -> None:
+async def test_refusal_is_sent_in_the_end_frame(
+    node: Node, order: dict[str, Any], code: str, reason: str, remedy: str
+) -> None:
     end = (await node.open(**order).all())[-1].end
     assert (end.error_code, end.error_reason, end.error_remedy) == (code, reason, remedy)
     assert end.error_message
@@ -398,7 +400,7 @@ async def test_images_are_listed(node: Node) -> None:
     assert [f.image.reference for f in frames if f.WhichOneof("frame") == "image"] == ["i"]
 
 
-async def test_a_pull_tells_how_far_it_is_and_is_given_up_with_the_channel(node: Node) -> None:
+async def test_pull_reports_progress_and_is_cancelled_with_the_channel(node: Node) -> None:
     go_on, given_up = asyncio.Event(), asyncio.Event()
 
     async def pull(reference: str, *, tell: Callable[[str, str], None]) -> Image:
@@ -490,7 +492,7 @@ async def test_a_blob_is_given_as_far_as_it_is_acknowledged(sharing: Node) -> No
     assert [frame.WhichOneof("frame") for frame in frames[-2:]] == ["data_end", "end"]
 
 
-async def test_who_wants_no_more_of_a_blob_makes_room_for_another(sharing: Node) -> None:
+async def test_abandoned_blob_transfer_frees_its_slot(sharing: Node) -> None:
     pipe = sharing.open(**serve())
     await pipe.next()
     await pipe.next()
@@ -508,12 +510,12 @@ async def test_who_wants_no_more_of_a_blob_makes_room_for_another(sharing: Node)
         (serve(offset=-1), "", "BadOffset"),
     ],
 )
-async def test_a_blob_that_is_not_given(sharing: Node, order: dict[str, Any], why: str, reason: str) -> None:
+async def test_refused_blob_request_gives_a_reason(sharing: Node, order: dict[str, Any], why: str, reason: str) -> None:
     sharing.why = why  # type: ignore[attr-defined]
     assert (await sharing.open(**order).all())[-1].end.error_reason == reason
 
 
-async def test_a_node_that_shares_nothing(node: Node) -> None:
+async def test_node_without_image_sharing_refuses_blob_requests(node: Node) -> None:
     assert (await node.open(**serve()).all())[-1].end.error_reason == "NotServing"
 
 
@@ -528,6 +530,6 @@ async def test_a_node_that_shares_nothing(node: Node) -> None:
         ({"verdict": Verdict(accepting=False, message="paused by its owner")}, "paused by its owner"),
     ],
 )
-def test_when_a_device_gives_images_to_others(changed: dict[str, Any], why: str) -> None:
+def test_conditions_for_serving_images_to_peers(changed: dict[str, Any], why: str) -> None:
     usual = {"neighbours": True, "metered": False, "power_source": "mains", "verdict": Verdict()}
     assert unwilling(**{**usual, **changed}) == why

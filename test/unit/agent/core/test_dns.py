@@ -104,19 +104,19 @@ def test_other_names_are_asked_elsewhere(name: str) -> None:
     assert answer(name) is None
 
 
-def test_before_a_coordinator_said_anything_who_asks_shall_ask_again() -> None:
+def test_query_before_the_first_catalog_gets_servfail() -> None:
     query = dns.read_query(ask("web.shop.svc.cloudless"))
     data = Names({}).answer(query, bytes_max=512)
     assert data is not None
     assert read_answer(data).code == dns.SERVER_FAILURE
 
 
-def test_each_question_has_another_replica_first() -> None:
+def test_answers_rotate_the_first_replica() -> None:
     firsts = {found.records[0] for n in range(4) if (found := answer("db.shop.svc.cloudless", number=n))}
     assert firsts == {"10.160.0.2", "10.160.1.2"}
 
 
-def test_what_does_not_fit_a_datagram_is_asked_again_over_tcp() -> None:
+def test_oversized_udp_answer_is_truncated() -> None:
     many = tuple(ServiceEndpoint(f"r{n}", "n1", "", f"10.160.0.{n + 2}", (1,)) for n in range(60))
     names = Names({("a", "b"): CatalogueService("a", "b", "", (HTTP,), endpoints=many)})
     names.renew(NETWORK)
@@ -141,12 +141,12 @@ BAD = {
 
 
 @pytest.mark.parametrize("message", BAD.values(), ids=BAD.keys())
-def test_what_is_no_question_is_not_answered(message: bytes) -> None:
+def test_malformed_query_is_rejected(message: bytes) -> None:
     with pytest.raises(ValueError, match=r"not|truncated|name|invalid query length"):
         dns.read_query(message)
 
 
-def test_remembered_answers_age() -> None:
+def test_cached_answer_ttl_decreases_with_age() -> None:
     query = dns.read_query(ask("a.b"))
     message = dns.answer(query, [dns.a("1.2.3.4", ttl_s=60), dns.a("1.2.3.5", ttl_s=30)])
     foreign = dns.read_foreign(message)

@@ -1,4 +1,4 @@
-"""What a node starts, adopts, updates, stops, removes and leaves alone; the table of phases; the delays."""
+"""The node's plan (start, adopt, update, stop, remove), replica phase transitions, and restart backoff."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def test_plan(assignments, known, found, decisions) -> None:
 
 
 @pytest.mark.parametrize("phase", ReplicaPhase)
-def test_nothing_follows_stopping_and_only_stopping_follows_an_end(phase: ReplicaPhase) -> None:
+def test_stopping_is_final_and_finished_phases_lead_only_to_stopping(phase: ReplicaPhase) -> None:
     P = ReplicaPhase
     for before in (P.STOPPING, P.SUCCEEDED, P.FAILED):
         allowed = phase is before or (phase is P.STOPPING and before is not P.STOPPING)

@@ -1,4 +1,4 @@
-"""What a node is short of: when it says so, and who goes first."""
+"""Node pressure: when a condition is reported, and the eviction order."""
 
 from __future__ import annotations
 
@@ -83,11 +83,11 @@ def with_disk(**changes: int) -> Reading:
         (dataclasses.replace(FINE, on_mains=False, battery_percent=-1), Limits(0, 100, 0, 0, 30, 10), ()),
     ],
 )
-def test_words(reading: Reading, limits: Limits, expected: tuple[str, ...]) -> None:
+def test_reading_maps_to_pressure_conditions(reading: Reading, limits: Limits, expected: tuple[str, ...]) -> None:
     assert after((reading, SETTLE_MS + 1000), limits=limits).said == expected
 
 
-def test_a_word_takes_a_moment_and_stays_until_it_is_well_for_a_while() -> None:
+def test_pressure_condition_has_a_settle_time_and_hysteresis() -> None:
     assert after((SHORT, SETTLE_MS)).said == ()
     said = [(SHORT, SETTLE_MS + 1000)]
     assert after(*said).said == ("memory",)
@@ -98,7 +98,7 @@ def test_a_word_takes_a_moment_and_stays_until_it_is_well_for_a_while() -> None:
     assert after(*[(SHORT, 2000), (FINE, 1000)] * 10).said == ()
 
 
-def test_a_battery_is_believed_at_once() -> None:
+def test_battery_pressure_applies_without_a_settle_time() -> None:
     limits = Limits(battery_floor_percent=30, battery_percent=10)
     state, seen = State(), []
     for level, on_mains in [(40, False), (39, False), (44, False), (45, False), (39, False), (39, True), (-1, False)]:
@@ -108,7 +108,7 @@ def test_a_battery_is_believed_at_once() -> None:
     assert seen == [False, True, True, False, True, False, False]
 
 
-def test_one_goes_at_a_time_until_it_is_enough() -> None:
+def test_evictions_are_paced_and_stop_above_the_threshold() -> None:
     state = after((SHORT, SETTLE_MS + 1000))
     now_ms = 100_000
     assert pressure.step(state, SHORT, LIMITS, now_ms=now_ms).evict_for is Word.MEMORY
@@ -118,7 +118,7 @@ def test_one_goes_at_a_time_until_it_is_enough() -> None:
     assert pressure.step(state, SHORT, LIMITS, now_ms=now_ms + EVICTION_INTERVAL_MS).evict_for is Word.MEMORY
 
 
-def test_who_goes_first() -> None:
+def test_eviction_order() -> None:
     def candidate(replica_id, *, system=False, priority=50, used=100, requested=100, since_ms=0):
         return Candidate(replica_id, system, priority, used, requested, since_ms)
 
@@ -275,14 +275,14 @@ async def test_replicas_go_one_by_one_while_memory_is_short(node: Node) -> None:
     assert node.watch.said == ()
 
 
-async def test_what_cannot_be_asked_counts_as_what_is_known(node: Node) -> None:
+async def test_replica_without_usage_stats_can_be_evicted(node: Node) -> None:
     node.run("silent", used=-1)
     node.available(50 * MIB)
     await node.after(SETTLE_MS + 1_000)
     assert [each[0] for each in node.evicted] == ["silent"]
 
 
-async def test_on_a_full_disk_the_one_with_the_largest_logs_goes(node: Node) -> None:
+async def test_disk_pressure_evicts_the_replica_with_the_largest_logs(node: Node) -> None:
     node.run("quiet", used=GIB)
     node.run("loud")
     node.log_path("loud", "main").write_bytes(b"x" * 2 * MIB)
@@ -295,7 +295,7 @@ async def test_on_a_full_disk_the_one_with_the_largest_logs_goes(node: Node) -> 
     assert "2Mi of logs" in message
 
 
-async def test_with_nothing_to_let_go_the_word_is_said_all_the_same(node: Node) -> None:
+async def test_pressure_is_reported_with_nothing_to_evict(node: Node) -> None:
     node.available(50 * MIB)
     await node.after(SETTLE_MS + 20_000)
     assert node.watch.said == ("memory",)
@@ -319,7 +319,7 @@ async def test_on_a_full_disk_unused_images_go_before_any_replica(node: Node) ->
     assert [each[0] for each in node.evicted] == ["web"]
 
 
-async def test_for_what_a_pull_left_half_done_no_replica_goes(node: Node) -> None:
+async def test_partial_pulls_are_removed_before_any_eviction(node: Node) -> None:
     node.run("web")
     node.free_bytes, node.half_done = GIB // 2, 5 * GIB
     await node.after(SETTLE_MS + 1_000)
@@ -327,7 +327,7 @@ async def test_for_what_a_pull_left_half_done_no_replica_goes(node: Node) -> Non
     assert node.evicted == []
 
 
-async def test_for_the_disk_nobody_goes_before_the_last_one_gave_back_what_it_had(node: Node) -> None:
+async def test_next_disk_eviction_waits_for_the_previous_cleanup(node: Node) -> None:
     for replica_id in ("one", "two", "three"):
         node.run(replica_id)
     node.free_bytes = GIB // 2
@@ -344,7 +344,7 @@ async def test_for_the_disk_nobody_goes_before_the_last_one_gave_back_what_it_ha
     assert len(node.evicted) == 2
 
 
-async def test_what_is_cleared_from_the_disk_delays_nobody_who_has_to_go_for_memory(node: Node) -> None:
+async def test_disk_cleanup_does_not_delay_a_memory_eviction(node: Node) -> None:
     node.run("web", used=MIB)
     node.free_bytes, node.holding = GIB // 2, {"earlier"}
     await node.after(SETTLE_MS + 1_000)

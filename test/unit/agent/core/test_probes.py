@@ -95,14 +95,14 @@ def test_without_probes_it_is_ready_at_once() -> None:
     assert p.wake_at_ms(state) is None
 
 
-def test_what_was_known_of_the_run_is_carried_over() -> None:
+def test_started_and_ready_state_carry_over() -> None:
     wanted = container(startup=Probe(tcp=TCP), readiness=Probe(tcp=TCP))
     assert p.ready(p.begin(wanted, now_ms=0, started=True, ready=True))
     assert not p.ready(p.begin(wanted, now_ms=0, started=True, ready=False))
     assert not p.begin(wanted, now_ms=0).started
 
 
-def test_the_checks_of_what_is_adopted_keep_their_rhythm() -> None:
+def test_adopted_replica_keeps_its_probe_schedule() -> None:
     """Two hundred replicas that an agent finds after its restart are not all checked at once, now and ever after."""
     probe = Probe(tcp=TCP, initial_delay_ms=500, period_ms=10_000)
     wanted = container(liveness=probe, readiness=probe)
@@ -124,7 +124,7 @@ def test_a_result_of_an_unasked_probe_is_ignored() -> None:
     assert p.record(state, wanted, K.LIVENESS, ok=False, detail="", now_ms=0, age_ms=0) == state
 
 
-def test_a_check_that_could_not_be_made_counts_for_nothing() -> None:
+def test_inconclusive_probe_does_not_change_the_state() -> None:
     wanted = container(liveness=Probe(tcp=TCP, failure_threshold=2), readiness=Probe(tcp=TCP))
     state = p.begin(wanted, now_ms=0, started=True, ready=True)
     for _ in range(10):

@@ -1,4 +1,4 @@
-"""Where a replica gets that asks the node's proxy for a name."""
+"""How the node's proxy resolves a name to endpoints."""
 
 from __future__ import annotations
 
@@ -73,11 +73,11 @@ def test_every_refusal_has_its_reason(
 
 
 @pytest.mark.parametrize("host", ["example.com", "web", "localhost", "203.0.113.7", "::1"])
-def test_what_is_no_name_of_the_fabric_is_outside(host: str) -> None:
+def test_name_outside_the_fabric_resolves_to_none(host: str) -> None:
     assert reach(WEB).find("billing", host, 80) is None
 
 
-def test_turns_follow_weights_and_closeness_and_clients_their_affinity() -> None:
+def test_endpoint_choice_follows_weights_locality_and_session_affinity() -> None:
     apart = tuple(dataclasses.replace(each, backend=at) for at, each in enumerate(WEB.endpoints))
     ways = reach(dataclasses.replace(WEB, endpoints=apart, weights=(3, 1))).find("shop", "web", 80)
     assert ways is not None

@@ -173,7 +173,7 @@ def test_every_event_may_come_twice() -> None:
         check(story, h)
 
 
-def test_whose_hints_never_end_is_stopped_all_the_same() -> None:
+def test_stop_proceeds_despite_continuous_runtime_events() -> None:
     h = Harness(assignment(K.ALWAYS))
     h.settle()
     h.post(m.SomethingChanged())
@@ -184,7 +184,7 @@ def test_whose_hints_never_end_is_stopped_all_the_same() -> None:
     assert m.StopContainer in [type(effect) for effect in h.pending]
 
 
-def test_a_stranger_is_stopped_removed_and_never_reported_as_ours() -> None:
+def test_unknown_replica_is_stopped_and_not_journaled() -> None:
     state = replica.unknown("r", wall_ms=1)
     h = Harness(assignment(K.ALWAYS))
     h.settle()
@@ -249,7 +249,7 @@ def test_after_its_hook_a_container_gets_two_seconds_at_least(took_ms: int, left
     assert [a.ok for a in h.announced if isinstance(a, m.AnnouncePreStop)] == [False]
 
 
-def test_a_pause_needs_nobody_and_ends_with_the_grace() -> None:
+def test_sleep_hook_runs_no_command_and_is_capped_by_the_grace_period() -> None:
     for pause_ms, expected in ((3_000, (3_000, 7_000)), (60_000, (10_000, 2_000))):
         h = settled(assignment(K.ALWAYS, pre_stop=PreStop(sleep_ms=pause_ms)))
         h.pending.clear()
@@ -264,7 +264,7 @@ def test_a_pause_needs_nobody_and_ends_with_the_grace() -> None:
         assert (h.now_ms - began, effect.grace_ms) == expected
 
 
-def test_what_exits_during_its_pause_is_not_stopped() -> None:
+def test_container_that_exits_during_its_sleep_hook_is_not_stopped() -> None:
     h = settled(assignment(K.ALWAYS, pre_stop=PreStop(sleep_ms=3_000)))
     h.pending.clear()
     stop(h)
@@ -341,7 +341,7 @@ def test_a_hold_is_no_failure_even_if_the_agent_dies_in_it() -> None:
 
 
 @pytest.mark.parametrize("remembered", [True, False])
-def test_the_end_of_its_device_is_no_failure_of_a_container(remembered: bool) -> None:
+def test_reboot_does_not_count_as_a_container_failure(remembered: bool) -> None:
     h = settled(assignment(K.ALWAYS, retries=1))
     for cuts in range(1, 8):
         if remembered:
@@ -373,7 +373,7 @@ def test_the_end_of_its_device_is_no_failure_of_a_container(remembered: bool) ->
         (K.ALWAYS, exits(137, oom=True), P.READY, "OOMKilled"),
     ],
 )
-def test_what_is_found_after_a_reboot(policy: K, happen: Callable[[Harness], None], phase: P, reason: str) -> None:
+def test_container_state_after_a_reboot(policy: K, happen: Callable[[Harness], None], phase: P, reason: str) -> None:
     h = settled(assignment(policy))
     h.post = lambda event: None  # type: ignore[method-assign]
     happen(h)  # nobody is told of it
@@ -386,7 +386,7 @@ def test_what_is_found_after_a_reboot(policy: K, happen: Callable[[Harness], Non
     assert h.facts[0].failures == (reason != "DeviceRebooted")
 
 
-def test_a_reboot_shortens_no_wait_that_was_earned() -> None:
+def test_reboot_does_not_shorten_the_restart_backoff() -> None:
     h = settled(assignment(K.ALWAYS))
     for _ in range(6):
         exits(1)(h)
@@ -408,7 +408,7 @@ def page(port: str) -> PreStop:
 
 
 @pytest.mark.parametrize(("port", "asked_of"), [("web", ["c1"]), ("8081", ["c1"]), ("8080", ["c0"]), ("9999", ["c0"])])
-def test_a_page_is_asked_for_once(port: str, asked_of: list[str]) -> None:
+def test_http_pre_stop_hook_runs_once_per_replica(port: str, asked_of: list[str]) -> None:
     wanted = assignment(K.ALWAYS, containers=2, pre_stop=page(port))
     first, second = wanted.spec.containers
     first = replace(first, ports=(ContainerPort(container_port=8080),))
@@ -421,7 +421,7 @@ def test_a_page_is_asked_for_once(port: str, asked_of: list[str]) -> None:
 
 
 @pytest.mark.parametrize("retries", [0, 1])
-def test_what_happened_is_told_in_the_same_words_after_a_restart(retries: int) -> None:
+def test_failure_message_is_unchanged_after_an_agent_restart(retries: int) -> None:
     h = settled(assignment(K.ALWAYS, retries=retries))
     exits(137, oom=True)(h)
     if retries:

@@ -102,7 +102,7 @@ async def test_srv_records_have_the_stable_names(name: str) -> None:
     assert records == [f"5432 db-{number}.db.shop.svc.cluster.local" for number in (0, 1)]
 
 
-async def test_only_answers_of_the_world_open_egress_rules() -> None:
+async def test_only_upstream_answers_open_egress_rules() -> None:
     assert (await resolve("shop", "api"))[2] == ["api.example.com"]
     assert (await resolve("games", "www.example.com"))[2] == ["www.example.com"]
     assert (await resolve("shop", "www.example.com"))[2] == []

@@ -268,7 +268,7 @@ def test_power(make, files, expected):
     assert (read.source, read.battery_percent) == expected
 
 
-def test_addresses_leave_out_what_nobody_reaches(make):
+def test_addresses_exclude_unreachable_ones(make):
     assert network.addresses(make(RASPBERRY_PI)) == ("10.0.0.7", "fd00::2")
 
 
@@ -352,7 +352,7 @@ def test_security_modules_and_capabilities_of_a_vps(make):
     assert found(vps, "cgroup-v2").detail == "not mounted"
 
 
-def test_a_feature_that_one_part_lacks_is_lacking():
+def test_combined_feature_is_unavailable_if_any_source_lacks_it():
     first = (Feature("seccomp", True, ""), Feature("tun", False, "no device"))
     second = (Feature("seccomp", False, "runc was built without it"), Feature("tun", True, ""))
     assert features.combined(first, second) == (
@@ -370,7 +370,7 @@ def test_runtimes_are_carried_over(make, tmp_path):
     assert Feature("overlayfs", True, "") in info.features
 
 
-def test_storage_is_offered_once(make, tmp_path):
+def test_storage_offer_is_stable_as_the_disk_fills(make, tmp_path):
     """Workloads fill what they were given; the offer stays. Another disk is another offer."""
     system = make(VPS)
     assert capacity.storage_free(system, tmp_path / "data") == 1000 * 4096
@@ -439,7 +439,7 @@ def test_samples_tell_use_since_the_last_one(make, tmp_path):
     assert sampler.sample().cpu_millis == 0
 
 
-def test_power_and_link_are_looked_at_now_and_then(make, tmp_path):
+def test_power_and_link_state_are_refreshed_periodically(make, tmp_path):
     clock = Clock()
     sampler = UsageSampler(tmp_path, system=make(LAPTOP), clock=clock, metered=True)
     make({"/sys/class/power_supply/AC/online": "1\n"})
@@ -520,7 +520,7 @@ def test_gpus_of_each_maker_are_counted(make, tmp_path, name):
     assert detect(AgentConfig(data_dir=tmp_path / "data"), system=make({name: ""})).gpus == 1
 
 
-def test_what_waits_for_memory_is_read_where_the_kernel_tells(make, tmp_path):
+def test_memory_stall_is_read_from_psi_when_available(make, tmp_path):
     text = "some avg10=50.00 avg60=1 avg300=0 total=1\nfull avg10=12.50 avg60=1 avg300=0 total=1\n"
     sampler = UsageSampler(tmp_path, system=make({**LAPTOP, "/proc/pressure/memory": text}), clock=Clock())
     assert sampler.memory_stall_percent() == 12.5
@@ -544,6 +544,6 @@ def test_this_machine(tmp_path):
     assert 0 < usage.memory_bytes <= info.capacity.memory_bytes
 
 
-def test_the_address_that_others_see_is_that_of_the_way_there():
+def test_source_address_follows_the_route_to_the_coordinator():
     assert source_address(["coordinator.example:8443", "127.0.0.1:8443"]) == "127.0.0.1"
     assert source_address([]) == ""

@@ -1,4 +1,4 @@
-"""A device that is on for a part of each day keeps its place, and one that is always on costs no more than before."""
+"""Certificate renewal on devices that are on for part of each day, and on those that are always on."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ def test_a_night_off_costs_no_device_its_certificate(tmp_path: Path, on_h: int, 
     run(main, limit_s=1e7)
 
 
-def test_a_coordinator_that_is_off_at_night_finds_its_nodes_in_the_morning(tmp_path: Path) -> None:
+def test_certificate_survives_a_coordinator_that_is_off_at_night(tmp_path: Path) -> None:
     async def main(loop: SimLoop) -> None:
         device = Device(loop, tmp_path)
         for _ in range(10):
@@ -100,7 +100,7 @@ def test_a_coordinator_that_is_off_at_night_finds_its_nodes_in_the_morning(tmp_p
     run(main, limit_s=1e7)
 
 
-def test_what_is_always_on_renews_at_two_thirds_after_its_first_day(tmp_path: Path) -> None:
+def test_always_on_node_renews_at_two_thirds_after_its_first_day(tmp_path: Path) -> None:
     async def main(loop: SimLoop) -> None:
         device = Device(loop, tmp_path)
         await asyncio.sleep(DAY_H * 3600)
@@ -124,7 +124,7 @@ def test_without_a_coordinator_nothing_is_asked_early(tmp_path: Path) -> None:
     run(main, limit_s=1e7)
 
 
-def test_a_clock_that_jumps_floods_nobody(tmp_path: Path) -> None:
+def test_clock_jumps_cause_at_most_one_renewal_each(tmp_path: Path) -> None:
     async def main(loop: SimLoop) -> None:
         device = Device(loop, tmp_path)
         for _ in range(24):

@@ -1,5 +1,5 @@
-"""Blobs from other nodes, on virtual time: neighbours that hang up, alter, fall silent, are slow or busy; and when the
-registry, a mirror or a neighbour is asked."""
+"""Blobs from peers, on virtual time: peers that disconnect, corrupt data, stall or are busy; and the order of registry,
+mirror and peer."""
 
 import asyncio
 import contextlib
@@ -200,7 +200,7 @@ def test_a_layer_comes_from_a_neighbour_within_the_window():
         (gives(DATA, pause_s=30.0), 90),
     ],
 )
-def test_who_fails_in_the_middle_is_followed_by_another_where_it_was(first, at_most_s):
+def test_failed_transfer_resumes_from_another_peer(first, at_most_s):
     async def tell(world):
         assert await world.layer() == ["n1", "n2"]
         assert world.kinds == ["registry", "neighbour"]
@@ -225,7 +225,7 @@ def test_wrong_bytes_are_thrown_away_and_their_sender_is_not_asked_again():
     story(tell, Others(n1=gives(ALTERED), n2=gives(DATA)))
 
 
-def test_who_goes_on_after_the_end_is_cut_short():
+def test_data_beyond_the_blob_size_is_cut_off():
     async def tell(world):
         assert await world.layer() == ["n1"]
         assert await world.neighbours.document(APP, DIGEST, world.progress) is None  # no document is so long
@@ -233,7 +233,7 @@ def test_who_goes_on_after_the_end_is_cut_short():
     story(tell, Others(n1=gives(DATA * 3)))
 
 
-def test_of_two_who_sent_wrong_bytes_together_the_first_is_left_out():
+def test_first_peer_is_excluded_when_a_joint_transfer_is_corrupt():
     async def tell(world):
         assert await world.layer() == ["n2"]
         assert [(s.offset // MIB, list(s.not_from), s.altered_by) for s in world.others.starts] == [
@@ -245,7 +245,7 @@ def test_of_two_who_sent_wrong_bytes_together_the_first_is_left_out():
     story(tell, Others(n1=gives(ALTERED, until=5 * MIB, then="cut"), n2=gives(DATA)))
 
 
-def test_what_an_earlier_attempt_left_wrong_is_nobodys_fault():
+def test_corrupt_partial_download_is_not_blamed_on_a_peer():
     async def tell(world):
         assert await world.layer(held=ALTERED[: 2 * MIB]) == ["n1"]
         assert [(s.offset, list(s.not_from)) for s in world.others.starts] == [(2 * MIB, []), (0, [])]
@@ -253,7 +253,7 @@ def test_what_an_earlier_attempt_left_wrong_is_nobodys_fault():
     story(tell, Others(n1=gives(DATA)))
 
 
-def test_all_who_alter_are_left_out_and_then_the_registry_has_the_word():
+def test_pull_falls_back_to_the_registry_when_all_peers_send_corrupt_data():
     async def tell(world):
         with pytest.raises(Unavailable) as refused:
             await world.layer()
@@ -296,7 +296,7 @@ def test_a_busy_neighbour_is_waited_for_but_not_for_ever():
         ({"own": [FailedPrecondition("the disk is full", reason="DiskFull")]}, ["registry"], "DiskFull"),
     ],
 )
-def test_who_is_asked(registries, kinds, outcome):
+def test_order_of_blob_sources(registries, kinds, outcome):
     async def tell(world):
         if isinstance(outcome, str):
             with pytest.raises(CloudlessError) as refused:
@@ -349,8 +349,8 @@ def test_a_manifest_comes_from_a_neighbour_by_digest_only():
     story(tell, Others(n1=gives(b'{"schemaVersion": 3}'), n2=gives(MANIFEST)))
 
 
-def test_a_manifest_that_the_registry_refuses_or_nobody_gives():
-    """Who may not have an image of its registry gets it of no node either."""
+def test_peers_are_not_asked_for_a_manifest_that_the_registry_denies():
+    """A caller that the registry denies cannot get the image from a peer either."""
     refused = FailedPrecondition("you may not", reason="RegistryUnauthorized")
 
     async def tell(world):
@@ -364,7 +364,7 @@ def test_a_manifest_that_the_registry_refuses_or_nobody_gives():
     story(tell, Others(), own=[refused])
 
 
-def test_a_coordinator_that_does_not_answer_or_names_who_is_ruled_out():
+def test_peer_fetch_gives_up_on_a_silent_coordinator_or_an_excluded_source():
     async def tell(world):
         assert await world.neighbours.document(APP, MANIFEST_DIGEST, world.progress) is None
         assert world.loop.time() == 30

@@ -1,5 +1,5 @@
-"""One pull at a time for each image, the pace of those that fail, and what the pull policy makes of the registry's
-absence: on virtual time."""
+"""Pulls on virtual time: one at a time for each image, backoff after failures, and the pull policy without a
+registry."""
 
 import asyncio
 import dataclasses
@@ -64,7 +64,7 @@ async def failure(work) -> CloudlessError:
     return refused.value
 
 
-def test_who_waits_shares_one_pull_and_hears_seldom():
+def test_waiters_share_one_pull_and_progress_is_throttled():
     async def tell(world):
         world.took_s = 100.0
         first, second = world.get(), world.get(every_s=60.0)
@@ -77,7 +77,7 @@ def test_who_waits_shares_one_pull_and_hears_seldom():
     story(tell)
 
 
-def test_the_last_one_to_go_ends_the_pull_and_the_next_begins_anew():
+def test_pull_is_cancelled_when_its_last_waiter_leaves():
     async def tell(world):
         first, second = world.get(), world.get()
         await asyncio.sleep(1)
@@ -95,7 +95,7 @@ def test_the_last_one_to_go_ends_the_pull_and_the_next_begins_anew():
     story(tell)
 
 
-def test_who_has_other_secrets_has_a_pull_of_their_own():
+def test_pulls_with_different_secrets_are_separate():
     async def tell(world):
         mine, yours = (dataclasses.replace(APP, secrets=PullSecrets(space, ("regcred",))) for space in ("a", "b"))
         await asyncio.gather(*map(world.get, (APP, mine, mine, yours)))
@@ -109,7 +109,7 @@ def test_who_has_other_secrets_has_a_pull_of_their_own():
     story(tell)
 
 
-def test_no_more_than_a_few_at_a_time():
+def test_concurrent_pulls_are_limited():
     async def tell(world):
         names = [parse(f"registry.lan/app:{n}") for n in range(5)]
         await asyncio.gather(*map(world.get, names))
@@ -119,7 +119,7 @@ def test_no_more_than_a_few_at_a_time():
     story(tell)
 
 
-def test_what_failed_is_not_tried_again_at_once_by_anybody_but_a_person():
+def test_failed_pull_backs_off_except_for_manual_pulls():
     async def tell(world):
         world.error, world.took_s = AWAY, 0.5
         for _ in range(8):
@@ -146,7 +146,7 @@ def test_what_failed_is_not_tried_again_at_once_by_anybody_but_a_person():
     story(tell)
 
 
-def test_who_pauses_is_woken_by_a_person_who_pulls():
+def test_manual_pull_ends_the_backoff_of_waiters():
     async def tell(world):
         world.error, world.took_s = AWAY, 0.5
         for _ in range(5):
@@ -229,7 +229,7 @@ def test_a_registry_that_is_away_delays_one_start_and_not_each():
     story(tell)
 
 
-def test_what_the_policy_cannot_help():
+def test_prepare_and_pull_errors_keep_their_cause():
     async def tell(world):
         shelf = Shelf()
         keeper = Keeper(shelf, shelf, world.pulls, Trust(shelf, shelf), now_s=world.loop.time)

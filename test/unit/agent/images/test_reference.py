@@ -1,4 +1,4 @@
-"""What an image's name means, which hosts answer for it, what they ask, and which manifest a device runs."""
+"""Image references, registry hosts, authentication challenges, credentials and platform selection."""
 
 import base64
 import json
@@ -43,7 +43,7 @@ D = "sha256:" + "0a" * 32
         (f"ghcr.io/app:1@{D}", f"ghcr.io/app:1@{D}", "ghcr.io"),
     ],
 )
-def test_a_name_means(text, full, host):
+def test_reference_is_normalized(text, full, host):
     parsed = reference.parse(text)
     assert str(parsed) == full
     assert parsed.host == host
@@ -56,7 +56,7 @@ def test_a_name_means(text, full, host):
     ["", "/", "a//b", "Nginx", "a:", "a:b:c", "a@sha256:12", "a@" + D.upper(), "a b", "a/../b", "-a", "x" * 600,
      "http://a.b/c", "a.b/", "a.b:port/c", "a/b@", "é", "a\n"],
 )  # fmt: skip
-def test_what_is_no_name(text):
+def test_invalid_reference_is_refused(text):
     with pytest.raises(InvalidArgument) as refused:
         reference.parse(text)
     assert refused.value.reason == "BadReference"
@@ -77,7 +77,7 @@ def test_pull_policies_by_default():
     assert pull_policy(stated) is ImagePullPolicy.NEVER
 
 
-def test_mirrors_come_first_and_only_what_is_named_is_insecure():
+def test_mirrors_come_first_and_only_listed_hosts_are_insecure():
     config = RegistriesConfig(
         mirrors={"docker.io": "m1.lan:5000 m2.lan", "*": "any.lan"}, insecure=("http://m1.lan:5000", "any.lan")
     )

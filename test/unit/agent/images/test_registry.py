@@ -190,7 +190,7 @@ def test_a_manifest_is_hashed_here(serve):
 
 
 @pytest.mark.parametrize("said", ["", "sha512:" + "0" * 128, "sha256:../../names", "sha256:" + "0" * 5000])
-def test_what_is_no_digest_is_as_if_none_was_said(serve, said):
+def test_invalid_digest_header_is_ignored(serve, said):
     server = serve(lambda h: h.reply(200, MANIFEST, Docker_Content_Digest=said))
     assert run(server, lambda r, ref: r.digest(ref)) == ""
     assert run(server, manifest).digest == MANIFEST_DIGEST
@@ -208,7 +208,7 @@ def test_refusals_are_told_apart_and_not_repeated(serve, status, reason):
     assert len(server.seen) == 1
 
 
-def test_what_passes_is_repeated(serve):
+def test_transient_errors_are_retried(serve):
     answers = iter((503, 429, 500, 200))
     server = serve(lambda h: h.reply(next(answers), MANIFEST, Retry_After="0"))
     assert run(server, manifest).digest == MANIFEST_DIGEST
@@ -220,7 +220,7 @@ def test_what_passes_is_repeated(serve):
 
 
 @pytest.mark.parametrize("proxy", ["socks5://127.0.0.1:1080", "http://user:secret@127.0.0.1:x"])
-def test_a_proxy_that_cannot_be_used_is_said_in_words(serve, monkeypatch, proxy):
+def test_unusable_proxy_setting_is_reported(serve, monkeypatch, proxy):
     monkeypatch.setenv("ALL_PROXY", proxy)
     refused = fails(serve(lambda h: h.reply(200, MANIFEST)), manifest)
     assert refused.reason == "BadSetting"
@@ -240,7 +240,7 @@ def test_networks_that_no_proxy_names_are_asked_without_one(serve, monkeypatch, 
 
 
 @pytest.mark.parametrize("host", ["[:::1]:5000", "registry.lan:99999"])
-def test_a_registry_that_is_no_address_cannot_be_reached(serve, host):
+def test_invalid_registry_address_is_unavailable(serve, host):
     server = serve(lambda h: h.reply(200, MANIFEST))
     refused = fails(server, lambda registry, _: registry.manifest(Reference(host, "team/app", "1"), hasty=True))
     assert refused.reason == "RegistryUnavailable"
@@ -283,7 +283,7 @@ def test_a_blob_that_never_comes_ends(serve):
     assert len(server.seen) == 4
 
 
-def test_who_is_slow_beyond_reason_is_given_up_where_there_is_another(serve):
+def test_slow_download_is_abandoned_only_if_there_is_another_source(serve):
     server = serve(lambda h: h.reply(200, DATA))
     minutes = itertools.count(step=61.0)  # less than 1 MiB comes between two looks at the clock
     refused = fails(server, lambda r, ref: blob(r, ref, hasty=True), now_s=lambda: next(minutes))
@@ -299,7 +299,7 @@ def test_a_blob_that_is_too_long_or_too_short_is_refused(serve):
     assert fails(short, blob).reason == "RegistryUnavailable"
 
 
-def test_redirects_keep_the_password_at_home(serve):
+def test_redirect_to_another_host_drops_credentials(serve):
     elsewhere = serve(lambda h: h.reply(200, DATA))
 
     def answer(handler):
@@ -321,7 +321,7 @@ def test_redirects_keep_the_password_at_home(serve):
         assert fails(other, manifest).reason == "RegistryUnavailable"
 
 
-async def test_a_port_that_is_the_usual_one_makes_no_other_host():
+async def test_explicit_default_port_is_the_same_host_for_redirects():
     """The Authorization header goes on to it."""
     shown = []
 
@@ -402,7 +402,7 @@ def test_tokens_are_kept_and_replaced(serve):
     assert headers["Authorization"] == "Basic " + base64.b64encode(b"alice:pw").decode()
 
 
-def test_a_password_that_ended_is_replaced_also_where_the_registry_forbids_instead_of_asking(serve):
+def test_expired_password_is_refreshed_on_403(serve):
     """As Amazon's registries do, whose passwords last half a day."""
     known = Known(Credential("AWS", "old"))
 
@@ -422,7 +422,7 @@ def test_a_password_that_ended_is_replaced_also_where_the_registry_forbids_inste
     assert run(serve(answer), twice, credentials=known).data == MANIFEST
 
 
-def test_who_is_forbidden_is_told_so_after_one_more_login(serve):
+def test_forbidden_is_reported_after_one_more_login(serve):
     server = serve(lambda h: h.reply(403 if "Authorization" in h.headers else 401, WWW_Authenticate='Basic realm="x"'))
 
     async def twice(registry, reference):
@@ -442,7 +442,7 @@ def test_an_identity_token_is_posted(serve):
     assert "refresh-me" not in tokens.seen[0][1]
 
 
-def test_a_token_that_is_not_taken_ends_it(serve):
+def test_rejected_token_fails_after_one_refresh(serve):
     server, tokens, _ = registry_with_tokens(serve, refuse=("Bearer t0", "Bearer t1", "Bearer t2"))
     assert fails(server, manifest, credential=Credential("alice", "pw")).reason == "RegistryUnauthorized"
     assert len(tokens.seen) == 2
@@ -463,14 +463,14 @@ def test_a_token_that_never_ends_is_kept_for_a_day(serve):
 
 
 @pytest.mark.parametrize("realm", ["http://[x/t", "http://x:99999/t", "nowhere", "ftp://x/t"])
-def test_a_server_of_tokens_that_is_no_address(serve, realm):
+def test_invalid_token_realm_is_reported(serve, realm):
     server = serve(lambda h: h.reply(401, WWW_Authenticate=f'Bearer realm="{realm}"'))
     refused = fails(server, manifest)
     assert refused.reason == "RegistryUnauthorized"
     assert realm in refused.message
 
 
-def test_a_password_that_is_refused_is_shown_once(serve):
+def test_refused_password_is_sent_only_once(serve):
     server = serve(lambda h: h.reply(401, WWW_Authenticate='Basic realm="x"'))
     refused = fails(server, manifest, credential=Credential("alice", "wrong"))
     assert refused.reason == "RegistryUnauthorized"
@@ -480,7 +480,7 @@ def test_a_password_that_is_refused_is_shown_once(serve):
     assert "requires credentials for" in fails(server, manifest).message
 
 
-def test_a_mirror_that_wants_what_nobody_has_is_passed_over(serve):
+def test_mirror_is_skipped_when_its_credentials_are_missing(serve):
     mirror = serve(lambda h: h.reply(401, WWW_Authenticate='Basic realm="x"'))
     server = serve(lambda h: h.reply(200, MANIFEST))
     missing = NotFound("secret default/regcred does not exist", reason="SecretMissing")
@@ -516,8 +516,8 @@ def test_plain_http_is_told_from_tls(serve):
 
 
 @pytest.mark.parametrize("valid_from", [-3, 2], ids=["expired", "not-yet"])
-def test_a_certificate_of_another_time_may_be_the_devices_clock(serve, tmp_path, valid_from):
-    """Nobody is to turn the check off because of that."""
+def test_certificate_outside_its_validity_suggests_checking_the_clock(serve, tmp_path, valid_from):
+    """The remedy must not suggest disabling verification."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "registry")])
     start = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=valid_from)

@@ -1,4 +1,4 @@
-"""Signatures of images: what is read of them, what they are worth, and where they are looked for."""
+"""Image signatures: parsing, verification and lookup."""
 
 import asyncio
 import dataclasses
@@ -72,7 +72,7 @@ def test_a_signature_of_each_kind_of_key(kind):
         (b"\xff", f"{NAME}:1", "cannot be used"),
     ],
 )
-def test_what_was_signed_has_to_be_this_image_under_this_name(document, image, why):
+def test_signature_must_match_the_digest_and_repository(document, image, why):
     found = why_not([by(THEIRS, payload(NAME, DIGEST)), by(OURS, document)], [OURS.public_pem], parse(image), DIGEST)
     assert why in found
     assert bool(why) == bool(found)
@@ -92,7 +92,7 @@ def test_the_layers_of_a_manifest_of_signatures():
             parse_layers(document)
 
 
-def test_what_is_kept_is_read_again():
+def test_stored_signatures_round_trip():
     signatures = (Signed(b"a", b"b"), Signed(b"", b"\xff"))
     assert decode(encode(signatures)) == signatures
     for data in (b"{}", b'{"signatures": [1]}', b'{"signatures": [{}]}', b"x"):
@@ -104,7 +104,7 @@ def pem(key):
     return key.public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo).decode()
 
 
-def test_keys_that_nothing_is_signed_with():
+def test_unusable_public_keys_are_refused():
     private = ec.generate_private_key(ec.SECP256R1()).private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
@@ -194,7 +194,7 @@ def verify(trust, *demands, ask=True):
 GOOD, FOREIGN = by(OURS, payload(NAME, DIGEST)), by(THEIRS, payload(NAME, DIGEST))
 
 
-def test_what_was_good_is_kept_and_the_registry_not_asked_again():
+def test_verified_signature_is_cached():
     shelf, remote = Shelf(here=False), Remote(registry=[FOREIGN, GOOD])
     trust = Trust(shelf, remote)
     assert verify(trust, demand(OURS), ask=False) == "SignatureMissing"
@@ -210,7 +210,7 @@ def test_what_was_good_is_kept_and_the_registry_not_asked_again():
     assert verify(trust, SignatureDemand("another:1", (), "nobody")) == ""
 
 
-def test_what_one_workload_needs_is_kept_when_another_one_needs_other_keys():
+def test_cache_keeps_signatures_for_each_required_key():
     shelf = Shelf()
     for signer in (OURS, THEIRS):
         assert verify(Trust(shelf, Remote(registry=[FOREIGN, GOOD])), demand(signer)) == ""
@@ -231,11 +231,11 @@ def test_what_one_workload_needs_is_kept_when_another_one_needs_other_keys():
         ({"registry": Unavailable("away", reason="RegistryUnavailable", remedy="x")}, "RegistryUnavailable"),
     ],
 )
-def test_the_first_host_whose_signatures_will_do(places, reason):
+def test_signatures_come_from_the_first_host_that_satisfies_the_demand(places, reason):
     assert verify(Trust(Shelf(), Remote(**places)), demand(OURS)) == reason
 
 
-def test_who_signed_in_another_format_is_told():
+def test_sigstore_bundle_format_is_reported():
     class Bundled(Remote):
         async def read(self, host, reference, what, *, limit, accept=""):
             if what == f"manifests/{DIGEST.replace(':', '-')}":

@@ -35,7 +35,7 @@ def append(path: Path, data: bytes) -> None:
         file.write(data)
 
 
-async def test_what_the_run_before_printed(tmp_path: Path) -> None:
+async def test_previous_returns_the_log_of_the_previous_run(tmp_path: Path) -> None:
     path = tmp_path / "main.log"
     run_index.mark(path, 0)
     append(path, b"one\none again\n")
@@ -97,7 +97,7 @@ def test_damaged_marks_are_left_out(tmp_path: Path, damage: bytes) -> None:
 
 
 @pytest.mark.parametrize("seed", range(8))
-async def test_reading_goes_on_where_another_reader_ended(tmp_path: Path, seed: int) -> None:
+async def test_reader_resumes_from_a_position_across_rotations(tmp_path: Path, seed: int) -> None:
     """Whatever was rotated meanwhile: nothing twice, and nothing left out that is still there."""
     chance = random.Random(seed)
     path = tmp_path / "main.log"
@@ -159,7 +159,7 @@ async def test_logs_of_gone_replicas_are_kept_within_limits(tmp_path: Path) -> N
     assert os.listdir(tmp_path / "kept") == []
 
 
-def test_what_short_jobs_leave_takes_no_more_of_the_disk_than_it_may(tmp_path: Path) -> None:
+def test_retained_logs_of_short_jobs_respect_the_limit_in_disk_blocks(tmp_path: Path) -> None:
     """A file of five bytes takes a block."""
     kept_logs = KeptLogs(tmp_path / "kept", bytes_max=2**20, hours=2)
     for number in range(1000):
@@ -178,7 +178,7 @@ def test_keeping_can_be_switched_off(tmp_path: Path, limits: dict[str, int]) -> 
 
 
 @pytest.mark.parametrize("name", ["", "..", "../x", ".x", "a/b"])
-def test_names_lead_nowhere_else(tmp_path: Path, name: str) -> None:
+def test_unsafe_replica_names_are_not_found(tmp_path: Path, name: str) -> None:
     assert KeptLogs(tmp_path / "kept", bytes_max=1, hours=1).find(name) is None
 
 

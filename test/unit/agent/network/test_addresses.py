@@ -140,7 +140,7 @@ def test_replicas_of_one_owner_share_a_port_until_the_last_of_them_goes(unused_t
     other_agent.close()
 
 
-def test_only_those_that_serve_get_connections(unused_tcp_port):
+def test_only_serving_replicas_get_connections(unused_tcp_port):
     held = ports.HostPorts("br0", NETWORK)
     for number in (5, 6, 7):
         forward = ports.Forward("tcp", unused_tcp_port, IPv4Address(f"10.9.0.{number}"), 80)
@@ -187,7 +187,7 @@ async def test_where_no_coordinator_gives_subnets_the_node_has_a_local_one(monke
     assert str(await Subnets().first()) == "10.88.0.0/24"
 
 
-def test_what_goes_to_other_nodes_replicas_keeps_its_address():
+def test_traffic_to_other_nodes_is_not_masqueraded():
     script = ports.ruleset("br0", [NETWORK], [], fabric=[IPv4Network("10.160.0.0/11")])
     assert 'ip daddr != { 10.160.0.0/11 } oifname != "br0" masquerade' in script
     assert "saddr" not in ports.ruleset("br0", [], []).replace("ip saddr 127.0.0.0/8", "")

@@ -1,4 +1,4 @@
-"""What nodes are told of services, and what they keep of it."""
+"""The service catalog that coordinators send to nodes, and the node's stored copy."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ async def rig(monkeypatch: pytest.MonkeyPatch):  # type: ignore[no-untyped-def]
     running.cancel()
 
 
-async def test_a_node_that_hears_of_changes_knows_what_one_does_that_hears_all(rig: Rig, tmp_path: Path) -> None:
+async def test_incremental_catalog_matches_a_full_catalog(rig: Rig, tmp_path: Path) -> None:
     follower = CatalogueCopy(tmp_path / "follower", fabric="f")
     known = 0
     steps = [
@@ -90,7 +90,7 @@ async def test_a_node_that_hears_of_changes_knows_what_one_does_that_hears_all(r
     assert follower.network == NETWORK
 
 
-async def test_what_did_not_change_is_told_to_nobody(rig: Rig) -> None:
+async def test_unchanged_services_are_not_sent_again(rig: Rig) -> None:
     rig.put("a")
     version = await rig.settled()
     rig.catalogue.restart(rig.fabric.state)
@@ -168,7 +168,7 @@ def test_a_copy_that_a_full_disk_refused_is_kept_later(tmp_path: Path, monkeypat
     run(story)
 
 
-def test_a_large_service_is_built_again_only_after_a_rest(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_rebuild_of_a_large_service_is_rate_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(told, "REST_S_PER_ENDPOINT", 1.0)
 
     async def story(loop: asyncio.AbstractEventLoop) -> None:

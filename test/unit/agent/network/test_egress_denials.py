@@ -10,13 +10,13 @@ NAMES: Denial = ("10.160.0.2", "198.51.100.7", "udp", 53)
 OTHER: Denial = ("10.160.0.3", "198.51.100.7", "tcp", 25)
 
 
-def test_each_place_is_told_once() -> None:
+def test_each_denied_destination_is_reported_once() -> None:
     first = {NAMES: 1, MAIL: 2}
     assert fresh({}, first) == {"10.160.0.2": ["198.51.100.7:25/tcp", "198.51.100.7:53/udp"]}
     assert fresh(first, first | {MAIL: 9, OTHER: 1}) == {"10.160.0.3": ["198.51.100.7:25/tcp"]}
 
 
-def test_packets_are_counted_once_also_when_the_kernel_begins_anew() -> None:
+def test_packet_count_handles_a_kernel_counter_reset() -> None:
     assert more({}, {MAIL: 2, NAMES: 1}) == 3
     assert more({MAIL: 2, NAMES: 1}, {MAIL: 5, NAMES: 1}) == 3
     assert more({MAIL: 5}, {MAIL: 2}) == 2

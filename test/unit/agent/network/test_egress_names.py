@@ -1,4 +1,4 @@
-"""Names in `spec.egress`: what replicas are told of them is what is opened."""
+"""Host names in `spec.egress`: the addresses in DNS answers to replicas are the ones that are opened."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def answer(name: str, *addresses: str) -> bytes:
         ("*.example.com", "badexample.com", False),
     ],
 )
-def test_whom_a_rule_is_about(host: str, name: str, meant: bool) -> None:
+def test_rule_matches_host_names(host: str, name: str, meant: bool) -> None:
     assert is_meant(host, name) is meant
 
 
@@ -78,7 +78,7 @@ def test_an_address_counts_for_an_hour_after_it_was_last_told() -> None:
     assert named.current(["h"]) == {"h": frozenset()}
 
 
-def test_a_name_with_any_number_of_addresses_fills_nothing() -> None:
+def test_addresses_per_name_are_limited() -> None:
     named = NamedAddresses(lambda: 0.0)
     for number in range(2 * ADDRESSES_MAX):
         named.learn("h", [str(IPv4Address(number))])
@@ -86,7 +86,7 @@ def test_a_name_with_any_number_of_addresses_fills_nothing() -> None:
     assert str(IPv4Address(2 * ADDRESSES_MAX - 1)) in named.current(["h"])["h"]
 
 
-async def test_who_may_connect_to_a_name_hears_of_it_once_it_is_open(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_dns_answer_is_held_until_its_egress_rule_is_open(monkeypatch: pytest.MonkeyPatch) -> None:
     written = []
     monkeypatch.setattr(isolations.nft, "run", written.append)
     monkeypatch.setattr(isolations.egress, "why_not", lambda: "")

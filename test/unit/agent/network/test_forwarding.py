@@ -1,4 +1,4 @@
-"""What is switched on so that packets pass, and what a device keeps: settings as the kernel has them, in a folder."""
+"""Forwarding sysctls, with a directory standing in for the kernel's settings."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def settings(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def test_a_device_that_passes_packets_on_still_takes_its_routes_from_routers(settings: Path) -> None:
+def test_ipv6_forwarding_keeps_accepting_router_advertisements(settings: Path) -> None:
     forwarding.enable_ipv6(settings)
     read = {path.parent.name: path.read_text().strip() for path in settings.glob("ipv6/conf/*/accept_ra")}
     assert read == {"all": "2", "default": "2", "eth0": "2", "eth1": "0"}
@@ -32,7 +32,7 @@ def test_a_device_that_passes_packets_on_still_takes_its_routes_from_routers(set
     assert (settings / "ipv4/ip_forward").read_text().strip() == "0"
 
 
-def test_where_the_kernel_can_a_device_does_not_become_a_router(settings: Path) -> None:
+def test_force_forwarding_is_used_where_the_kernel_has_it(settings: Path) -> None:
     links = [settings / "ipv6/conf" / link / "force_forwarding" for link in ("all", "default", "eth0", "eth1")]
     for link in links:
         link.write_text("0")
@@ -42,7 +42,7 @@ def test_where_the_kernel_can_a_device_does_not_become_a_router(settings: Path) 
     assert (settings / "ipv6/conf/eth0/accept_ra").read_text().strip() == "1"
 
 
-def test_what_is_on_is_left_alone(settings: Path) -> None:
+def test_enabled_forwarding_is_left_unchanged(settings: Path) -> None:
     (settings / "ipv4/ip_forward").write_text("1")
     (settings / "ipv6/conf/all/forwarding").write_text("1")
     forwarding.enable(settings)

@@ -1,4 +1,4 @@
-"""What keeps namespaces apart: the tables, and how one becomes another."""
+"""Namespace isolation: the nftables tables and their incremental updates."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def test_the_catalogue_as_another_node_needs_it() -> None:
     assert elsewhere("n1", nodes, services, network="", told=False).replicas is None
 
 
-def test_what_a_namespace_lets_in() -> None:
+def test_namespace_ingress_rules() -> None:
     opened = {
         ("shop", "games"): frozenset({"10.160.0.2 . tcp . 80"}),
         ("shop", "*"): frozenset({"10.160.0.2 . tcp . 81"}),
@@ -51,7 +51,7 @@ def test_what_a_namespace_lets_in() -> None:
     assert table.sets["replicas"][1] == {"10.160.0.2 : goto to_shop", "10.160.1.2 : goto to_games"}
 
 
-def test_what_two_pairs_of_namespaces_open_to_each_other_is_not_mixed_up() -> None:
+def test_set_names_of_namespace_pairs_do_not_collide() -> None:
     homes = {"10.160.0.1": "a", "10.160.0.2": "b-from-c", "10.160.0.3": "a-from-b", "10.160.0.4": "c"}
     opened = {
         ("a", "b-from-c"): frozenset({"10.160.0.1 . tcp . 80"}),
@@ -150,7 +150,7 @@ egresses = st.none() | st.sampled_from(
 
 @settings(max_examples=100, deadline=None)
 @given(st.lists(st.tuples(st.lists(st.tuples(names, egresses), max_size=3), worlds), min_size=1, max_size=4))
-def test_step_by_step_the_kernel_has_what_it_would_have_at_once(
+def test_incremental_updates_match_a_full_rewrite(
     steps: list[tuple[list[tuple[str, Egress | None]], Elsewhere]],
 ) -> None:
     both = families(Embedding("test"))

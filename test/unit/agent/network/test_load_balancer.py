@@ -21,14 +21,14 @@ ONE, TWO = ("10.160.0.2", 8080), ("10.160.1.2", 8080)
 WEB, DNS = ("10.192.0.1", "tcp", 80), ("10.192.0.2", "udp", 53)
 
 
-def test_who_does_not_answer_is_left_out_unless_nobody_would_be_left() -> None:
+def test_silent_endpoints_are_excluded_unless_none_would_remain() -> None:
     one, two = (ServiceEndpoint(name, "n", "", f"10.160.0.{name}", (80,)) for name in "12")
     service = CatalogueService("x", "s", "10.192.0.1", (ServicePort("", 80),), None, (one, two))
     assert without(service, {"10.160.0.1"}).endpoints == (two,)
     assert without(service, {"10.160.0.1", "10.160.0.2"}).endpoints == (one, two)
 
 
-def test_each_port_that_leads_anywhere_has_its_replicas() -> None:
+def test_each_service_port_maps_to_its_endpoints() -> None:
     ports = (ServicePort("web", 80, "web", Protocol.TCP), ServicePort("dns", 53, "dns", Protocol.UDP))
     endpoints = (
         ServiceEndpoint("a", "n1", "", "10.160.0.2", (8080, 5353)),
@@ -57,7 +57,7 @@ def test_backends_share_by_weight_and_each_shares_among_its_replicas() -> None:
     assert backends_of([alone]) == {}, "a weight of 0 is nothing, also where there is nobody else"
 
 
-def test_the_closest_that_are_ready_get_all_of_it() -> None:
+def test_prefer_close_selects_only_the_nearest_endpoints() -> None:
     places = {"n1": ("eu", "a"), "n2": ("eu", "a"), "n3": ("eu", "b"), "n4": ("us", "a"), "n5": ("", "")}
     nodes = {name: CatalogueNode(name, region=region, zone=zone) for name, (region, zone) in places.items()}
     distance = distance_from("n1", nodes)
@@ -74,7 +74,7 @@ def test_the_closest_that_are_ready_get_all_of_it() -> None:
 
 
 @given(st.dictionaries(st.integers(0, 99), st.integers(0, 1000), min_size=1, max_size=12), st.integers(0, 1000))
-def test_turns_are_in_proportion_over_any_stretch(shares: dict[int, int], begin: int) -> None:
+def test_weighted_order_is_proportional_over_any_stretch(shares: dict[int, int], begin: int) -> None:
     order = turns(shares)
     assert len(order) < TURNS_MAX + len(shares)
     whole = sum(shares.values())
@@ -108,7 +108,7 @@ def test_only_what_changed_is_written() -> None:
     assert changes("br0", {}, {WEB: Backends((ONE,), sticky=True)}).splitlines()[0].startswith("add chain ")
 
 
-def test_a_port_of_the_node_leads_where_the_service_does() -> None:
+def test_node_port_routes_to_the_service_backends() -> None:
     ports = (ServicePort("a", 80, "80", Protocol.TCP, 3080), ServicePort("b", 53, "53", Protocol.UDP, 3053))
     endpoints = (ServiceEndpoint("a", "n1", "", "10.160.0.2", (8080, 53)),)
     service = CatalogueService("x", "s", "10.192.0.1", ports, None, endpoints)
@@ -125,7 +125,7 @@ def test_a_port_of_the_node_leads_where_the_service_does() -> None:
     assert changes("br0", open_, {}).splitlines()[0] == f"delete {element}"
 
 
-def test_datagrams_that_went_to_who_is_gone_are_forgotten() -> None:
+def test_udp_flows_to_removed_endpoints_are_flushed() -> None:
     node, elsewhere = IPv4Address("192.0.2.1"), IPv4Address("192.0.2.2")
     is_own = {node}.__contains__
     unwanted = misled(IPv4Network("10.192.0.0/16"), {WEB: Backends((ONE, TWO)), DNS: Backends((TWO,))}, is_own=is_own)

@@ -1,4 +1,4 @@
-"""How scripts come to the kernel: one after the other, and what it once could not do is tried again."""
+"""Running nftables scripts: cancellation, and retrying a failed capability check."""
 
 import asyncio
 from types import SimpleNamespace
@@ -8,7 +8,7 @@ import pytest
 from cloudless.agent.network import nft
 
 
-def test_a_failure_of_the_moment_is_not_remembered_for_ever(monkeypatch):
+def test_transient_failure_is_not_cached_forever(monkeypatch):
     now_s, found = [0.0], ["nft did not end within 20 s", "", "never asked"]
     monkeypatch.setattr(nft, "time", SimpleNamespace(monotonic=lambda: now_s[0]))
     why_not = nft.remembered(lambda: found.pop(0))
@@ -19,7 +19,7 @@ def test_a_failure_of_the_moment_is_not_remembered_for_ever(monkeypatch):
     assert why_not() == ""
 
 
-async def test_who_is_cancelled_waits_for_what_it_has_begun():
+async def test_cancelled_caller_waits_for_the_running_script():
     began, ended = asyncio.Event(), asyncio.Event()
 
     async def work():

@@ -4,8 +4,8 @@ from cloudless.agent.network import outlier_detection
 from cloudless.agent.network.outlier_detection import SILENT, Silent
 
 
-async def test_who_is_no_endpoint_any_more_is_neither_asked_nor_counted(monkeypatch):
-    """Its node has gone for good, and will never answer."""
+async def test_removed_endpoint_is_neither_probed_nor_counted(monkeypatch):
+    """Its node is gone permanently and will never answer."""
     asked = []
 
     async def answers(target):

@@ -88,7 +88,7 @@ async def rig() -> AsyncIterator[Rig]:
     transport.close()
 
 
-async def test_services_are_known_here_and_the_world_is_asked_once(rig: Rig) -> None:
+async def test_services_resolve_locally_and_upstream_answers_are_cached(rig: Rig) -> None:
     assert (await rig.ask("web.a.svc.cloudless")).records == ["10.192.0.1"]
     assert rig.world.asked == 0
     for number in (5, 6):
@@ -100,7 +100,7 @@ async def test_services_are_known_here_and_the_world_is_asked_once(rig: Rig) -> 
     assert rig.world.asked == 2
 
 
-async def test_an_answer_waits_for_what_it_is_to_open(rig: Rig) -> None:
+async def test_answer_waits_for_its_egress_rule(rig: Rig) -> None:
     opened = []
 
     def tell(address: str, answer: bytes):
@@ -116,7 +116,7 @@ async def test_an_answer_waits_for_what_it_is_to_open(rig: Rig) -> None:
         assert opened == [("127.0.0.1", "example.com", {"1.2.3.4"})] * asked
 
 
-async def test_who_asks_without_end_does_not_fill_the_memory() -> None:
+async def test_pending_answer_tasks_are_limited() -> None:
     """An answer that has to open something first is a task, of which there may be so many."""
 
     async def open_it() -> None:
@@ -143,7 +143,7 @@ async def test_it_listens_where_there_are_replicas(rig: Rig) -> None:
     await second.close()
 
 
-async def test_a_failing_world_is_a_failure_and_not_remembered(rig: Rig) -> None:
+async def test_upstream_failure_is_not_cached(rig: Rig) -> None:
     rig.world.code = dns.SERVER_FAILURE
     assert (await rig.ask("example.com")).code == dns.SERVER_FAILURE
     rig.world.code = dns.NO_ERROR
@@ -160,7 +160,7 @@ async def test_tcp_takes_one_question_after_the_other(rig: Rig) -> None:
     writer.close()
 
 
-def test_what_was_remembered_from_tcp_is_too_long_for_a_datagram() -> None:
+def test_cached_tcp_answer_is_truncated_over_udp() -> None:
     upstream = Upstream(list, now_s=lambda: 0.0)
     resolver, message = Resolver(known(), upstream), ask("big.example")
     query = dns.read_query(message)
@@ -174,7 +174,7 @@ def test_what_was_remembered_from_tcp_is_too_long_for_a_datagram() -> None:
     assert read_answer(found).records == []
 
 
-def test_strangers_are_not_answered() -> None:
+def test_queries_from_outside_the_subnet_are_ignored() -> None:
     upstream = Upstream(list, now_s=lambda: 0.0)
     network = IPv4Network("10.160.0.0/24")
     resolver = Resolver(known(), upstream)

@@ -104,7 +104,7 @@ def test_the_kind_of_a_nat_follows_from_what_several_servers_see(seen, kind):
     assert paths.nat(seen, own=OWN, port=PORT) is kind
 
 
-def test_how_a_peer_is_reached_has_a_word():
+def test_path_kind_is_direct_punched_or_relayed():
     nat = ("1.2.3.4",)
     assert paths.kind(Path("1.2.3.4", 5), nat_addresses=nat) is Kind.PUNCHED
     assert paths.kind(Path("192.168.1.7", 5), nat_addresses=nat) is Kind.DIRECT

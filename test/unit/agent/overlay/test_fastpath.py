@@ -65,7 +65,7 @@ async def test_packets_of_ipv6_go_where_those_of_ipv4_do(fabric, fast, monkeypat
         node.close()
 
 
-async def test_what_came_is_acknowledged_and_nothing_stays_unanswered(pair):
+async def test_received_packets_are_acknowledged(pair):
     one, two = pair
     assert await one.sends(two, b"hello again")
     there = session(two, "a")
@@ -146,7 +146,7 @@ def test_a_late_packet_counts_once_and_a_very_late_one_never(sides):
         assert len(one.sends(two, sealed[at])[1]) == taken, at
 
 
-def test_why_there_is_none_is_said(monkeypatch):
+def test_why_slow_explains_a_missing_fast_path(monkeypatch):
     assert fastpath.why_slow() == ""
     fastpath._library.cache_clear()
     monkeypatch.setattr(fastpath, "find_spec", lambda _: None)

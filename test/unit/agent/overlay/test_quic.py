@@ -1,4 +1,4 @@
-"""The mesh on loopback: who is let in, who is not, what is carried. One event loop, real sockets and certificates."""
+"""The QUIC mesh on loopback: authentication and packet delivery. One event loop, real sockets and certificates."""
 
 import asyncio
 import random
@@ -63,7 +63,7 @@ async def test_packets_of_all_sizes_arrive_whole_and_both_ways(pair):
     assert len(one.mesh.sessions()) == len(two.mesh.sessions()) == 1
 
 
-async def test_a_line_that_loses_doubles_and_reorders_costs_what_it_loses(pair):
+async def test_session_survives_loss_duplication_and_reordering(pair):
     """The nodes find each other through it, packets arrive once at most, and it ends no session."""
     one, two = pair
     line = BadLine(one, two, random.Random(7), loss=0.1, doubled=0.1, late=0.3)
@@ -119,7 +119,7 @@ async def test_a_peer_sends_from_its_own_subnet_alone(pair):
         ("of another key", lambda fabric, other: fabric.member("node", "a")),
     ],
 )
-async def test_who_shows_no_good_certificate_is_refused(fabric, tmp_path, what, made):
+async def test_peer_with_an_invalid_certificate_is_refused(fabric, tmp_path, what, made):
     two, honest = MeshNode("b", fabric.member("node", "b")), fabric.member("node", "a")
     intruder = MeshNode("a", made(fabric, Fabric(tmp_path / "other")))
     intruder.mesh._dialler.configuration.verify_mode = 0  # it does not mind whom it talks to
@@ -158,7 +158,7 @@ async def test_an_impostor_does_not_answer_for_a_node(fabric, tmp_path):
     impostor.close()
 
 
-async def test_who_is_removed_or_has_a_new_key_is_cut_at_once(pair, fabric):
+async def test_removed_or_rekeyed_peer_is_disconnected_at_once(pair, fabric):
     one, two = pair
     assert await one.sends(two)
     session = one.mesh._roster.neighbours["b"].current
@@ -175,7 +175,7 @@ async def test_who_is_removed_or_has_a_new_key_is_cut_at_once(pair, fabric):
 
 
 @pytest.mark.parametrize("removed", [True, False])
-async def test_who_is_removed_or_has_a_new_key_while_it_introduces_itself_is_not_let_in(pair, removed):
+async def test_peer_removed_or_rekeyed_during_the_handshake_is_refused(pair, removed):
     """Its certificate was good when it showed it, and the session is established only with what it says next."""
     one, two = pair
     held = []
@@ -234,7 +234,7 @@ async def test_a_peer_that_was_killed_and_came_back_is_found_again(pair, fabric)
             await asyncio.sleep(0.05)
 
 
-async def test_who_lets_nobody_in_is_asked_to_come(pair):
+async def test_peer_without_an_address_is_asked_to_dial_back(pair):
     one, two = pair
     hidden = two.peer()
     one.mesh.update([one.peer(), Peer("b", hidden.key_sha256, hidden.subnets)])
@@ -302,7 +302,7 @@ async def test_pings_are_answered_one_by_one(pair, monkeypatch):
     assert [pong.lost for pong in await pongs(address=address, port=port)] == ["connection refused"] * 2
 
 
-async def test_a_diagnosis_tries_the_ways_to_all(pair, monkeypatch):
+async def test_survey_probes_the_path_to_every_peer(pair, monkeypatch):
     one, two = pair
     await one.mesh.reach("b")
     monkeypatch.setattr("cloudless.core.overlay.paths.DIAL_S", 0.01)
@@ -313,7 +313,7 @@ async def test_a_diagnosis_tries_the_ways_to_all(pair, monkeypatch):
     assert (lost.node_id, lost.kind, lost.why) == ("c", None, "it advertises no address")
 
 
-async def test_an_address_that_does_not_answer_holds_nothing_up_and_who_has_none_is_said(pair, monkeypatch):
+async def test_dead_address_is_skipped_and_a_missing_address_is_reported(pair, monkeypatch):
     one, two = pair
     dead = UdpSocket("127.0.0.1", 0)
     peer = two.peer()
@@ -328,7 +328,7 @@ async def test_an_address_that_does_not_answer_holds_nothing_up_and_who_has_none
     dead.close()
 
 
-async def test_what_is_no_quic_and_floods_of_beginnings_cost_little(pair):
+async def test_garbage_and_handshake_floods_are_bounded(pair):
     two = pair[1]
     noise = UdpSocket("127.0.0.1", 0)
     to = ("127.0.0.1", two.socket.port)
@@ -341,7 +341,7 @@ async def test_what_is_no_quic_and_floods_of_beginnings_cost_little(pair):
     noise.close()
 
 
-async def test_what_is_used_beyond_aioquics_public_interface_is_there(fabric):
+async def test_private_aioquic_attributes_still_exist(fabric):
     """Set or replaced there, it would do nothing under another name."""
     made = quic.configuration(fabric.member("node", "a"), is_client=True, mtu=1280)
     untouched = quic.QuicConnection(configuration=made)

@@ -1,4 +1,4 @@
-"""Nodes behind NATs: what STUN says, whom the relay serves, and the way through it until there is a better one."""
+"""Nodes behind NATs: STUN, relay admission, and relayed paths until a direct one exists."""
 
 import asyncio
 import dataclasses
@@ -51,7 +51,7 @@ def test_addresses_are_read_and_written_as_the_standard_has_them(answer, host):
         ([], []),
     ],
 )
-def test_a_node_tells_an_address_outside_where_it_is_the_same_for_everybody(seen, found):
+def test_external_address_is_advertised_only_if_all_servers_agree(seen, found):
     assert list(paths.outside(seen, own=["192.168.1.7"], port=8445)) == found
 
 
@@ -99,13 +99,13 @@ def test_members_are_relayed_to_each_other_and_nobody_else():
     assert to.take(stun.encode(Message(stun.REQUEST, TRANSACTION, {0x0003: b"1234"})), A, now=0.0) is None
 
 
-def test_strangers_do_not_use_up_what_nodes_may_prove():
+def test_failed_joins_do_not_lock_out_members():
     to = made()
     assert not any(joins(to, STRANGER, "a", key=b"another") for _ in range(1000))
     assert joins(to, A, "a")
 
 
-def test_who_is_silent_removed_or_somewhere_else_is_forgotten():
+def test_relay_forgets_silent_removed_and_moved_members():
     members = ["a", "b"]
     to = made(members=members)
     assert joins(to, A, "a")
@@ -122,7 +122,7 @@ def test_who_is_silent_removed_or_somewhere_else_is_forgotten():
     assert len(to) == 1
 
 
-def test_what_is_carried_is_bounded_for_each_and_for_all():
+def test_relay_bandwidth_is_limited_per_member_and_in_total():
     to = made(bytes_per_s=40_000)
     assert joins(to, A, "a")
     assert joins(to, B, "b")

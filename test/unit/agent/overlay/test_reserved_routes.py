@@ -1,4 +1,4 @@
-"""A node whose subnet is what this device itself needs a way to is not routed to, whatever the coordinators say."""
+"""A peer's subnet is not routed if it overlaps a network that this device needs."""
 
 from __future__ import annotations
 
@@ -46,12 +46,12 @@ def system(tmp_path: Path) -> System:
     return System(tmp_path, "x86_64", "linux", "6.1", "host", 1, lambda _: None, dict)  # type: ignore[arg-type, return-value]
 
 
-def test_what_a_device_needs(system: System) -> None:
+def test_reserved_networks_include_lan_dns_and_coordinators(system: System) -> None:
     found = reserved_routes.networks(system, ["203.0.113.5:8443", "[2001:db8::1]:8443", "c1.example.com:8443"])
     assert list(map(str, found)) == ["192.168.1.0/24", "192.168.1.1/32", "9.9.9.9/32", "203.0.113.5/32"]
 
 
-def test_nobody_is_given_what_this_device_needs(tmp_path: Path) -> None:
+def test_peer_subnets_that_overlap_reserved_networks_are_dropped(tmp_path: Path) -> None:
     subnets, own = Subnets(mtu=1280), [IPv4Network("192.168.1.0/24"), IPv4Network("9.9.9.9/32")]
     member = Membership("n1", tmp_path, fabric="f", subnets=subnets, addresses=list)
     member.keep_clear(lambda: own)

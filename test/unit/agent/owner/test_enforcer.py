@@ -1,4 +1,4 @@
-"""The owner's word holds on the node alone: across restarts of the agent, and without any coordinator."""
+"""The node enforces the owner's terms across agent restarts and without a coordinator."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def test_a_foreign_namespace_is_never_started_and_fails_with_the_owners_reason(o
     on_node(story)
 
 
-def test_what_exceeds_the_share_ends_when_the_share_is_lowered(on_node) -> None:
+def test_lowering_the_share_evicts_the_excess_replicas(on_node) -> None:
     def wanting(replica_id: str, priority: int) -> object:
         given = assignment(replica_id)
         requests = Resources(requests=ResourceAmounts(cpu_millis=500, memory_bytes=1))

@@ -63,7 +63,7 @@ def test_hours(window: str, day: str, time: str, expected: bool) -> None:
     "text",
     ["", "22:00", "22-06", "25:00-26:00", "10:60-11:00", "10:00-10:00", "Mo 10:00-11:00", "Xyz 10:00-11:00", "x" * 99],
 )
-def test_what_is_no_hours_is_refused(text: str) -> None:
+def test_invalid_hours_are_refused(text: str) -> None:
     with pytest.raises(ValueError, match=r"is not|invalid time|unknown day|is empty"):
         hours.parse(text)
 
@@ -115,20 +115,20 @@ def test_a_low_battery_stays_low_until_the_resume_level_or_mains() -> None:
     assert terms(battery_floor_percent=95).battery_resume_percent == 100
 
 
-def test_a_low_battery_that_falls_silent_is_no_level_below_zero() -> None:
+def test_low_battery_with_an_unknown_level_stays_low() -> None:
     now = Situation(0, 0, power_source="unknown", battery_percent=-1)
     verdict = owner.decide(terms(battery_floor_percent=30), now, battery_low=True)
     assert (verdict.reason, verdict.evicting) == ("BatteryLow", True)
     assert verdict.message.startswith("battery was low and its level is now unknown, floor 30 %")
 
 
-def test_terms_that_nobody_can_read_take_nothing_new_and_end_nothing() -> None:
+def test_unreadable_terms_refuse_new_work_and_evict_nothing() -> None:
     verdict = owner.decide(None, Situation(0, 0), battery_low=False)
     assert (verdict.accepting, verdict.reason, verdict.evicting) == (False, "OwnerTermsUnreadable", False)
 
 
 @pytest.mark.parametrize("zone", ["Europe/Berlin", "America/New_York", "Australia/Lord_Howe"])
-def test_hours_are_those_of_the_clock_on_the_wall_through_both_changes_of_the_year(zone: str) -> None:
+def test_hours_follow_local_time_across_daylight_saving_changes(zone: str) -> None:
     there = ZoneInfo(zone)
     windows = [hours.parse("22:00-06:00"), hours.parse("Sun 01:30-02:30")]
     midnight = datetime(2026, 1, 1, tzinfo=UTC)
@@ -298,7 +298,7 @@ async def test_the_battery_of_the_device_decides(tmp_path: Path) -> None:
     assert seen == ["", "BatteryLow", "BatteryLow", "", "BatteryLow"]
 
 
-async def test_a_floor_that_nobody_can_hold_is_said(tmp_path: Path) -> None:
+async def test_unreadable_battery_level_gives_a_warning(tmp_path: Path) -> None:
     device = Device(tmp_path, battery_floor_percent=30)
     watch = await device.agent()
     assert device.state()["warning"] == ""
@@ -339,7 +339,7 @@ async def test_changes_of_the_files_are_told(tmp_path: Path) -> None:
     assert watch.told == dataclasses.replace(watch.told, share_percent=100, hours=())
 
 
-async def test_a_bad_file_keeps_the_last_good_terms_also_of_an_earlier_life(tmp_path: Path) -> None:
+async def test_bad_file_keeps_the_last_good_terms_across_a_restart(tmp_path: Path) -> None:
     device = Device(tmp_path)
     device.file.write_text("share: 0.25\n")
     watch = await device.agent()
@@ -438,7 +438,7 @@ async def test_the_node_is_held_to_the_terms(tmp_path: Path) -> None:
     assert supervisor.calls[4:] == [("evict", "c", "OwnerTerms")]
 
 
-async def test_what_reaches_beyond_its_container_needs_the_owners_word(tmp_path: Path) -> None:
+async def test_privileged_and_host_access_need_the_owners_consent(tmp_path: Path) -> None:
     device, supervisor = Device(tmp_path), Supervisor()
     watch = await device.agent()
     rules = OwnerRules(watch, supervisor)
@@ -459,7 +459,7 @@ async def test_what_reaches_beyond_its_container_needs_the_owners_word(tmp_path:
     assert supervisor.calls[1:] == [("hold", "OwnerTerms", "only"), *refused]
 
 
-async def test_what_no_longer_fits_into_the_share_goes_by_priority(tmp_path: Path) -> None:
+async def test_replicas_over_the_share_are_evicted_by_priority(tmp_path: Path) -> None:
     device, supervisor = Device(tmp_path, share=0.5), Supervisor()
     watch = await device.agent()
     rules = OwnerRules(watch, supervisor)
@@ -477,7 +477,7 @@ async def test_what_no_longer_fits_into_the_share_goes_by_priority(tmp_path: Pat
     assert len(supervisor.calls) == 2
 
 
-def test_only_as_many_go_as_must() -> None:
+def test_surplus_evicts_only_as_many_as_needed() -> None:
     claims = [
         owner.Claim("daemon", True, 0, 0, 100, 10),
         owner.Claim("old", False, 50, 1, 100, 10),
@@ -531,7 +531,7 @@ def test_set_changes_what_is_named_and_unset_gives_it_back(run, tmp_path: Path) 
         ("set", "--battery-floor-percent", "50", "--battery-resume-percent", "40"),
     ],
 )  # fmt: skip
-def test_wrong_usage_ends_with_2_and_changes_nothing(run, tmp_path: Path, arguments: tuple[str, ...]) -> None:
+def test_wrong_usage_exits_with_status_2_and_changes_nothing(run, tmp_path: Path, arguments: tuple[str, ...]) -> None:
     code, _, err = run(*arguments)
     assert code == 2
     assert err
@@ -589,7 +589,7 @@ def test_help_teaches(run) -> None:
     assert "--battery-floor-percent" in out
 
 
-def test_the_agents_program_leads_there(tmp_path: Path) -> None:
+def test_agent_program_has_the_owner_subcommand(tmp_path: Path) -> None:
     import subprocess
 
     program = Path(sys.executable).parent / "cloudless-agent"

@@ -151,7 +151,9 @@ async def test_socks_with_the_name_resolved_here(tmp_path: Path) -> None:
         ("CONNECT 10.160.1.7:8080", "job-1", b"403"),
     ],
 )
-async def test_what_is_refused_says_why(tmp_path: Path, request_line: str, replica: str, status: bytes) -> None:
+async def test_refused_request_gets_the_matching_status(
+    tmp_path: Path, request_line: str, replica: str, status: bytes
+) -> None:
     async with running(tmp_path, echo_to_the_end) as node:
         reader, writer = await node.connect()
         shown = node.shown(replica) if replica else ""
@@ -159,13 +161,13 @@ async def test_what_is_refused_says_why(tmp_path: Path, request_line: str, repli
         assert (await reader.read()).split(b" ")[1] == status
 
 
-async def test_without_a_way_to_the_node_and_without_a_coordinator_it_is_said(tmp_path: Path) -> None:
+async def test_missing_route_and_coordinator_is_reported(tmp_path: Path) -> None:
     async with running(tmp_path, echo_to_the_end, meshed=False) as node:
         reader, _ = await node.tunnel("web:80")
         assert b"no coordinator is connected" in await reader.read()
 
 
-async def test_who_sends_faster_than_the_other_reads_has_to_wait(tmp_path: Path) -> None:
+async def test_slow_reader_applies_backpressure(tmp_path: Path) -> None:
     read_on = asyncio.Event()
 
     async def slow(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -200,7 +202,7 @@ async def test_who_sends_faster_than_the_other_reads_has_to_wait(tmp_path: Path)
         assert await reader.read() == str(64 * 2**20).encode()
 
 
-async def test_one_replica_cannot_have_them_all(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_connections_per_replica_are_limited(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server, "PER_REPLICA_MAX", 2)
     async with running(tmp_path, echo_to_the_end) as node:
         held = [await node.tunnel("web:80") for _ in range(2)]

@@ -105,7 +105,7 @@ def test_later_sources_override_and_are_never_expanded(substitution: s.Substitut
     assert resolved.secrets == {"PASSWORD": "canary", "a/b": "secret"}
 
 
-def test_what_contains_a_secret_is_kept_out_of_the_container() -> None:
+def test_values_derived_from_secrets_stay_out_of_the_container_spec() -> None:
     env = (s.EnvVar("URL", "db://$(PASSWORD)"), s.EnvVar("FLAG", "--url=$(URL)"), s.EnvVar("TEXT", "$$(PASSWORD)"))
     resolved = resolve(substitution=KUBERNETES, env_from=FROM_DB, env=env, command=("app",), args=("$(FLAG)", "$$"))
     assert "canary" not in repr(resolved)

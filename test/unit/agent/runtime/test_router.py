@@ -74,7 +74,7 @@ async def test_refusals(two) -> None:
     assert lonely.runtime_name(sandbox("r", PROCESS).spec) == ""
 
 
-async def test_half_a_list_is_no_list(two) -> None:
+async def test_list_fails_when_one_runtime_is_unreachable(two) -> None:
     router, _, other = two
     other.reachable = False
     with pytest.raises(Unavailable):
@@ -84,7 +84,7 @@ async def test_half_a_list_is_no_list(two) -> None:
     assert [f.available for f in features] == [True]
 
 
-async def test_events_of_all_and_an_end_when_one_ends_or_joins(two) -> None:
+async def test_event_stream_merges_runtimes_and_ends_when_one_is_added(two) -> None:
     router, one, other = two
     events = router.events()
     first = asyncio.ensure_future(anext(events))
@@ -117,7 +117,7 @@ async def test_a_runtime_that_does_not_answer_hides_no_other(two) -> None:
     assert not isinstance(refused.value, ListedInPart)
 
 
-def test_what_another_runtime_runs_is_looked_after_while_one_does_not_answer(tmp_path: Path) -> None:
+def test_replicas_of_a_healthy_runtime_are_resynced_while_another_fails(tmp_path: Path) -> None:
     async def story(loop: asyncio.AbstractEventLoop) -> None:
         clock = SimClock(loop)
         one, other = (FakeDevice(clock, tmp_path / name) for name in ("c", "p"))
@@ -156,7 +156,7 @@ def test_what_another_runtime_runs_is_looked_after_while_one_does_not_answer(tmp
     run(story)
 
 
-def test_what_has_no_sandbox_waits_for_no_other_runtime(tmp_path: Path) -> None:
+def test_replica_without_a_sandbox_does_not_wait_for_another_runtime(tmp_path: Path) -> None:
     """Neither to be made nor to go, also when its own runtime could not make it at first."""
 
     async def story(loop: asyncio.AbstractEventLoop) -> None:
@@ -191,7 +191,7 @@ def test_what_has_no_sandbox_waits_for_no_other_runtime(tmp_path: Path) -> None:
     run(story)
 
 
-async def test_a_runtime_that_may_have_made_it_has_the_last_word(two) -> None:
+async def test_sandbox_state_is_unknown_while_its_runtime_is_unreachable(two) -> None:
     router, one, _ = two
     await router.list()
     one.reachable = False

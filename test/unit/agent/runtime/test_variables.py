@@ -14,7 +14,7 @@ from cloudless.errors import InvalidArgument
 PASSWORD = EnvVar("PASSWORD", value_from=ValueSource(SecretKeyReference("db", "password")))
 
 
-def test_what_refers_to_a_secret_is_one() -> None:
+def test_variable_that_refers_to_a_secret_is_secret() -> None:
     variables = (EnvVar("PORT", "80"), PASSWORD, EnvVar("URL", "db://$(PASSWORD)@$(NODE)"), EnvVar("HOST", "$(NODE)"))
     shown, hidden = apart(variables, {"PASSWORD": "p$(PORT)"}, {"NODE": "n1"})
     assert [each.name for each in shown] == ["PORT", "HOST"]

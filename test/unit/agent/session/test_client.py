@@ -179,7 +179,7 @@ def test_hello_heartbeats_and_round_trips(on_world) -> None:
     on_world(story)
 
 
-def test_everything_is_reported_after_the_welcome_then_what_changed(on_world) -> None:
+def test_full_report_follows_the_welcome_and_deltas_follow_that(on_world) -> None:
     async def story(w: World) -> None:
         w.node.reports.put("r1", running())
         w.node.reports.put("r2", running())
@@ -233,7 +233,7 @@ def test_no_report_before_the_node_knows_what_runs(on_world) -> None:
     on_world(story)
 
 
-def test_reports_repeat_until_acknowledged_with_the_newest_word(on_world) -> None:
+def test_reports_repeat_with_the_newest_status_until_acknowledged(on_world) -> None:
     async def story(w: World) -> None:
         w.acks = False
         async with w.running():
@@ -397,7 +397,7 @@ def test_goodbye_is_said_and_a_device_change_told(on_world) -> None:
 
 
 @pytest.mark.parametrize("beside", [False, True], ids=["the first link", "beside another"])
-def test_what_changes_of_the_device_between_hello_and_welcome_is_told(on_world, beside: bool) -> None:
+def test_device_change_between_hello_and_welcome_is_reported(on_world, beside: bool) -> None:
     """An owner who lets work in again at that moment would be waited for until the next change."""
 
     async def story(w: World) -> None:
@@ -517,7 +517,7 @@ def _now() -> float:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_when_its_coordinator_falls_another_is_dialled_at_once(on_world, seed: int) -> None:
+def test_agent_dials_another_coordinator_at_once_when_its_own_fails(on_world, seed: int) -> None:
     async def story(w: World) -> None:
         w.addresses = ("a", "b", "c")
         w.jitter = random.Random(seed).random
@@ -535,7 +535,7 @@ def test_when_its_coordinator_falls_another_is_dialled_at_once(on_world, seed: i
     on_world(story)
 
 
-def test_agents_of_a_coordinator_that_fell_spread_over_the_others(on_world) -> None:
+def test_agents_spread_over_the_coordinators(on_world) -> None:
     chosen: set[str] = set()
 
     async def story(w: World) -> None:
@@ -551,7 +551,7 @@ def test_agents_of_a_coordinator_that_fell_spread_over_the_others(on_world) -> N
     assert chosen == {"a", "b", "c"}
 
 
-def test_a_coordinator_that_takes_the_connection_and_says_nothing_costs_little(on_world) -> None:
+def test_hanging_coordinator_delays_connecting_only_briefly(on_world) -> None:
     async def story(w: World) -> None:
         w.addresses = ("a", "b", "c")
         w.hanging = {"a", "b"}
@@ -614,7 +614,7 @@ def test_a_coordinator_without_a_leader_is_left_for_one_that_knows_it(on_world) 
     on_world(story)
 
 
-def test_where_nobody_knows_a_leader_it_stays_where_it_is(on_world) -> None:
+def test_agent_stays_connected_when_no_coordinator_has_a_leader(on_world) -> None:
     async def story(w: World) -> None:
         w.addresses = ("a", "b", "c")
         async with w.running():
@@ -652,7 +652,7 @@ def test_new_coordinators_are_learnt_while_it_is_connected(on_world) -> None:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_heavy_loss_does_not_drive_it_from_one_to_the_other(on_world, seed: int) -> None:
+def test_heavy_loss_does_not_cause_coordinator_flapping(on_world, seed: int) -> None:
     async def story(w: World) -> None:
         w.network._rng.seed(seed)
         w.addresses = ("a", "b", "c")

@@ -1,4 +1,4 @@
-"""What gRPC's core refuses on a call whose connection went is a broken stream, and nothing that ends an agent."""
+"""An error from gRPC's core on a lost connection is a broken stream, and does not terminate the agent."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class Refusing:
         self.released = True
 
 
-def test_what_the_core_refuses_is_no_error_of_a_call() -> None:
+def test_execute_batch_error_is_not_an_rpc_error() -> None:
     assert issubclass(cygrpc.ExecuteBatchError, grpc.aio.BaseError)
     assert not issubclass(cygrpc.ExecuteBatchError, grpc.RpcError)
 
@@ -49,7 +49,7 @@ async def test_an_agents_stream_breaks_and_closes() -> None:
     assert call.released
 
 
-async def test_what_an_agent_sends_on_a_stream_that_ended_well_is_a_broken_stream_as_well() -> None:
+async def test_send_on_a_finished_stream_is_a_broken_stream() -> None:
     class Ended(Refusing):
         async def wait_for_connection(self) -> None:
             """It stands."""

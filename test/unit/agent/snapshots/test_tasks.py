@@ -140,7 +140,7 @@ def test_an_agent_thaws_what_an_earlier_one_left_frozen(tmp_path: Path) -> None:
         (replace(LAST_CAPTURE, capture=CaptureTask(7)), SOURCE, ""),
     ],
 )
-def test_what_a_task_waits_for(task: VolumeTask, assigned: AssignedVolume, expected: str) -> None:
+def test_task_obstacle_gives_the_reason_for_waiting(task: VolumeTask, assigned: AssignedVolume, expected: str) -> None:
     try:
         found = rules.task_obstacle(task, assigned, StoredVolume("", size_bytes=16 * MIB), written=True, error="")
     except FailedPrecondition as error:

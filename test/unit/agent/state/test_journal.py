@@ -81,7 +81,7 @@ async def test_a_journal_of_another_fabric_does_not_count(tmp_path: Path) -> Non
     assert j.Journal(tmp_path, fabric="two").load().assignments is None
 
 
-async def test_what_a_crash_left_half_written_is_swept(tmp_path: Path) -> None:
+async def test_partial_temporary_file_is_removed_on_load(tmp_path: Path) -> None:
     journal = j.Journal(tmp_path, fabric="f")
     journal.load()
     await journal.save_assignments(7, WANTED)
@@ -179,6 +179,6 @@ async def test_facts_of_a_newer_version_are_read_without_what_is_unknown(tmp_pat
     "payload",
     [b"[]", b"{}", b'{"coordinators": [], "replicas": {"r": [{"name": 3}]}}', b'{"coordinators": [], "replicas": []}'],
 )
-def test_facts_that_are_none_are_corrupt(payload: bytes) -> None:
+def test_malformed_facts_are_corrupt(payload: bytes) -> None:
     with pytest.raises(Corrupt):
         j.decode_facts(payload)

@@ -63,7 +63,7 @@ def test_another_fabrics_is_refused(fabric: Fabric, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("kind", [NODE, USER])
-def test_a_node_or_a_person_signs_nothing(fabric: Fabric, kind: str) -> None:
+def test_node_or_user_certificate_cannot_sign_assignments(fabric: Fabric, kind: str) -> None:
     message = Coordinator(fabric, fabric.clock, name="n1", kind=kind).grant(7, WANTED)
     assert refusal(grants(fabric), message) == "SignerNotTrusted"
 
@@ -117,7 +117,7 @@ def _renumbered(lease: pb.AssignmentLease) -> None:
         (_rewritten(lambda lease: setattr(lease, "issued_at_ms", -1)), "LeaseMalformed"),
     ],
 )
-def test_whatever_is_altered_is_noticed(fabric: Fabric, alter: Callable[..., None], reason: str) -> None:
+def test_any_alteration_is_detected(fabric: Fabric, alter: Callable[..., None], reason: str) -> None:
     message = Coordinator(fabric, fabric.clock).grant(7, WANTED)
     alter(message)
     assert refusal(grants(fabric), message) == reason
@@ -213,7 +213,7 @@ async def test_a_journal_without_checks_reads_no_signed_set(fabric: Fabric, tmp_
     assert j.Journal(tmp_path, fabric="f").load().assignments is None
 
 
-def test_a_renewal_is_a_lease_alone(fabric: Fabric) -> None:
+def test_renewal_carries_only_a_lease(fabric: Fabric) -> None:
     coordinator = Coordinator(fabric, fabric.clock)
     said = grants(fabric).granted(coordinator.grant(7, WANTED))
     renewal = grants(fabric).renewal(coordinator.renewal())

@@ -1,4 +1,4 @@
-"""What the node itself ends: replicas that are evicted for good, and those that are held for a while."""
+"""Evictions, which are permanent, and holds, which are temporary."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def test_an_eviction_outlives_the_agent(on_node) -> None:
     on_node(story)
 
 
-def test_what_is_not_there_or_over_is_not_evicted(on_node) -> None:
+def test_absent_or_finished_replica_is_not_evicted(on_node) -> None:
     async def story(node: Node) -> None:
         node.device.behave = lambda s, c, a: Behaviour(exit_after_ms=10)
         async with node.agent() as supervisor:
@@ -87,7 +87,7 @@ def test_what_is_not_there_or_over_is_not_evicted(on_node) -> None:
     on_node(story)
 
 
-def test_a_held_replica_stops_in_good_order_waits_and_goes_on(on_node) -> None:
+def test_held_replica_stops_gracefully_and_restarts_on_release(on_node) -> None:
     async def story(node: Node) -> None:
         node.device.behave = lambda s, c, a: Behaviour(term_delay_ms=2_000, term_exit_code=0)
         async with node.agent() as supervisor:
@@ -131,7 +131,7 @@ def test_a_hold_for_some_leaves_the_others_running_and_may_change(on_node) -> No
     on_node(story)
 
 
-def test_what_may_not_be_started_twice_fails_with_the_reason_of_the_hold(on_node) -> None:
+def test_held_replica_with_restart_policy_never_fails(on_node) -> None:
     async def story(node: Node) -> None:
         async with node.agent() as supervisor:
             await supervisor.assign(1, [assignment(policy=RestartPolicyKind.NEVER)])
@@ -158,7 +158,7 @@ def test_a_hold_before_the_agent_runs_keeps_it_from_starting_and_stops_what_it_f
     on_node(story)
 
 
-def test_who_stores_more_than_its_limit_is_ended_where_nothing_else_holds_it(on_node) -> None:
+def test_replica_over_its_storage_limit_is_evicted(on_node) -> None:
     async def story(node: Node) -> None:
         async with node.agent() as supervisor:
             watch = StorageWatch(supervisor, FakeRuntime(node.device))

@@ -66,7 +66,7 @@ def test_a_replica_is_withdrawn_before_it_is_asked_to_stop(on_node) -> None:
 
 
 @pytest.mark.parametrize("another", [True, False])
-def test_while_its_hook_runs_it_gets_connections_only_where_nobody_else_would(on_node, another: bool) -> None:
+def test_stopping_replica_gets_connections_only_if_no_other_serves(on_node, another: bool) -> None:
     async def story(node: Node) -> None:
         async with node.agent() as supervisor:
             first, second = web(pre_stop=PreStop(sleep_ms=1500)), [web("web-2")] * another
@@ -85,7 +85,7 @@ def test_while_its_hook_runs_it_gets_connections_only_where_nobody_else_would(on
     on_node(story)
 
 
-def test_what_is_evicted_gets_no_connection_while_its_hook_runs(on_node) -> None:
+def test_evicted_replica_gets_no_connections_during_its_hook(on_node) -> None:
     async def story(node: Node) -> None:
         async with node.agent() as supervisor:
             hook = PreStop(exec=ExecProbe(("drain",)))
@@ -130,7 +130,7 @@ def test_an_agents_restart_takes_nobody_out_of_traffic(on_node) -> None:
     on_node(story)
 
 
-def test_a_runtime_that_cannot_be_told_is_told_again_and_keeps_nothing_from_stopping(on_node) -> None:
+def test_failed_set_serving_is_retried_and_does_not_block_a_stop(on_node) -> None:
     async def story(node: Node) -> None:
         async with node.agent() as supervisor:
             await supervisor.assign(1, [web(), web("web-2")])
@@ -146,7 +146,7 @@ def test_a_runtime_that_cannot_be_told_is_told_again_and_keeps_nothing_from_stop
     on_node(story)
 
 
-def test_it_is_called_ready_when_connections_lead_to_it(on_node) -> None:
+def test_replica_is_reported_ready_only_after_it_is_serving(on_node) -> None:
     async def story(node: Node) -> None:
         said: list[tuple[ReplicaPhase, frozenset[str]]] = []
         async with node.agent() as supervisor:

@@ -1,4 +1,4 @@
-"""A replica that waits for its image: what is said of it, and who need not wait for it. On virtual time."""
+"""Status and cancellation of a replica that waits for its image, on virtual time."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def reason_of(supervisor: Supervisor, replica_id: str) -> str:
     return told.status.reason if told is not None else ""
 
 
-def test_a_pull_is_told_takes_its_time_and_keeps_nobody_else_waiting(on_node) -> None:
+def test_slow_pull_is_reported_and_blocks_no_other_replica(on_node) -> None:
     async def story(node: Node) -> None:
         registry = Registry(node)
         async with node.agent() as supervisor:
@@ -84,7 +84,7 @@ def test_a_pull_is_told_takes_its_time_and_keeps_nobody_else_waiting(on_node) ->
     on_node(story)
 
 
-def test_what_is_stopped_while_its_image_comes_is_gone_at_once(on_node) -> None:
+def test_replica_stopped_during_a_pull_is_removed_at_once(on_node) -> None:
     async def story(node: Node) -> None:
         registry = Registry(node)
         async with node.agent() as supervisor:
@@ -100,7 +100,7 @@ def test_what_is_stopped_while_its_image_comes_is_gone_at_once(on_node) -> None:
     on_node(story)
 
 
-def test_what_is_held_does_not_go_on_pulling_and_begins_again_when_released(on_node) -> None:
+def test_hold_cancels_a_pull_and_release_restarts_it(on_node) -> None:
     async def story(node: Node) -> None:
         registry = Registry(node)
         async with node.agent() as supervisor:
@@ -171,7 +171,7 @@ def test_an_agent_that_ends_in_the_middle_leaves_no_trace_of_the_wait(on_node) -
     on_node(story)
 
 
-def test_what_is_assigned_is_in_use_before_anything_was_found(on_node) -> None:
+def test_assigned_images_count_as_in_use_before_the_runtime_is_listed(on_node) -> None:
     """After a boot with a slow runtime, a short disk must not take what it will be started from."""
 
     async def story(node: Node) -> None:

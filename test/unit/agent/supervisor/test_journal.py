@@ -81,7 +81,7 @@ def test_a_renewal_is_not_kept_without_its_set(on_node, disk: Disk) -> None:
     on_node(story)
 
 
-def test_a_set_whose_link_broke_is_replaced_by_the_next_word(on_node) -> None:
+def test_interrupted_set_is_replaced_by_the_next_assignment(on_node) -> None:
     """The next coordinator sends what the node has already: the journal may have the other one by now."""
 
     async def story(node: LeasedNode) -> None:

@@ -73,7 +73,7 @@ def test_renewals_come_often_enough_for_the_shortest(leases: list[int], interval
         (TimePoint(3_000_000, 9_500, "b1"), 5, 2_500, 3_000_000),  # a boot clock that went back
     ],
 )
-def test_what_time_it_is_after_a_restart(saved: TimePoint | None, wall: int, boottime: int, trusted: int) -> None:
+def test_trusted_time_after_a_restart(saved: TimePoint | None, wall: int, boottime: int, trusted: int) -> None:
     found = tenure.resumed(LEASE, saved, wall_ms=wall, boottime_ms=boottime, boot_id="b1")
     assert found == TimePoint(trusted, boottime, "b1")
 
@@ -167,7 +167,7 @@ def test_renewals_let_it_run_for_as_long_as_they_come(on_node) -> None:
     on_node(story)
 
 
-def test_what_lost_its_lease_starts_again_when_a_coordinator_is_back(on_node) -> None:
+def test_expired_replica_restarts_when_a_coordinator_is_back(on_node) -> None:
     async def story(node: LeasedNode) -> None:
         wanted = leased(assignment(), 60_000)
         async with node.agent() as supervisor:
@@ -183,7 +183,7 @@ def test_what_lost_its_lease_starts_again_when_a_coordinator_is_back(on_node) ->
     on_node(story)
 
 
-def test_what_may_not_be_started_twice_fails_with_its_lease(on_node) -> None:
+def test_expired_replica_with_restart_policy_never_fails(on_node) -> None:
     async def story(node: LeasedNode) -> None:
         async with node.agent():
             await _started(node, leased(assignment(policy=RestartPolicyKind.NEVER), 60_000))
@@ -232,7 +232,7 @@ def test_a_device_without_a_clock_counts_on_from_what_it_saved(on_node) -> None:
     on_node(story)
 
 
-def test_power_cuts_lengthen_no_wait(on_node) -> None:
+def test_power_cuts_cause_no_restart_backoff(on_node) -> None:
     """What ran is started at once, however often: its end was no failure of its own."""
 
     async def story(node: LeasedNode) -> None:
@@ -326,7 +326,7 @@ def test_a_replayed_older_set_lives_no_longer_than_its_lease(on_node) -> None:
     on_node(story)
 
 
-def test_from_a_journal_that_nobody_signed_nothing_is_started_and_what_runs_is_left_alone(on_node) -> None:
+def test_tampered_journal_starts_nothing_and_stops_nothing(on_node) -> None:
     async def story(node: LeasedNode) -> None:
         wanted = leased(assignment(), 60_000)
         async with node.agent():
@@ -386,7 +386,7 @@ def test_a_renewal_of_another_set_changes_nothing(on_node) -> None:
     on_node(story)
 
 
-def test_a_set_of_an_earlier_coordinator_never_expires_and_is_not_kept(on_node) -> None:
+def test_unsigned_set_never_expires_and_is_not_journaled(on_node) -> None:
     async def story(node: LeasedNode) -> None:
         async with node.agent() as supervisor:
             assert await supervisor.assign(1, [leased(assignment(), 60_000)])
@@ -414,7 +414,7 @@ def test_an_agent_that_was_down_for_longer_than_the_lease_stops_what_it_finds(on
     on_node(story)
 
 
-def test_the_boot_clock_counts_at_least_what_the_other_one_does() -> None:
+def test_boot_clock_is_at_least_the_monotonic_clock() -> None:
     before_ms = time.monotonic_ns() // 1_000_000
     assert before_ms <= boottime_ms()
     assert boottime_ms() <= boottime_ms()

@@ -102,7 +102,7 @@ async def test_http_sends_path_host_and_headers() -> None:
 
 
 @pytest.mark.parametrize("reply", [b"", b"hello\r\n", b"HTTP/1.1\r\n", b"HTTP/1.1 OK\r\n", b"x" * 20_000, b"\0" * 10])
-async def test_http_answers_that_are_none(reply: bytes) -> None:
+async def test_invalid_http_response_fails_the_probe(reply: bytes) -> None:
     async with server(lambda head: reply) as port:
         assert not (await check(Probe(http=HttpProbe("/", port))))[0]
 
@@ -124,7 +124,7 @@ async def test_tcp() -> None:
 
 
 @pytest.mark.parametrize("kind", ["http", "https", "tcp", "grpc"])
-async def test_where_nobody_listens_the_place_is_named(kind: str) -> None:
+async def test_connection_refused_names_the_address(kind: str) -> None:
     async with server(lambda head: b"") as port:
         pass
     probe = {
@@ -148,12 +148,12 @@ async def test_where_nobody_listens_the_place_is_named(kind: str) -> None:
         (ConnectionAbortedError(), "ConnectionAbortedError at P"),
     ],
 )
-def test_words_for_what_goes_wrong(error: OSError, words: str) -> None:
+def test_probe_errors_have_plain_messages(error: OSError, words: str) -> None:
     assert _words(error, "P").endswith(words)
     assert "(" not in _words(error, "P").removesuffix("(_ssl.c:1006) at P")
 
 
-async def test_https_of_a_server_that_speaks_none() -> None:
+async def test_https_probe_of_a_plain_server_reports_a_tls_failure() -> None:
     async with plain() as port:
         passed, detail = await check(Probe(http=HttpProbe("/", port, scheme="HTTPS")))
         assert (passed, detail) == (False, f"TLS failed (wrong version number) at 127.0.0.1:{port}")

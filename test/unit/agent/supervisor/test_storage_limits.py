@@ -1,4 +1,4 @@
-"""A node that is short of disk and has no coordinator: who goes, and what stays of it."""
+"""Disk pressure eviction and cleanup on a node without a coordinator."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def failed(node: Node) -> list[str]:
     return [r for r in sorted(node.supervisor.running()) if node.supervisor.phase(r) is ReplicaPhase.FAILED]
 
 
-def test_one_goes_and_gives_back_its_space_without_a_coordinator(on_node) -> None:
+def test_evicted_replica_frees_its_space_without_a_coordinator(on_node) -> None:
     async def story(node: Node) -> None:
         node.device.behave = lambda s, c, a: Behaviour(term_delay_ms=3_000)
         names = ["db-0", *(f"web-{i}" for i in range(8))]
@@ -100,7 +100,7 @@ def test_one_goes_and_gives_back_its_space_without_a_coordinator(on_node) -> Non
     on_node(story)
 
 
-def test_while_it_cannot_be_removed_nobody_else_goes(on_node) -> None:
+def test_no_further_eviction_while_cleanup_is_retried(on_node) -> None:
     async def story(node: Node) -> None:
         disk = Disk(node, {"db-0": SIZE - GIB // 2})
         async with node.agent() as supervisor:
@@ -120,7 +120,7 @@ def test_while_it_cannot_be_removed_nobody_else_goes(on_node) -> None:
     on_node(story)
 
 
-def test_one_that_cannot_be_cleared_away_keeps_nobody_else_from_going(on_node) -> None:
+def test_stuck_cleanup_stops_blocking_evictions(on_node) -> None:
     async def story(node: Node) -> None:
         async with node.agent() as supervisor:
             await supervisor.assign(1, [assignment()])
@@ -137,7 +137,7 @@ def test_one_that_cannot_be_cleared_away_keeps_nobody_else_from_going(on_node) -
     on_node(story)
 
 
-def test_a_disk_that_takes_nothing_any_more_is_named(on_node, capsys) -> None:
+def test_read_only_file_system_is_reported(on_node, capsys) -> None:
     """As a worn memory card, which the kernel lets nobody write to."""
 
     async def story(node: Node) -> None:

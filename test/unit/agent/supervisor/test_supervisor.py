@@ -216,7 +216,7 @@ def test_policies(on_node, policy, retries, code, phase, reason, starts) -> None
     on_node(story)
 
 
-def test_a_container_that_fails_for_good_stops_its_companions(on_node) -> None:
+def test_permanently_failed_container_stops_the_other_containers(on_node) -> None:
     async def story(node: Node) -> None:
         node.device.behave = lambda s, c, a: Behaviour(exit_after_ms=10, exit_code=1) if c.name == "main" else ALWAYS
         async with node.agent() as supervisor:
@@ -256,7 +256,7 @@ def test_stopping_gives_grace_removes_and_reports_gone_until_released(on_node) -
     on_node(story)
 
 
-def test_what_is_no_longer_assigned_is_stopped_reported_and_forgotten(on_node) -> None:
+def test_unassigned_replica_is_stopped_reported_and_forgotten(on_node) -> None:
     async def story(node: Node) -> None:
         async with node.agent() as supervisor:
             await supervisor.assign(1, [assignment()])
@@ -269,7 +269,7 @@ def test_what_is_no_longer_assigned_is_stopped_reported_and_forgotten(on_node) -
     on_node(story)
 
 
-def test_strangers_are_left_alone_before_the_first_word_and_removed_after(on_node) -> None:
+def test_unknown_replicas_are_kept_until_the_first_assignment(on_node) -> None:
     async def story(node: Node) -> None:
         async with node.agent() as supervisor:
             await supervisor.assign(1, [assignment(), assignment("web-2")])
@@ -287,7 +287,7 @@ def test_strangers_are_left_alone_before_the_first_word_and_removed_after(on_nod
     on_node(story)
 
 
-def test_the_first_line_of_the_log_makes_no_number_up(on_node) -> None:
+def test_load_log_distinguishes_no_journal_from_no_assignments(on_node) -> None:
     async def story(node: Node) -> None:
         for assignments in (None, 0):
             with structlog.testing.capture_logs() as lines:

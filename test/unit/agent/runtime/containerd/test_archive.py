@@ -152,7 +152,7 @@ def test_the_platform_is_chosen_from_a_nested_index(tmp_path):
         read(path, platform=archive.Platform("riscv64"))
 
 
-def test_what_does_not_state_its_platform_is_known_from_its_content(tmp_path):
+def test_unstated_platform_is_read_from_the_image_config(tmp_path):
     """Stating it is optional, and an index may hold others for other platforms."""
     amd, amd_manifest = make_image()
     arm, arm_manifest = make_image(architecture="arm64", layers=(b"arm",))
@@ -264,7 +264,7 @@ def test_broken_docker_archives_are_refused(tmp_path, changes):
     [b"", b"\0" * 1024, b"not a tar", b"x" * 2000, gzip.compress(b"\0" * 10240), b"\x1f\x8b" + b"\0" * 2000],
     ids=["empty", "zeros", "text", "noise", "gzip", "gzip-head"],
 )
-def test_what_is_no_tar_is_refused(tmp_path, content):
+def test_non_tar_file_is_refused(tmp_path, content):
     path = tmp_path / "bad.tar"
     path.write_bytes(content)
     with pytest.raises(InvalidArgument):

@@ -84,7 +84,7 @@ async def nothing(images: Images, store: ImageStore) -> None:
 
 
 @pytest.mark.parametrize("happens", [started, resolved, pulled, pinned, nothing])
-def test_what_is_wanted_while_others_are_removed_stays(happens: Callable[..., Awaitable[None]]) -> None:
+def test_image_wanted_during_a_prune_is_kept(happens: Callable[..., Awaitable[None]]) -> None:
     async def story() -> None:
         images = Images()
         store = ImageStore(images)  # type: ignore[arg-type]
@@ -98,7 +98,7 @@ def test_what_is_wanted_while_others_are_removed_stays(happens: Callable[..., Aw
     asyncio.run(story())
 
 
-def test_a_use_in_the_future_keeps_no_image() -> None:
+def test_future_last_use_does_not_protect_an_image() -> None:
     """A clock was wrong when it was used."""
 
     async def story() -> None:
@@ -127,7 +127,7 @@ def test_the_latest_module_is_found_with_its_tag_and_without(tmp_path: Path, sto
     assert (left.reference, left.digest) == (wanted, "sha256:2")
 
 
-def test_nor_a_module(tmp_path: Path) -> None:
+def test_future_last_use_does_not_protect_a_module(tmp_path: Path) -> None:
     file, modules = tmp_path / "a.wasm", Modules(tmp_path / "modules")
     file.write_bytes(MAGIC)
     for name, at in (("a.b/old:1", NOW_MS), ("a.b/web:1", NOW_MS + 1)):

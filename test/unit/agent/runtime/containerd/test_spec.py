@@ -198,7 +198,7 @@ def test_the_filter_knows_every_architecture(architecture, kind):
     assert ("arch_prctl" in names) == (architecture == "amd64")
 
 
-def test_a_debugger_is_allowed_from_the_kernel_on_that_filters_what_it_changes():
+def test_ptrace_is_allowed_from_kernel_4_8():
     def debugs(kernel):
         return "ptrace" in calls(build(on=dataclasses.replace(HOST, kernel=kernel)))
 
@@ -215,7 +215,7 @@ def test_every_name_in_a_profile_exists(kind):
             assert side.architectures <= set(PROFILES[kind].by_machine)
 
 
-def test_a_kernel_without_seccomp_refuses_only_who_asks_for_it():
+def test_kernel_without_seccomp_refuses_only_explicit_profiles():
     bare = spec.Host("amd64", HOST.capabilities, None)
     assert "seccomp" not in build(on=bare)["linux"]
     with pytest.raises(FailedPrecondition):
@@ -390,7 +390,7 @@ def test_what_is_mounted_of_the_host():
     assert privileged["/sys"]["options"] == ["rbind", "nosuid", "noexec", "nodev", "rw"]
 
 
-def test_users_of_its_own_are_a_namespace_and_a_range_of_ids():
+def test_user_namespace_maps_a_range_of_ids():
     linux = build(own_users=OWN_USERS)["linux"]
     mapped = [{"containerID": 0, "hostID": 2**30, "size": 65_536}]
     assert linux["uidMappings"] == linux["gidMappings"] == mapped
@@ -418,7 +418,7 @@ def test_no_two_replicas_have_the_same_ids():
 
 
 @pytest.mark.parametrize("folder", ["/proc/self/fd/7", "//proc/self", "/srv/../proc/1/cwd"])
-def test_no_program_begins_in_a_folder_of_proc(folder):
+def test_working_directory_under_proc_is_refused(folder):
     with pytest.raises(InvalidArgument) as refused:
         build(image={"WorkingDir": folder})
     assert refused.value.reason == "BadWorkingDirectory"
@@ -534,7 +534,7 @@ def test_environment_and_working_directory_come_from_the_image_and_are_overridde
         Container(name="main", command=("x",), env=(EnvVar("A=B", "x"),)),
     ],
 )
-def test_what_can_never_start_is_an_invalid_argument(container):
+def test_unstartable_container_is_an_invalid_argument(container):
     with pytest.raises(InvalidArgument):
         build(container)
 
@@ -744,7 +744,7 @@ def test_stop_signals(name, number):
         ),
     ],
 )
-def test_whose_fault_a_failed_start_is(message, kind, reason):
+def test_start_failures_are_classified(message, kind, reason):
     error = start_failure(message)
     assert isinstance(error, kind)
     assert error.reason == reason
@@ -801,12 +801,12 @@ def test_volumes_are_mounted_without_devices_and_set_user_id_bits_and_before_the
 @pytest.mark.parametrize(
     "path", ["", "data", "/", "/proc", "/proc/sys", "/dev", "/sys/fs", "/a/../proc", "/dev/", "//proc"]
 )
-def test_a_volume_covers_nothing_of_the_kernels(path):
+def test_volume_cannot_be_mounted_over_kernel_paths(path):
     with pytest.raises(InvalidArgument):
         mounting(VolumeMount("a", path))
 
 
-def test_a_limited_layer_replaces_what_is_written_and_keeps_what_is_read(tmp_path):
+def test_limited_layer_replaces_upperdir_and_keeps_lowerdir(tmp_path):
     given = types_pb2.Mount(
         type="overlay", source="overlay", options=["index=off", "workdir=/w", "upperdir=/u", "lowerdir=/a:/b"]
     )
@@ -821,7 +821,7 @@ def test_a_limited_layer_replaces_what_is_written_and_keeps_what_is_read(tmp_pat
         tasks._limited([types_pb2.Mount(type="bind", source="/x", options=["rw"])], tmp_path / "other")
 
 
-def test_what_a_replica_may_send_is_the_sum_of_its_containers_and_survives_the_agent():
+def test_egress_limit_is_summed_and_stored_in_sandbox_labels():
     limits = Resources(limits=ResourceAmounts(egress_bps=1_000_000))
     containers = (Container("a", resources=limits), Container("b", resources=limits), Container("c"))
     rules = (

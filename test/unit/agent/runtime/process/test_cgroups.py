@@ -106,7 +106,7 @@ def test_quotas_the_kernel_would_refuse_are_raised(prepare, tmp_path, millis, qu
     assert (tmp_path / "cg/a/b/process/g/cpu.max").read_text() == quota
 
 
-def test_what_is_not_limited_is_not_written(prepare, tmp_path):
+def test_unset_limits_are_not_written(prepare, tmp_path):
     groups = prepare(V1)
     groups.make("g", Resources())
     assert written(tmp_path / "cg") == {}
