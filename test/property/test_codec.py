@@ -1,4 +1,4 @@
-"""What C makes of objects and bytes is what messages make of them, field by field (`api.v1.by_field`)."""
+"""The C codec gives the same objects and bytes as the field-by-field conversion (`api.v1.by_field`)."""
 
 import threading
 from types import MappingProxyType
@@ -87,7 +87,7 @@ def test_bytes_and_objects_are_the_same(cls, message_type, data):
 
 @settings(deadline=None, suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large])
 @given(entries)
-def test_so_are_entries_whatever_their_command(entry):
+def test_log_entries_encode_and_decode_like_the_reference(entry):
     codec = convert.codec_of(log_entry.Entry, log_pb2.RaftEntry)
     assert codec.encode(entry) == written(entry, log_pb2.RaftEntry)
     assert codec.decode(codec.encode(entry)) == entry
@@ -197,7 +197,7 @@ def test_unusual_bytes_are_read_the_same(data, cls, message_type):
     assert outcome_of(convert.decode, data, cls, message_type) == outcome_of(reference)
 
 
-def test_what_a_later_version_adds_is_no_reason_to_give_up():
+def test_unknown_fields_do_not_make_the_codec_fall_back():
     assert convert.codec_of(spec.Metadata, spec_pb2.Metadata).decode(NAME + LATER) == spec.Metadata("a")
     assert convert.codec_of(spec.Metadata, spec_pb2.Metadata).decode(b"\x0a\x7fa") is None
 
@@ -236,7 +236,7 @@ def test_without_the_part_in_c_everything_works(monkeypatch):
     assert snapshot.decode(data)[1:] == (1, 1)
 
 
-def test_a_class_without_slots_is_left_to_messages():
+def test_class_without_slots_falls_back_to_protobuf_messages():
     finding = Finding("warning", "network", "n2 is silent")
     assert convert.codec_of(Finding, session_pb2.NetworkFinding) is None
     message = convert.to_proto(finding, session_pb2.NetworkFinding)

@@ -40,7 +40,7 @@ def test_an_enum_of_a_later_version_reads_as_none() -> None:
     assert convert.from_proto(message, model.Node).state is None
 
 
-def test_a_field_that_the_message_lacks_is_a_mistake() -> None:
+def test_field_missing_from_the_message_raises_type_error() -> None:
     with pytest.raises(TypeError, match="no field 'type' for WorkloadSpec"):
         convert.to_proto(spec.WorkloadSpec(), spec_pb2.Metadata)
 
@@ -73,7 +73,7 @@ def test_equal_specs_are_read_as_one_object_and_written_from_its_bytes() -> None
         assert convert.to_proto(first, log_pb2.PutWorkload).spec == convert.to_proto(body, spec_pb2.WorkloadSpec)
 
 
-def test_more_specs_than_are_kept_and_large_ones_make_no_difference() -> None:
+def test_specs_round_trip_beyond_the_cache_size_and_entry_limit() -> None:
     large = spec.WorkloadSpec(containers=(spec.Container(name="main", command=("x" * 10_000,)),))
     for number in range(3000):
         put_back(spec.Metadata("a"), spec.WorkloadSpec(replicas=number))

@@ -1,4 +1,4 @@
-"""What goes through identity's formats comes back the same."""
+"""Round trips of the identity formats."""
 
 import string
 import tempfile

@@ -26,7 +26,7 @@ def words(levels: list[int], *, step_ms: int = 1000) -> list[bool]:
 
 
 @given(st.lists(st.integers(0, 300), max_size=400), st.sampled_from([200, 1000, 5000]))
-def test_no_noise_changes_a_word_more_often_than_its_times_allow(levels: list[int], step_ms: int) -> None:
+def test_noise_cannot_make_a_pressure_condition_flap(levels: list[int], step_ms: int) -> None:
     said = words(levels, step_ms=step_ms)
     changes = [at * step_ms for at, (was, now) in enumerate(itertools.pairwise([False, *said])) if was != now]
     for before, after, third in zip(changes, changes[1:], changes[2:], strict=False):
@@ -35,13 +35,13 @@ def test_no_noise_changes_a_word_more_often_than_its_times_allow(levels: list[in
 
 
 @given(st.lists(st.integers(100, 149), max_size=200), st.booleans())
-def test_between_the_levels_nothing_changes(noise: list[int], short: bool) -> None:
+def test_pressure_is_unchanged_between_the_thresholds(noise: list[int], short: bool) -> None:
     before = [50 if short else 300] * 10
     assert set(words(before + noise)[9:]) == {short}
 
 
 @given(st.lists(st.integers(0, 99), min_size=5, max_size=50), st.lists(st.integers(150, 400), min_size=32, max_size=60))
-def test_what_lasts_is_said_and_what_is_over_is_taken_back(short: list[int], well: list[int]) -> None:
+def test_sustained_pressure_is_reported_and_later_cleared(short: list[int], well: list[int]) -> None:
     said = words(short + well)
     assert said[len(short) - 1]
     assert not said[-1]
@@ -79,7 +79,7 @@ WINDOW = st.builds(
 
 @settings(max_examples=50)
 @given(st.lists(WINDOW, min_size=1, max_size=4), st.integers(0, 6), st.integers(0, 1439))
-def test_the_next_change_is_where_a_walk_over_the_minutes_finds_it(texts: list[str], weekday: int, minute: int) -> None:
+def test_next_change_matches_a_minute_by_minute_search(texts: list[str], weekday: int, minute: int) -> None:
     windows = [hours.parse(text) for text in texts]
     here = hours.inside(windows, weekday=weekday, minute=minute)
     walk = (divmod((weekday * 1440 + minute + more) % 10_080, 1440) for more in range(1, 10_081))

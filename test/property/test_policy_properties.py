@@ -1,4 +1,4 @@
-"""Whatever the policies and the workload: a denial wins, order does not matter, what is unknown denies."""
+"""For any policies and workload: a denial wins, order does not matter, and a rule that cannot be evaluated denies."""
 
 import contextlib
 import dataclasses
@@ -123,7 +123,7 @@ def test_a_denial_wins_whatever_else_there_is(policies, more, spec):
 
 @settings(max_examples=30, deadline=None)
 @given(policies=POLICIES, spec=SPECS)
-def test_priority_orders_what_is_told_and_decides_nothing(policies, spec):
+def test_priority_orders_denials_but_does_not_change_the_decision(policies, spec):
     flat = [dataclasses.replace(p, spec=dataclasses.replace(p.spec, priority=0)) for p in policies]
     decision = decided(policies, spec)
     assert decided(flat, spec).allowed == decision.allowed
@@ -134,7 +134,7 @@ def test_priority_orders_what_is_told_and_decides_nothing(policies, spec):
 
 @settings(max_examples=30, deadline=None)
 @given(policies=POLICIES, spec=SPECS, broken=st.sampled_from(["no effect", "no condition", "two", "cel", "egress"]))
-def test_what_cannot_be_evaluated_denies(policies, spec, broken):
+def test_rule_that_cannot_be_evaluated_denies(policies, spec, broken):
     rule = {
         "no effect": PolicyRule("b", None, privileged=PrivilegedCondition()),  # as of a later version's effect
         "no condition": PolicyRule("b", PolicyEffect.ALLOW),  # as of a later version's condition
@@ -174,7 +174,7 @@ def test_a_namespace_never_widens_what_the_fabric_allows(fabric, own, spec):
 
 @settings(max_examples=30, deadline=None)
 @given(first=POLICIES, second=POLICIES, spec=SPECS)
-def test_a_set_made_from_the_one_before_decides_as_one_made_anew(first, second, spec):
+def test_incremental_policy_set_decides_like_a_fresh_one(first, second, spec):
     after = PolicySet(second, before=PolicySet(first))
     assert after.evaluate(METADATA, spec, actor="user/alice", role="operator") == decided(second, spec)
 
@@ -194,8 +194,8 @@ OF_WHO = st.builds(
 
 @settings(max_examples=100, deadline=None)
 @given(policies=POLICIES, of_who=st.none() | OF_WHO, spec=SPECS, asked=st.lists(ASKED, min_size=2, max_size=6))
-def test_an_answer_to_others_is_none_to_those_who_ask_next(policies, of_who, spec, asked):
-    """Answers are kept where the spec alone decides. With a policy that is for one namespace none are."""
+def test_cached_decisions_match_uncached_ones_for_every_caller(policies, of_who, spec, asked):
+    """Decisions are cached when the spec alone decides. A policy that matches on a namespace disables the cache."""
     if of_who is not None:
         policies = [*policies, Policy(Metadata("who"), PolicySpec(rules=(of_who,)))]
     elsewhere = PolicySpec(match=PolicyMatch(namespaces=("nowhere",)), rules=(PolicyRule("r", PolicyEffect.DENY),))
@@ -214,6 +214,6 @@ def test_a_pattern_matches_as_its_regular_expression_does(pattern, text):
 
 @settings(max_examples=100, deadline=None)
 @given(st.text(max_size=200))
-def test_no_text_is_more_than_unfit(text):
+def test_compiling_any_text_as_cel_raises_only_unfit(text):
     with contextlib.suppress(cel.Unfit):
         cel.compiled(text)

@@ -25,7 +25,7 @@ def test_a_cluster_stays_safe_and_recovers(first: int) -> None:
         run_seed(seed, members=(3, 3, 5, 2, 1)[seed % 5], duration_ms=1500.0)
 
 
-def test_one_seed_is_one_history() -> None:
+def test_same_seed_gives_the_same_history() -> None:
     first, second = (run_seed(7, duration_ms=800.0) for _ in range(2))
     assert first.steps == second.steps
     assert [n.state for n in first.nodes.values()] == [n.state for n in second.nodes.values()]
@@ -86,7 +86,7 @@ def some_event(draw: random.Random, near: int, term: int) -> ev.Event:
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_no_event_raises_whatever_it_says(seed: int) -> None:
+def test_arbitrary_events_never_raise_or_move_the_commit_index_back(seed: int) -> None:
     """The senders lie here, so that nothing is promised but this: no step raises, and no commit goes back."""
     draw = random.Random(seed)
     cluster = Cluster(seed)

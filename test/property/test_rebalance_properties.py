@@ -82,7 +82,7 @@ def put_at(state, replica, record, node_id):
 
 @settings(deadline=None, max_examples=150)
 @given(FABRICS, st.lists(SPECS, min_size=1, max_size=3), st.data())
-def test_any_sequence_of_looks_ends_after_finitely_many_moves(nodes, specs, data):
+def test_rebalancing_terminates(nodes, specs, data):
     """From wherever replicas happen to be; also of several workloads at once, as long as none wants to be near another
     that wants to be apart from it."""
     fabric, usage = build(nodes)

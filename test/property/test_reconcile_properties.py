@@ -112,7 +112,7 @@ def heal(fabric):
 
 @settings(deadline=None, max_examples=120)
 @given(st.lists(OPERATIONS, max_size=25))
-def test_after_the_faults_everything_is_as_it_was_asked_for(operations):
+def test_workloads_converge_after_faults(operations):
     fabric = Fabric()
     for name in NODES:
         fabric.join(name, info=device(cpu_millis=600))
@@ -161,7 +161,7 @@ ROLLING = st.builds(
 
 @settings(deadline=None, max_examples=120)
 @given(ROLLING, st.integers(1, 4), st.lists(CHANGES, max_size=40))
-def test_neither_rollouts_nor_drains_go_below_the_floor(rollout, replicas, changes):
+def test_rollouts_and_drains_never_go_below_the_minimum_availability(rollout, replicas, changes):
     """New versions that fail, drains, restarts on restarts: at every entry enough replicas are ready."""
     fabric = Fabric()
     for name in NODES:

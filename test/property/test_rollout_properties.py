@@ -301,7 +301,7 @@ class Scene:
 
 @settings(deadline=None, max_examples=120)
 @given(rollout_rules(), st.integers(1, 5), st.booleans(), st.lists(OPERATIONS, max_size=40))
-def test_every_step_keeps_the_bounds_and_the_end_is_what_was_asked_for(rollout, replicas, moves, operations):
+def test_rollout_keeps_its_bounds_and_converges(rollout, replicas, moves, operations):
     scene = Scene(rollout, replicas, moves=moves)
     for operation in operations:
         scene.perform(operation)
@@ -310,7 +310,7 @@ def test_every_step_keeps_the_bounds_and_the_end_is_what_was_asked_for(rollout, 
 
 @settings(deadline=None, max_examples=60)
 @given(rollout_rules(), st.integers(1, 5), st.lists(st.tuples(NODE, st.lists(OPERATIONS, max_size=6)), max_size=4))
-def test_what_happens_in_the_middle_of_a_move_breaks_no_bound(rollout, replicas, episodes):
+def test_operations_during_a_move_keep_the_bounds(rollout, replicas, episodes):
     scene = Scene(dataclasses.replace(rollout, max_surge=max(1, rollout.max_surge)), replicas, moves=True)
     for node, operations in episodes:
         scene.begin_move(node)
@@ -356,7 +356,7 @@ def test_a_version_that_never_works_goes_away_and_the_old_one_serves_throughout(
 
 @settings(deadline=None, max_examples=40)
 @given(st.integers(1, 3), st.lists(OPERATIONS, max_size=25))
-def test_system_workloads_come_to_their_end_too(unavailable, operations):
+def test_system_workload_rollouts_converge(unavailable, operations):
     fabric = Fabric()
     for name in NODES:
         fabric.join(name)

@@ -217,7 +217,7 @@ def test_a_job_ends_after_the_faults(completion, limits, outcomes, lasts, operat
     st.integers(1_767_225_600, 1_830_297_600),
     st.lists(st.integers(1, 200_000), max_size=5),
 )  # fmt: skip
-def test_due_times_do_not_depend_on_when_one_asks(expression, zone, start_s, steps):
+def test_due_times_do_not_depend_on_the_query_windows(expression, zone, start_s, steps):
     """Windows side by side hold together what one window holds: nothing twice, nothing lost."""
     schedule, at_ms, parts = Schedule(expression, zone), start_s * 1000, []
     for step in steps:
@@ -239,7 +239,7 @@ HOURS = st.sampled_from(["*", "*/2", "*/3", "0", "1", "2", "3", "1-3", "0,2", "2
 
 @settings(deadline=None, max_examples=100)
 @given(st.sampled_from(CHANGES), MINUTES, HOURS)
-def test_due_times_are_those_of_a_clock_that_is_watched(change, minute, hour):
+def test_due_times_match_a_brute_force_scan_across_clock_changes(change, minute, hour):
     """By brute force: what a clock on the wall shows at each minute of the day on which it is changed."""
     zone, day = change
     start = datetime.fromisoformat(day).replace(tzinfo=UTC) - timedelta(hours=16)

@@ -1,4 +1,4 @@
-"""The columns say what the plain scheduler says, node for node and word for word, whatever happened before."""
+"""The columnar scheduler gives the same decisions and explanations as the reference scheduler, after any history."""
 
 import random
 

@@ -92,7 +92,7 @@ def test_a_preemption_is_enough_necessary_and_only_of_lower_priority(seed):
 
 @settings(deadline=None, max_examples=60)
 @given(SEEDS)
-def test_what_is_offered_is_only_offered_to_what_does_not_fit(seed):
+def test_suggestions_are_made_only_for_workloads_that_do_not_fit(seed):
     rng = random.Random(seed)
     state = cluster(rng, nodes_max=5)
     record = state.workloads[("default", rng.choice(NAMES))]

@@ -1,6 +1,5 @@
-"""Random lives of a node: renewals, silence, kills, reboots and jumps of its clock. Its work runs exactly as long as
-the lease says on a clock that is right; and on a device without one never shorter, and longer only by what the rule
-allows."""
+"""Random node histories: renewals, silence, kills, reboots and clock jumps. With a correct clock, replicas run exactly
+as long as the lease. Without one they never stop early, and overrun only within the allowed bound."""
 
 from __future__ import annotations
 
@@ -103,5 +102,5 @@ def test_a_lease_is_kept_to_the_second_where_there_is_a_clock(history: list[Life
 
 @settings(max_examples=8, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(history=lives)
-def test_without_a_clock_it_is_longer_by_no_more_than_the_time_it_was_off(history: list[Life]) -> None:
+def test_lease_without_a_clock_overruns_by_at_most_the_time_powered_off(history: list[Life]) -> None:
     _run(history, has_clock=False)
