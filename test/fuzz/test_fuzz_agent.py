@@ -124,7 +124,7 @@ class Script:
 
 @settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(script=st.lists(messages, max_size=8))
-def test_a_coordinator_may_say_anything(script: list[pb.ConnectResponse]) -> None:
+def test_no_coordinator_message_breaks_the_supervisor(script: list[pb.ConnectResponse]) -> None:
     """No message breaks the supervisor; the link at most ends."""
 
     async def story(loop: asyncio.AbstractEventLoop, directory: Path) -> None:

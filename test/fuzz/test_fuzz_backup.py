@@ -23,7 +23,7 @@ def refused(data: bytes) -> None:
     assert caught.value.reason == "BackupDamaged"
 
 
-def test_it_is_good_as_it_is() -> None:
+def test_unmodified_backup_is_accepted() -> None:
     assert backup.read_backup(io.BytesIO(GOOD)) == INFO
 
 

@@ -1,4 +1,4 @@
-"""Messages of strangers, which C reads: it makes of them what protobuf's own library does, or leaves them to it."""
+"""The C codec on untrusted bytes: it decodes them as the protobuf library does, or falls back to that library."""
 
 import pytest
 from google.protobuf.message import DecodeError

@@ -86,7 +86,7 @@ def unpack(data: bytes, sizes: list[int], *, inward: bool, rename: str | None) -
 
 @FUZZ
 @given(st.lists(entries, max_size=8), cuts, st.booleans(), st.sampled_from([None, "new"]))
-def test_archives_that_try_to_get_out(items, sizes, inward, rename) -> None:
+def test_path_traversal_archives_stay_inside_the_directory(items, sizes, inward, rename) -> None:
     unpack(archive_of(items), sizes, inward=inward, rename=rename)
 
 
@@ -102,7 +102,7 @@ def test_damaged_archives(items, data, sizes) -> None:
 
 @FUZZ
 @given(st.binary(max_size=4000), cuts)
-def test_anything_at_all(data, sizes) -> None:
+def test_arbitrary_bytes_are_unpacked_or_refused(data, sizes) -> None:
     unpack(data, sizes, inward=True, rename=None)
 
 
@@ -121,7 +121,7 @@ def test_extra_headers(kind, content, valid) -> None:
 
 @FUZZ
 @given(st.lists(entries, max_size=6), cuts)
-def test_pieces_do_not_matter(items, sizes) -> None:
+def test_decoding_does_not_depend_on_chunk_boundaries(items, sizes) -> None:
     data = archive_of(items)
     whole = list(Decoder().feed(data))
     decoder, at, number, pieces = Decoder(), 0, 0, []
@@ -144,7 +144,7 @@ def test_pieces_do_not_matter(items, sizes) -> None:
 
 
 @given(st.text(max_size=40))
-def test_names_never_lead_upwards(name) -> None:
+def test_path_parts_never_traverse_upwards(name) -> None:
     try:
         found = parts(name)
     except BadArchive:

@@ -60,7 +60,7 @@ def damaged(draw: st.DrawFn) -> bytes:
 
 
 @given(st.binary(max_size=80) | damaged(), st.integers(0, 400))
-def test_an_answer_of_others_is_understood_or_refused(message: bytes, age_s: int) -> None:
+def test_upstream_answer_is_parsed_or_refused(message: bytes, age_s: int) -> None:
     with contextlib.suppress(ValueError):
         foreign = dns.read_foreign(message)
         assert len(dns.aged(message, foreign, number=7, age_s=age_s)) == len(message)

@@ -49,7 +49,7 @@ def length_of(ip):
         ),
     )
 )
-def test_what_the_peer_did_not_seal_is_python_business_or_nobodys(sides, datagram):
+def test_unauthenticated_datagram_is_left_to_python_or_dropped(sides, datagram):
     one, two = sides
     left, taken = one.sends(two, datagram)
     assert left in ([], [datagram])

@@ -1,4 +1,4 @@
-"""Signed assignments, byte by byte: whatever a disk or a stream says, it is the coordinator's word or it is refused."""
+"""Signed assignments under corruption: bytes from a disk or a stream either verify or are refused."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def read(message: pb.SignedAssignments) -> Granted | None:
 
 @settings(deadline=None)
 @given(at=st.integers(0, 4000), bit=st.integers(0, 7))
-def test_no_flipped_bit_changes_what_is_said(at: int, bit: int) -> None:
+def test_flipped_bit_never_changes_the_accepted_assignments(at: int, bit: int) -> None:
     good = world()[0].grant(7, WANTED)
     data = bytearray(good.SerializeToString())
     data[at % len(data)] ^= 1 << bit
@@ -76,7 +76,7 @@ def test_any_bytes_are_refused(lease: bytes, signature: bytes, certificates: lis
     node=st.text(max_size=3),
     payload=st.binary(max_size=60),
 )
-def test_what_a_coordinator_signed_is_read_or_refused_and_never_breaks(
+def test_signed_nonsense_is_read_or_refused(
     issued: int, expires: int, revision: int, digest: bytes, node: str, payload: bytes
 ) -> None:
     """Even a coordinator that signs nonsense."""
@@ -149,7 +149,7 @@ def test_every_lease_ends_and_is_renewed_well_before(
     boottime=st.integers(0, 2**45),
     boot=st.sampled_from(["", "a"]),
 )
-def test_time_never_goes_back_behind_what_is_known(
+def test_resumed_time_never_precedes_the_lease_or_the_saved_time(
     saved: TimePoint | None, wall: int, boottime: int, boot: str
 ) -> None:
     lease = Lease(1, b"", 1_000_000, 2_000_000)

@@ -37,7 +37,7 @@ def test_the_alternatives_of_a_rule_match_what_it_does(rule: tuple[str, set[tupl
 
 
 @given(st.lists(st.sampled_from(["Host", "Path", "(", ")", "`a`", "`", '"', ",", "&&", "||", "!"]) | st.text()))
-def test_no_text_becomes_a_rule_for_more_than_it_names(parts: list[str]) -> None:
+def test_parsed_rule_never_matches_more_than_it_names(parts: list[str]) -> None:
     text = "".join(parts)
     with suppress(BadRule):
         assert all(each.name is not None or each.path in text for each in parse_rule(text))

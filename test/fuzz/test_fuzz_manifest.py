@@ -91,7 +91,7 @@ def test_a_mutated_file(edits: list[tuple[int, int, bytes]]) -> None:
 
 @SETTINGS
 @given(document=st.sampled_from(FOREIGN).map(copy.deepcopy), data=st.data())
-def test_a_mutated_manifest_of_others(document: dict, data: st.DataObject) -> None:
+def test_mutated_foreign_manifest(document: dict, data: st.DataObject) -> None:
     for _ in range(data.draw(st.integers(0, 3))):
         mutate(document, data)
     check(to_yaml(document))

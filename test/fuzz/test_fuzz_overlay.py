@@ -30,7 +30,7 @@ def test_any_datagram_is_for_one_connection_or_for_none(datagram):
 
 
 @given(datagrams)
-def test_any_packet_has_two_addresses_or_is_none(packet):
+def test_packet_yields_two_addresses_or_none(packet):
     addresses = packets.addresses(packet, IPV6)
     if addresses is not None:
         assert [len(address) for address in addresses] == [4, 4]
@@ -40,7 +40,7 @@ def test_any_packet_has_two_addresses_or_is_none(packet):
 
 
 @given(st.binary(max_size=20) | st.binary(min_size=14, max_size=14).map(lambda rest: b"\0\x81" + rest))
-def test_a_router_opens_a_port_or_it_does_not(answer):
+def test_natpmp_response_is_parsed_or_refused(answer):
     with suppress(ValueError):
         opened = natpmp.read_port(answer, 8445)
         assert 0 < opened.port < 65536
@@ -71,7 +71,7 @@ SOURCE = ("192.0.2.1", 1111)
         ),
     )
 )
-def test_a_stranger_gets_a_short_answer_or_none_and_its_answers_are_read_or_not(datagram):
+def test_relay_reply_to_an_unauthenticated_sender_is_bounded(datagram):
     answer = stun.decode(datagram)
     assert answer is None or stun.mapped(answer) is None or stun.encode(answer)
     to = relay.Relay(

@@ -49,7 +49,7 @@ def test_terms_or_a_refusal(tmp_path: Path, data: bytes) -> None:
 
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(st.binary(max_size=60) | st.datetimes().map(lambda t: t.isoformat().encode()))
-def test_a_pause_is_a_pause(tmp_path: Path, data: bytes) -> None:
+def test_any_pause_file_content_counts_as_a_pause(tmp_path: Path, data: bytes) -> None:
     path = tmp_path / "owner.pause"
     path.write_bytes(data)
     pause = terms_file.read_pause(path)

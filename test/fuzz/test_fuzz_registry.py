@@ -49,7 +49,7 @@ def test_references(text):
 
 @FUZZ
 @given(names | composed)
-def test_what_validation_admits_can_be_pulled(text):
+def test_valid_image_reference_can_be_parsed(text):
     if is_image_reference(text):
         assert reference.parse(text)
 
@@ -155,7 +155,7 @@ class Scripted:
 
 @FUZZ
 @given(st.lists(transfers, max_size=6))
-def test_what_other_nodes_send_is_the_blob_or_nothing(streams):
+def test_peer_fetch_returns_the_exact_blob_or_nothing(streams):
     async def fetch(loop):
         neighbours = Neighbours(now_s=loop.time)
         neighbours.dial = lambda: Scripted(streams.pop(0) if streams else [])

@@ -37,7 +37,7 @@ data = st.dictionaries(keys, st.binary(max_size=30) | configs, max_size=4)
 
 @FUZZ
 @given(data | configs.map(lambda config: {registries.CONFIG: config}))
-def test_what_is_accepted_can_be_sent_to_a_node(values):
+def test_accepted_registry_secret_can_be_sent_to_a_node(values):
     found = validate_secret(SECRET.metadata, REGISTRY, values)
     assert all(str(each).encode() for each in found)
     if found:

@@ -57,7 +57,7 @@ def test_documents(document):
     st.lists(st.tuples(st.integers(0, len(GOOD)), st.integers(0, 6), st.binary(max_size=4)), min_size=1, max_size=4),
     st.binary(max_size=80) | st.just(SIGNATURE),
 )
-def test_nothing_but_what_was_signed_counts(edits, signature):
+def test_only_the_exact_signed_payload_verifies(edits, signature):
     data = GOOD
     for position, removed, inserted in edits:
         data = data[:position] + inserted + data[position + removed :]
