@@ -44,7 +44,8 @@ async def issue(
     The text cannot be reproduced, so a repeated request creates another token. Raises PermissionDenied (RoleNotHeld),
     ResourceExhausted (TooManyApiTokens)."""
     token_id, secret = secrets.token_hex(6), secrets.token_hex(32)
-    if versions.schema_of_all(backend.state) < GROUPS_SCHEMA:  # logins must work during an upgrade
+    # drop the groups: logins must keep working during an upgrade
+    if versions.schema_of_all(backend.state) < GROUPS_SCHEMA:
         groups = ()
     token = ApiToken(token_id, owner, description, tuple(bindings), _sha256(secret), groups=tuple(groups))
     note_for_audit(resource=f"apitoken/{token_id}")

@@ -95,7 +95,7 @@ def create_api_token(t: Transition, command: CreateApiToken) -> ApplyResult:
     if len(own) >= TOKENS_PER_OWNER_MAX:
         if token.owner.startswith(_USER):
             raise _too_many(f"{token.owner} has {TOKENS_PER_OWNER_MAX}")
-        t.remove(TABLE, TABLE.key(own[0]))  # whoever cannot log in could not revoke one either
+        t.remove(TABLE, TABLE.key(own[0]))  # evict the oldest: a user who cannot log in could not revoke one
     if len(t.state.table(ApiToken)) >= TOKENS_MAX:
         raise _too_many(f"the fabric has {TOKENS_MAX}")
     t.put(TABLE, token)

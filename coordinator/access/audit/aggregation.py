@@ -28,7 +28,7 @@ _CLIENTS_MAX: Final = 10_000
 
 @dataclass(slots=True)
 class _Group:
-    """`first` is the first of the `count` calls that are not recorded yet."""
+    """`count` calls are not recorded yet; `first` is the earliest of them."""
 
     first: AuditRecord
     due_ms: int
@@ -77,7 +77,7 @@ class Repeats:
         return True
 
     def open(self, record: AuditRecord, now_ms: int, *, delay_ms: int = DELAY_MS_FIRST) -> None:
-        """Begins to count the calls like this one, unless too many kinds are being counted."""
+        """Starts counting calls identical to this one, unless `GROUPS_MAX` groups exist."""
         if len(self._groups) < GROUPS_MAX:
             self._groups[_identity(record)] = _Group(record, now_ms + delay_ms, delay_ms, self._delay_ms_max)
 
@@ -85,7 +85,8 @@ class Repeats:
         self._groups.pop(_identity(record), None)
 
     def due(self, now_ms: int, *, everything: bool = False) -> list[AuditRecord]:
-        """The counts whose delay is over. A kind that had no call during its delay is forgotten."""
+        """Returns a record for each group whose delay has elapsed. Drops groups that had no calls during their
+        delay."""
         records = []
         for identity, group in tuple(self._groups.items()):
             if group.due_ms > now_ms and not everything:
@@ -115,7 +116,7 @@ class Failures:
         return len(self._repeats) + len(self._summaries) + len(self._rest)
 
     def add(self, record: AuditRecord, now_ms: int) -> bool:
-        """Whether to record it now. Otherwise it was counted."""
+        """Returns True if the record should be written now, or False if it was only counted."""
         if self._repeats.count(record) or not self._affordable(record, now_ms):
             return False
         self._repeats.open(record, now_ms)

@@ -25,7 +25,7 @@ RECORDS = LoopGauge("cloudless_audit_records", "Records that the audit log holds
 
 log = structlog.get_logger(__name__)
 
-PRUNE_MAX: Final = 50_000  # records that one checkpoint deletes
+PRUNE_MAX: Final = 50_000  # most records that one checkpoint deletes
 
 
 class Checkpoints:
@@ -63,13 +63,13 @@ class Checkpoints:
             if prune:
                 try:
                     new = await self._pruned(new)
-                except Corrupt as error:  # the new records are signed all the same
+                except Corrupt as error:  # still sign the new records
                     altered = error
             signed = self._signed(new)
             if new != old or signed.certificates != old.certificates:
                 try:
                     await self._store.propose(CheckpointAudit(signed), actor=self._actor)
-                except Conflict:  # another coordinator was faster
+                except Conflict:  # another coordinator committed a checkpoint first
                     return 0
             if altered is not None:
                 raise altered
@@ -91,7 +91,7 @@ class Checkpoints:
         excess = min(most, checkpoint.sequence - self._config.max_records)
         cutoff_ms = self._store.now_ms() - self._config.retention_ms
         last, previous_hash = await self._follow(start, checkpoint.previous_hash, max(start, excess))
-        # One record first: mostly none has expired, and a whole batch would be read in vain.
+        # Check one record first: usually none has expired, and reading a whole batch would be wasted.
         for limit in (min(last + 1, most), most):
             last, previous_hash = await self._follow(last, previous_hash, limit, before_ms=cutoff_ms)
             if last < limit:

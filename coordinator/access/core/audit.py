@@ -13,7 +13,7 @@ from cloudless.core.access.audit import AuditCheckpoint, AuditRecord, chain_hash
 from cloudless.core.quick import quick_frozen
 
 LOG_SCHEMA: Final = 15
-BATCH_MAX: Final = 1000  # records in one command
+BATCH_MAX: Final = 1000  # records per command
 
 
 @quick_frozen

@@ -14,7 +14,7 @@ _RANK: Final[Mapping[Role, int]] = {Role.TASKS: 0, Role.VIEWER: 1, Role.OPERATOR
 def grants(bindings: Iterable[RoleBinding], role: Role, namespace: str) -> bool:
     """Whether a binding grants `role` or more in `namespace` (`*`: cluster-wide, which only a binding of `*` does)."""
     needed = _RANK[role]
-    for binding in bindings:  # asked at every call: `any` would cost as much as all the rest of it
+    for binding in bindings:  # runs on every call, and `any` would double the cost
         if binding.namespace in (namespace, EVERYWHERE) and binding.role is not None and _RANK[binding.role] >= needed:
             return True
     return False
@@ -46,5 +46,5 @@ def limited(bindings: Iterable[RoleBinding], limit: Sequence[RoleBinding]) -> tu
 
 
 def is_cluster_admin(user: User) -> bool:
-    """Whether the user may manage users, and so can let everybody else in."""
+    """Whether the user may manage users, and can therefore grant any access."""
     return not user.revoked and grants(user.bindings, Role.ADMIN, EVERYWHERE)

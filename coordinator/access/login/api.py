@@ -28,7 +28,7 @@ from cloudless.coordinator.rpc.sources import source_of
 from cloudless.core.replacing import replace
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, Unauthenticated
 
-LOGIN_MS: Final = 15 * 60_000  # to complete a login, at most
+LOGIN_MS: Final = 15 * 60_000  # time limit for completing a login
 _DEVICE: Final = "device code"
 _BROWSER: Final = "browser"
 _DEVICE_GRANT: Final = "urn:ietf:params:oauth:grant-type:device_code"

@@ -11,7 +11,7 @@ import jwt
 from cloudless.coordinator.access.login.provider import quoted
 from cloudless.errors import Unauthenticated
 
-# Only those with a public key: with HS256, whoever knows the client secret could sign.
+# Asymmetric algorithms only: with HS256, anyone who knows the client secret could sign.
 ALGORITHMS: Final = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA")
 CLOCK_SKEW_MS: Final = 60_000
 UNKNOWN_KEY: Final = "IdTokenSignature"

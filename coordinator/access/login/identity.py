@@ -12,7 +12,7 @@ from cloudless.errors import PermissionDenied, Unauthenticated
 
 PREFIX: Final = "oidc/"  # certificate users are `user/NAME`
 NAME_LENGTH_MAX: Final = 200
-GROUPS_MAX: Final = 200  # that a token keeps
+GROUPS_MAX: Final = 200  # most groups that a token stores
 
 
 def actor_of(claims: Mapping[str, Any], config: OidcConfig) -> str:
@@ -49,7 +49,7 @@ def bindings_of(claims: Mapping[str, Any], config: OidcConfig, *, actor: str) ->
 
 
 def groups_of(claims: Mapping[str, Any], config: OidcConfig) -> tuple[str, ...]:
-    """Those that a task can name. Of too many, the ones that have roles are kept first."""
+    """The user's groups that a task can name. Above `GROUPS_MAX`, groups with roles are kept first."""
     groups = {group for group in _groups(claims, config) if len(group) <= NAME_LENGTH_MAX and group.isprintable()}
     return tuple(sorted(groups, key=lambda group: (group not in config.roles, group))[:GROUPS_MAX])
 

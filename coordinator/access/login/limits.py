@@ -13,7 +13,7 @@ from cloudless.errors import PermissionDenied, ResourceExhausted, Unauthenticate
 BURST: Final = 100  # calls from one address
 INTERVAL_MS: Final = 500  # between its calls, once the burst is used up
 FAILURE_COST: Final = 5  # in calls
-CONCURRENT_MAX: Final = 32  # from everywhere
+CONCURRENT_MAX: Final = 32  # across all addresses
 SOURCES_MAX: Final = 10_000
 
 

@@ -17,7 +17,7 @@ from cloudless.errors import FailedPrecondition, InvalidArgument, Unavailable
 ANSWER_BYTES_MAX: Final = 256 * 1024
 TIMEOUT_S: Final = 10
 CACHE_MS: Final = 10 * 60_000  # also how long a key that the provider has withdrawn stays trusted
-REFETCH_MS: Final = 1_000  # at least, between two requests for the keys
+REFETCH_MS: Final = 1_000  # minimum interval between two requests for the keys
 KEYS_MAX: Final = 100
 _SECRET_BYTES_MAX: Final = 4096
 
@@ -65,8 +65,8 @@ class Provider:
         return str(url)
 
     async def keys(self, *, instead_of: list[dict[str, Any]] | None = None) -> list[dict[str, Any]]:
-        """The signing keys as JWKs. `instead_of` is an earlier result that lacked a key: the provider is asked again,
-        after a wait if it has just been."""
+        """The signing keys as JWKs. `instead_of` is an earlier result that lacked a key: the keys are then fetched
+        again, at most once per `REFETCH_MS`."""
         async with self._fetching:
             if self._keys is instead_of or self._clock.monotonic_ms() >= self._keys_until_ms or not self._keys:
                 await asyncio.sleep(max(0, self._next_fetch_ms - self._clock.monotonic_ms()) / 1000)
@@ -151,7 +151,7 @@ class Provider:
 
 
 def quoted(value: object) -> str:
-    """A value from the provider, for a message."""
+    """Quotes and truncates a value from the provider for use in a message."""
     return ascii(value)[:200]
 
 

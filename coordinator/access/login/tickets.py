@@ -1,4 +1,5 @@
-"""Seals a login in progress. The caller keeps it, so any coordinator can continue and strangers fill no memory."""
+"""Seals the state of a login in progress. The caller keeps it, so any coordinator can continue the login and
+unauthenticated clients use no memory."""
 
 from __future__ import annotations
 

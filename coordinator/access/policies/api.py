@@ -47,7 +47,7 @@ from cloudless.core.violations import Violation
 from cloudless.errors import InvalidArgument, NotFound, PermissionDenied
 
 POLICY_BYTES_MAX: Final = 64 * 2**10
-TESTED_MAX: Final = 100  # workloads, and policies, of one test
+TESTED_MAX: Final = 100  # most workloads, and most policies, in one test
 _POLICIES: Final = Collection.of(TABLE)
 
 
@@ -100,7 +100,7 @@ class Policies:
         )
 
     async def DeletePolicy(self, request: Any, context: Any) -> Any:
-        if not self._backend.remembers():  # else it is gone by this very call
+        if not self._backend.remembers():  # on a retry, the first attempt has already deleted it
             _find(self._backend.state, request.namespace, required(request.name, "name"))
         expected = request.expected_revision if request.HasField("expected_revision") else None
         await self._backend.write(DeletePolicy(request.namespace, request.name, expected))
@@ -130,8 +130,8 @@ class Policies:
         return policy_pb2.TestPoliciesResponse(verdicts=verdicts, policies=len(asked))
 
     def _actor(self, asked: str, metadata: Metadata) -> tuple[str, str]:
-        """The actor that the workload is tested for, and its role there. Raises PermissionDenied for another one than
-        the caller, unless an administrator of the fabric asks."""
+        """The actor to test the workload for, and its role in the namespace. Raises PermissionDenied for an actor other
+        than the caller, unless the caller is a fabric administrator."""
         caller = current().caller
         if asked in ("", caller.actor):
             return caller.actor, role_in(caller, metadata.namespace)
@@ -166,14 +166,14 @@ def _verdicts(policies: PolicySet, asking: list[tuple[Metadata, WorkloadSpec, st
 
 
 def _policy(message: Any, path: str = "") -> tuple[Metadata, PolicySpec]:
-    """A policy as it may be stored. Raises InvalidArgument that lists every violation."""
+    """Converts and validates a policy. Raises InvalidArgument that lists every violation."""
     metadata, spec = from_proto(message.metadata, Metadata), from_proto(message.spec, PolicySpec)
     violations = list(policy_violations(metadata, spec))
     size_bytes = message.metadata.ByteSize() + message.spec.ByteSize()
     if size_bytes > POLICY_BYTES_MAX:
         remedy = f"use at most {POLICY_BYTES_MAX}; split the policy"
         violations.insert(0, Violation("spec", f"the policy has {size_bytes} bytes", remedy))
-    # What a newer client says and this version would drop must not be dropped: it might be what denies.
+    # Reject unknown fields from a newer client: dropping one could remove a denial.
     if _says_more(message.spec):
         remedy = "upgrade the coordinators, or remove the unsupported fields"
         violations.append(Violation("spec", "the policy has fields that this version does not support", remedy))
@@ -194,7 +194,7 @@ def _says_more(message: Any) -> bool:
 
 
 def _workload(message: Any, path: str) -> tuple[Metadata, WorkloadSpec]:
-    """A workload with its defaults. What validation has against it does not matter here: only its name must be one."""
+    """Converts a workload and fills in its defaults. Only violations in its metadata are rejected."""
     metadata, spec = defaults.apply(from_proto(message.metadata, Metadata), from_proto(message.spec, WorkloadSpec))
     found = (v for v in validate(metadata, spec) if v.path.startswith("metadata."))
     refuse_violations(Violation(f"{path}{v.path}", v.message, v.remedy) for v in found)

@@ -19,13 +19,13 @@ from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import InvalidArgument, NotFound, ResourceExhausted
 
-POLICIES_MAX: Final = 5_000  # of the fabric: each write asks them all
-NAMESPACE_POLICIES_MAX: Final = 50  # of a namespace, which its own administrators write
+POLICIES_MAX: Final = 5_000  # per fabric: each write evaluates them all
+NAMESPACE_POLICIES_MAX: Final = 50  # per namespace, whose own administrators write them
 
 
 @quick_frozen
 class PutPolicy(Command):
-    """Creates or replaces a policy; without a namespace it is of the whole fabric. `expected_revision` of 0: it must
+    """Creates or replaces a policy; without a namespace it is fabric-wide. `expected_revision` of 0: it must
     not exist."""
 
     metadata: Metadata = Metadata()

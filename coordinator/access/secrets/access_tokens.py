@@ -53,7 +53,7 @@ TABLE: Final = Table(kind="secrettokens", record=SecretTokens, field="secret_tok
 
 
 def tokens_of(state: State, key: Key) -> tuple[AccessToken, ...]:
-    """The tokens of a secret, by id. Expired ones are among them until they are collected."""
+    """The tokens of a secret, by id. Includes expired tokens until they are garbage-collected."""
     found = state.table(SecretTokens).get(key)
     return () if found is None else found.tokens
 
@@ -113,7 +113,7 @@ def create(t: Transition, command: CreateAccessToken) -> ApplyResult:
     others = sum(len(each.tokens) for each in t.state.table(SecretTokens).values()) - len(tokens)
     capacity = min(TOKENS_PER_SECRET_MAX, TOKENS_MAX - others)
     if len(tokens) >= capacity:
-        # These records only make a refusal more precise.
+        # Drop revoked and used-up tokens: their records only make the error message more precise.
         tokens = tuple(each for each in tokens if not each.revoked and not _used_up(each))
     if len(tokens) >= capacity:
         raise ResourceExhausted(

@@ -42,7 +42,7 @@ from cloudless.core.syntax.labels import NAME_LENGTH_MAX, is_dns_label, is_dns_n
 from cloudless.core.violations import Violation
 from cloudless.errors import Conflict, NotFound
 
-_PARTS_MAX: Final = 5000  # of a request, which is validated on the event loop
+_PARTS_MAX: Final = 5000  # per request, because it is validated on the event loop
 _ATTEMPTS: Final = 5
 _SECRETS: Final = Collection.of(TABLE)
 
@@ -146,18 +146,20 @@ class Secrets:
         namespace, name = namespace_or_default(request.namespace), required(request.name, "name")
         if not (is_dns_label(namespace) and is_dns_name(name)):
             raise _missing(namespace, name)
-        # Whether it is there is for the log to say: a repeat of the call gets the first answer.
+        # The apply function decides whether the secret exists, so a retry gets the result of the first attempt.
         await self._backend.write(DeleteSecret(namespace, name))
         return secret_pb2.DeleteSecretResponse()
 
     async def _write(self, seal: Callable[[State, Envelope], Any]) -> Any:
-        """Proposes the command that `seal` makes of the present state; where that has changed meanwhile, again."""
+        """Proposes the command that `seal` builds from the current state, and retries if the state changed
+        meanwhile."""
         if master_keys.keys_of(self._backend.state).candidate is not None:
             # A migration may have begun. Even a rejected entry would leave values under the former key in the log.
             await self._backend.store.read_barrier()
         for attempt in range(_ATTEMPTS):
             state, suffix = self._backend.state, f"#{attempt}" if attempt else ""
-            # A retry gets its first answer, and must not be judged by the state that it produced.
+            # A retry gets the result of the first attempt, and must not be validated against the state that it
+            # produced.
             answered = write_id(current(), suffix) in state.results
             try:
                 return await self._backend.write(NoOp() if answered else seal(state, self._envelope), suffix=suffix)
@@ -169,7 +171,7 @@ class Secrets:
     def _violations(
         self, wanted: Secret, data: Mapping[str, bytes] | None, before: SecretRecord | None
     ) -> Iterator[Violation]:
-        """`data` None: the values stay."""
+        """`data` is None if the values are unchanged."""
         if data is None:
             yield from validate_metadata(wanted.metadata, dotted=True)
         else:

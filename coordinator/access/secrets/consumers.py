@@ -25,7 +25,8 @@ def pull_secret_names(spec: WorkloadSpec) -> set[str]:
 
 
 def outsiders(state: State, node_id: str, secret: Secret, named: Callable[[WorkloadSpec], Iterable[str]]) -> list[str]:
-    """The workloads with a replica on the node that names the secret and may not have it, sorted."""
+    """The sorted workloads that have a replica on the node and reference the secret, but are not among its
+    audiences."""
     if not secret.audiences:
         return []
     return sorted(
@@ -46,7 +47,7 @@ def restart(t: Transition, secret: Secret) -> None:
     asking = (key for key, record in t.state.workloads.items() if record.spec.rollout.restart_on_secret_change)
     for key in sorted(key for key in asking if key[0] == namespace):
         record = t.state.workloads[key]
-        # Outside the audiences, new replicas could not start.
+        # Skip workloads outside the audiences: their new replicas could not start.
         if not record.deleting and name in secret_names(record.spec) and admits(secret, key[1]):
             cause = f"secret {name} has version {secret.version}"
             t.put_workload(next_generation(t, replace(record, updated_at_ms=t.now_ms), record.spec, cause=cause))

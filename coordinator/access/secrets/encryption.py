@@ -21,32 +21,33 @@ from cloudless.core.access.master_key import SealedKey
 from cloudless.core.secret import SealedData, Secret, SecretRecord
 from cloudless.errors import Corrupt
 
-_NONCE_BYTES: Final = 12  # random ones; NIST SP 800-38D allows 2^32 of them for a key
+_NONCE_BYTES: Final = 12  # random nonces; NIST SP 800-38D allows 2^32 per key
 _KEY_BITS: Final = 256
 
 
 class Envelope:
-    """`derive` gives 32 bytes for a purpose, always the same for the same one."""
+    """Encrypts and decrypts secrets. `derive` deterministically returns a 32-byte key for a purpose."""
 
     def __init__(self, derive: Callable[[str], bytes]) -> None:
         self._derive: Callable[[str, int], bytes] = lambda purpose, number: derive(purpose)
 
     @classmethod
     def of(cls, keyring: Keyring) -> Envelope:
-        """With the root key of each master key. Its methods also raise Unavailable (MasterKeyUnavailable)."""
+        """Returns an envelope that derives each master key from its own root key in the keyring. Its methods also raise
+        Unavailable (MasterKeyUnavailable)."""
         self = cls(keyring.derive)
         self._derive = keyring.derive
         return self
 
     def seal(self, secret: Secret, data: Mapping[str, bytes], *, master_key: int) -> SealedData:
-        """The data of this version of the secret, under a new data key and the master key of this number."""
+        """Encrypts one version of a secret with a new data key, wrapped by master key number `master_key`."""
         message = secret_pb2.SecretData(entries=data)
         data_key = AESGCM.generate_key(bit_length=_KEY_BITS)
         sealed = _encrypt(data_key, message.SerializeToString(deterministic=True), _context(secret, "data"))
         return SealedData(sealed, self._wrap(secret, data_key, master_key), master_key)
 
     def open(self, record: SecretRecord) -> Mapping[str, bytes]:
-        """The data. Raises Corrupt (SecretUnreadable), which says nothing of it."""
+        """Decrypts the data. Raises Corrupt (SecretUnreadable), which reveals nothing about the data."""
         plain = _decrypt(self.data_key(record), record.sealed.data, record.secret, "data")
         try:
             return dict(secret_pb2.SecretData.FromString(plain).entries)
@@ -88,7 +89,7 @@ class Envelope:
 
 
 def _context(secret: Secret, part: str) -> bytes:
-    """What a ciphertext is bound to. None of the names can hold a slash."""
+    """The associated data that a ciphertext is bound to. None of the names can contain a slash."""
     metadata = secret.metadata
     return f"cloudless secret v1/{metadata.namespace}/{metadata.name}/{secret.version}/{part}".encode()
 

@@ -16,7 +16,7 @@ from cloudless.errors import ResourceExhausted
 
 HISTORY_MAX: Final = 9  # earlier versions; proposers put it into their entries
 ALLOWANCE_BYTES: Final = 80 * 2**10  # also the largest ciphertext before schema 15
-RECORD_BYTES_MAX: Final = 9 * 2**19  # of all versions of one secret: four of the largest
+RECORD_BYTES_MAX: Final = 9 * 2**19  # for all versions of one secret: four of the maximum size
 POOL_BYTES: Final = 128 * 2**20
 
 
@@ -24,7 +24,7 @@ def succeed(state: State, before: SecretRecord | None, new: SecretRecord, *, his
     """`new` with the newest earlier versions that fit. Raises ResourceExhausted if it does not fit without them."""
     earlier: tuple[SecretVersion, ...] = ()
     if before is not None:
-        # A coordinator that lags behind the end of an upgrade still proposes entries that know no history.
+        # A lagging coordinator may still propose entries without `history_max` after an upgrade has finished.
         earlier = (*before.history, _archived(before))[-history_max:] if history_max else before.history
     record = replace(new, history=earlier)
     if _size_bytes(record) <= ALLOWANCE_BYTES:

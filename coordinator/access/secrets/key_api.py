@@ -87,7 +87,8 @@ class MasterKey:
         return secret_pb2.RotateMasterKeyResponse(master_key=master_key_of(state), secrets=secrets)
 
     async def _rotate_in_one_entry(self) -> None:
-        """As the older coordinators of an unfinished upgrade understand it. No secret has a history then."""
+        """Rotates with the single-entry command that older coordinators support during an upgrade. No secret has a
+        history then."""
         backend, envelope = self._backend, Envelope.of(self._backend.keyring)
         for attempt in range(_ATTEMPTS):
             state, suffix = backend.state, f"#{attempt}" if attempt else ""
@@ -115,7 +116,7 @@ async def migrate(backend: Backend, *, actor: str, delete_backups: bool) -> bool
         return False
     try:
         await _check_readable(backend)
-    except Unavailable as error:  # the client would retry that until its long deadline
+    except Unavailable as error:  # the client would retry Unavailable until its long deadline
         remedy = "name the fabric's present key in master_key.previous_source on every coordinator"
         raise FailedPrecondition(error.message, reason=error.reason, remedy=remedy) from None
     await store.propose(OfferExternalKey(key), actor=actor)
@@ -142,7 +143,7 @@ async def adopt_at_first_start(backend: Backend) -> None:
 
 
 async def _check_readable(backend: Backend) -> None:
-    """A rotation that could not finish is not begun."""
+    """Checks that all keys can be decrypted, so that a rotation that could not finish never starts."""
     envelope = Envelope.of(backend.keyring)
     for count, key in enumerate(backend.state.table(SecretRecord), 1):
         if (record := backend.state.table(SecretRecord).get(key)) is not None:

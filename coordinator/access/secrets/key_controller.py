@@ -61,7 +61,7 @@ class KeyController:
         elif backend.store.leading or now_ms - self._seen[1] >= TAKE_OVER_MS:
             for batch in resealing.batches(state, self._envelope):
                 await self._propose(batch)
-                if not keys_of(backend.state).rotating:  # another coordinator was faster
+                if not keys_of(backend.state).rotating:  # another coordinator finished the rotation
                     return
             await self._propose(FinishRotation(number))
             log.warning("security.master_key_rotated", master_key=number, secrets=len(state.table(SecretRecord)))

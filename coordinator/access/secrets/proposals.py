@@ -52,7 +52,7 @@ def put_secret(
     command = _next_version(state, envelope, before, wanted, data)
     if keeps_history or len(command.sealed.data) > ALLOWANCE_BYTES:
         return command
-    return replace(command, history_max=0)  # which the older coordinators of an unfinished upgrade understand
+    return replace(command, history_max=0)  # compatible with older coordinators during an upgrade
 
 
 def create_secret(state: State, envelope: Envelope, wanted: Secret, data: Mapping[str, bytes]) -> PutSecret:
@@ -69,8 +69,8 @@ def create_secret(state: State, envelope: Envelope, wanted: Secret, data: Mappin
 
 
 def update_settings(before: Secret, wanted: Secret, *, now_ms: int) -> PutSecret:
-    """Keeps the values. The caller has not shown that it knows them, so nobody may gain access: raises
-    FailedPrecondition (ValuesRequired, SecretExpired)."""
+    """Changes the settings and keeps the values. The caller has not proved that it knows them, so the change must not
+    widen access. Raises FailedPrecondition (ValuesRequired, SecretExpired)."""
     if not set(wanted.audiences) <= set(before.audiences) or (before.audiences and not wanted.audiences):
         raise FailedPrecondition(
             "adding an audience, or removing the last one, gives more readers access and requires the secret's values",
@@ -119,8 +119,8 @@ def _sorted(audiences: Iterable[str]) -> tuple[str, ...]:
 
 
 def rotate_master_key(state: State, envelope: Envelope) -> RotateMasterKey:
-    """The next master key, and every data key under it. Raises Corrupt (SecretUnreadable): a secret that nobody can
-    read any more has to be deleted or written first."""
+    """Builds the command that rewraps every data key with the next master key. Raises Corrupt (SecretUnreadable): an
+    unreadable secret must first be deleted or rewritten."""
     number = master_key_of(state) + 1
     keys = []
     for (namespace, name), record in sorted(state.table(SecretRecord).items()):

@@ -17,7 +17,8 @@ from cloudless.core.secret import SecretRecord
 
 @quick_frozen
 class RewrappedKey:
-    """The data key of a secret under the next master key; `revision` is that of the secret when it was made."""
+    """The data key of a secret under the next master key; `revision` is that of the secret when the key was
+    rewrapped."""
 
     namespace: str = ""
     name: str = ""
@@ -27,14 +28,14 @@ class RewrappedKey:
 
 @quick_frozen
 class RotateMasterKey(Command):
-    """The master key of this number, one above the one in use, and the data keys of all secrets under it."""
+    """Switches to `master_key`, the current number plus one, with the data keys of all secrets rewrapped by it."""
 
     master_key: int = 0
     data_keys: tuple[RewrappedKey, ...] = ()
 
 
 def rotate_master_key(t: Transition, command: RotateMasterKey) -> ApplyResult:
-    """All data keys at once, or none: no secret ever needs a master key that is not in use."""
+    """Replaces all data keys atomically, so that no secret ever depends on a retired master key."""
     given = {(each.namespace, each.name): each for each in command.data_keys}
     known = {key: record.secret.revision for key, record in t.state.table(SecretRecord).items()}
     if (

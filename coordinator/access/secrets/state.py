@@ -22,21 +22,21 @@ from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import is_dns_label, is_dns_name
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
 
-SECRETS_MAX: Final = 5_000  # a rotation has the data keys of all in one entry
+SECRETS_MAX: Final = 5_000  # a single-entry rotation carries the data keys of all secrets
 SEALED_BYTES_MAX: Final = 2**20 + 80 * 2**10  # the values, their keys and the encoding
 TABLES: Final = (access_tokens.TABLE, master_keys.TABLE, sealed_keys.TABLE)
 
 
 @quick_frozen
 class PutSecret(Command):
-    """Creates or replaces a secret, whose `revision` and times are the log's own.
+    """Creates or replaces a secret. Apply sets its `revision` and timestamps.
 
-    `sealed` is that of the version that there is, or that of the next one: where the secret changed since it was made,
-    the entry is refused, and the proposer seals again.
+    `sealed` belongs to the current version or the next one. If the secret has changed since the data was encrypted, the
+    entry is rejected and the proposer encrypts again.
     """
 
     secret: Secret = Secret()
-    sealed: SealedData = SealedData()  # from schema 15, empty: the stored one
+    sealed: SealedData = SealedData()  # from schema 15, empty keeps the stored data
     history_max: int = 0  # the number of earlier versions to keep; 0: an entry of a schema before 15
     based_on: int | None = None  # the revision that the proposer saw; 0: no secret; None: any
 

@@ -46,7 +46,7 @@ class AccessTokens:
             raise InvalidArgument("an access token lives from 1s to 24h", reason="BadTtl", remedy="change its TTL")
         if request.max_uses < 0:
             raise InvalidArgument("the use limit cannot be negative", reason="BadMaxUses", remedy="0 means no limit")
-        self._signer.key()  # before a token is recorded that could not be signed
+        self._signer.key()  # fail before recording a token that could not be signed
         token_id = derived_id("sat", length=20)
         note_for_audit(detail=f"token {token_id} for audience {audience}")
         expires_at_ms, caller = self._backend.clock.now_ms() + ttl_ms, current().caller
@@ -93,13 +93,14 @@ class AccessTokens:
         token, record = self._check(caller)
         data = self._values(record, request.key)  # first, so that a misspelt key costs no use
         if token.max_uses:
-            # Not under the caller's request id: its repeats would get the first answer, and the values, uncounted.
+            # Do not use the caller's request id: a replay would be deduplicated, and get the values without being
+            # counted.
             use = UseAccessToken(caller.claims.namespace, caller.claims.secret, token.id)
             await self._backend.store.propose(use, actor=caller.actor)
         return secret_pb2.GetSecretValueResponse(data=data, version=record.secret.version)
 
     async def _bearer(self, request: Any) -> Principal:
-        """The caller, if its token is for what it asks. Raises PermissionDenied."""
+        """Returns the caller if its token covers the request. Raises PermissionDenied."""
         call = current()
         claims: Claims = call.caller.claims
         if required(request.name, "name") != claims.secret or request.namespace not in ("", claims.namespace):

@@ -45,7 +45,7 @@ class AccessTokenSigner:
         self.prefix = self._encode({}, bytes(32)).partition(".")[0] + "."  # the header, which all access tokens share
 
     def key(self) -> bytes:
-        """Raises Unavailable (MasterKeyUnavailable), without details: the caller may be anybody."""
+        """Raises Unavailable (MasterKeyUnavailable), without details: the caller may be unauthenticated."""
         try:
             return self._derive("cloudless secrets, access tokens")
         except Unavailable as error:

@@ -15,11 +15,13 @@ SECRET_BYTES_MAX: Final = 16 * 2**10
 
 
 class ValueCache:
-    """An entry holds for one record object, so every write of the secret outdates it. It makes no access decision."""
+    """Entries are keyed by record object, so every write of the secret invalidates them. The cache does no access
+    control."""
 
     def __init__(self, envelope: Envelope) -> None:
         self._envelope = envelope
-        self._opened: dict[int, tuple[SecretRecord, Mapping[str, bytes]]] = {}  # by the id of the record, held here
+        # by id() of the record, which the value keeps alive
+        self._opened: dict[int, tuple[SecretRecord, Mapping[str, bytes]]] = {}
 
     def open(self, record: SecretRecord) -> Mapping[str, bytes]:
         """As `Envelope.open`. Needs a running event loop."""

@@ -21,9 +21,8 @@ C = TypeVar("C")
 
 
 def admitted(state: State, command: C, actor: str, role: Callable[[], str], now_ms: Callable[[], int]) -> C:
-    """The command as it may be proposed: with what it was let through on. Commands that policies say nothing of, and
-    those that would be refused for another reason, are returned as they are. `role`: the highest that the actor has in
-    the workload's namespace.
+    """Returns the command with its `Admission` attached. Commands that policies do not cover, or that will be rejected
+    for another reason, are returned unchanged. `role` returns the actor's highest role in the workload's namespace.
 
     Raises Denied (reason PolicyDenied), which names policies, rules and fields.
     """
@@ -49,10 +48,12 @@ def admitted(state: State, command: C, actor: str, role: Callable[[], str], now_
             found = None if record is None else _undone(state, record, command.to_generation, now_ms())
             if record is None:
                 return command
-            if found is None:  # with what was looked at, or the refusal would speak of policies
+            # attach an admission anyway, or apply would report a policy error instead of the real cause
+            if found is None:
                 return replace(command, admission=Admission(policies_revision, record.revision))
             generation, spec = found
-            command = replace(command, to_generation=generation)  # that one, and none that is found when it is applied
+            # pin the checked generation, so that apply cannot choose another
+            command = replace(command, to_generation=generation)
         case _:
             return command
     if record is not None:
@@ -67,7 +68,7 @@ def admitted(state: State, command: C, actor: str, role: Callable[[], str], now_
 
 
 def _undone(state: State, record: WorkloadRecord, to_generation: int, now_ms: int) -> tuple[int, WorkloadSpec] | None:
-    """The generation that an undo goes back to, and what the spec would be; None where there is none."""
+    """The generation that an undo returns to and the resulting spec, or None if there is no such generation."""
     if to_generation:
         target = rollouts.revision_of(record, to_generation)
     else:

@@ -15,22 +15,22 @@ from typing import Any, Final
 
 LENGTH_MAX: Final = 2048  # characters
 TOKENS_MAX: Final = 400
-REFERENCES_MAX: Final = 64  # to a variable, the macros' own included
+REFERENCES_MAX: Final = 64  # variable references, including macro variables
 ADDITIONS_MAX: Final = 16
-NESTING_MAX: Final = 2  # of macros
+NESTING_MAX: Final = 2  # macro nesting depth
 REGEX_LENGTH_MAX: Final = 256
 REGEX_LENGTH_MAX_IN_MACRO: Final = 64
-DEPTH_MAX: Final = 24  # of brackets; the library's own limit is 32 levels of all kinds
+DEPTH_MAX: Final = 24  # bracket depth; the library's own limit is 32 levels of any kind
 
-_KEPT: Final = 4096  # compiled expressions
+_KEPT: Final = 4096  # size of the cache of compiled expressions
 _ROOTS: Final = frozenset({"spec", "metadata", "actor"})
 _LARGE: Final = frozenset({"spec", "metadata"})
 _MACROS: Final = frozenset({"all", "exists", "exists_one", "existsOne", "map", "filter"})
 _WORDS: Final = frozenset({"true", "false", "null", "in"})
 _OPENS: Final = {"(": ")", "[": "]", "{": "}"}
 
-# A short text that compiles to a large automaton, each time that it is tried: x{1,1000}, \\pL, (?i); and escapes of the
-# literal, which could spell any of them.
+# Short patterns that compile to a large automaton on every evaluation: x{1,1000}, \\pL, (?i). Also string escapes,
+# which could spell any of them.
 _LARGE_REGEX: Final = re.compile(r"\{|\\+[pPxuU0-7]|\(\?")
 
 _TOKEN: Final = re.compile(
@@ -47,11 +47,11 @@ _TOKEN: Final = re.compile(
 
 
 class Unfit(ValueError):
-    """The expression is not one that a policy may have; the text says why."""
+    """The expression is not allowed in a policy, or cannot be evaluated. The message gives the reason."""
 
 
 def compiled(expression: str) -> Expression:
-    """The expression, ready to be asked; the newest are kept. Raises Unfit."""
+    """Returns the compiled expression, from an LRU cache. Raises Unfit."""
     outcome = _compiled(expression)
     if isinstance(outcome, str):
         raise Unfit(outcome)
@@ -59,7 +59,7 @@ def compiled(expression: str) -> Expression:
 
 
 class Expression:
-    """One that was checked and compiled."""
+    """A validated and compiled expression."""
 
     __slots__ = ("_expression", "uses_actor")
 
@@ -68,8 +68,8 @@ class Expression:
         self.uses_actor = uses_actor
 
     def holds(self, scope: Any) -> bool:
-        """Whether it is true. `scope` is of `scope_of`. Raises Unfit for what has no answer here: a field that the
-        workload does not state, a comparison of two kinds, more steps than are allowed."""
+        """Evaluates the expression in a `scope` from `scope_of`. Raises Unfit if evaluation fails: a missing field, a
+        comparison of different types, or too many steps."""
         try:
             value = self._expression.eval(scope)
             answer = value.plain_value()
@@ -81,13 +81,14 @@ class Expression:
 
 
 def scope_of(variables: Mapping[str, Any]) -> Any:
-    """What expressions are evaluated over: of one workload."""
+    """Returns the evaluation context for the variables of one workload."""
     return _environment().Activation(variables)
 
 
 @lru_cache(_KEPT)
 def _compiled(expression: str) -> Expression | str:
-    """What is refused is kept as well: it is asked for again by every workload that it applies to."""
+    """Returns the expression or an error message. Errors are cached too, because every matching workload would compile
+    the expression again."""
     try:
         names = _Reader(expression).names()
         made = _environment().compile(expression)
@@ -103,7 +104,7 @@ def _compiled(expression: str) -> Expression | str:
 
 @cache
 def _environment() -> Any:
-    """Raises Unfit where the library is not installed, as on machines for which it has no wheel."""
+    """Raises Unfit if the library is not installed, as on platforms for which it has no wheel."""
     try:
         from cel_expr_python import cel
     except ImportError:
@@ -118,7 +119,7 @@ def _first_line(error: object) -> str:
 
 
 def _told(error: RuntimeError) -> str:
-    """The compiler's first complaint, with its place."""
+    """The compiler's first error, with its position."""
     found = re.search(r"ERROR: <input>:(\d+):(\d+): ([^\n]*)", str(error))
     if found is None:
         return _first_line(error)
@@ -126,12 +127,12 @@ def _told(error: RuntimeError) -> str:
 
 
 class _Reader:
-    """Reads an expression's words and refuses what could cost more than in proportion to the workload:
+    """Scans an expression's tokens and rejects anything whose cost could be more than linear in the workload's size.
 
-    - an inner macro sees its own variable alone, and no macro sees `spec` or `metadata`: what is looked at in a step
-      is a part of the workload, each part once for each level;
-    - in a macro nothing is added and no list is made of variables: nothing grows from step to step;
-    - a regular expression is written out, short, and of the plain kind: it is compiled anew at each step.
+    - An inner macro may not reference an outer macro's variable, and no macro may reference `spec` or `metadata`. Each
+      part of the workload is thus visited once per level.
+    - A macro may not use `+` or build lists or maps from variables, so values cannot grow from step to step.
+    - A regular expression must be a short, simple literal, because it is compiled again at each step.
     """
 
     def __init__(self, text: str) -> None:
@@ -140,14 +141,14 @@ class _Reader:
         self._tokens = list(_tokens(text))
         if len(self._tokens) > TOKENS_MAX:
             raise Unfit(f"it has {len(self._tokens)} tokens; the limit is {TOKENS_MAX}")
-        self._macros: list[str] = []  # the variables of those that are open
+        self._macros: list[str] = []  # the variables of the enclosing macros
         self._open: list[tuple[str, bool]] = []  # (closing bracket, whether it closes a macro)
-        self._literals = 0  # open lists and maps that are written out within a macro
+        self._literals = 0  # open list and map literals within a macro
         self._names: set[str] = set()
         self._references = self._additions = 0
 
     def names(self) -> set[str]:
-        """The variables that it looks at. Raises Unfit."""
+        """Returns the top-level variables that the expression references. Raises Unfit."""
         for at, (kind, word) in enumerate(self._tokens):
             if kind == "sign":
                 self._sign(at, word)
@@ -221,7 +222,7 @@ class _Reader:
             raise Unfit(f"{word} cannot be referenced within a macro of another variable")
 
     def _regex(self, at: int) -> None:
-        # receiver.matches('...'); matches(text, '...') is refused with the rest.
+        # Only receiver.matches('...') is accepted, not matches(text, '...').
         argument = self._tokens[at + 2] if at + 2 < len(self._tokens) else ("", "")
         if self._before(at) != "." or argument[0] != "text" or self._word(at + 3) != ")":
             raise Unfit("matches requires a literal regular expression, as in x.matches('a.*')")

@@ -39,40 +39,41 @@ from cloudless.core.policy import (
 from cloudless.core.spec import EgressRule
 from cloudless.core.syntax.quantity import format_bytes
 
-Fault: TypeAlias = tuple[str, str]  # path, what is wrong
+Fault: TypeAlias = tuple[str, str]  # path, message
 Judge: TypeAlias = Callable[[Item], Sequence[Fault] | None]
 _MET: Final[tuple[Fault, ...]] = ()
-_SHARED_MAX: Final = 4096  # checks
+_SHARED_MAX: Final = 4096  # size of the cache of shared checks
 
 
 class NotEvaluable(ValueError):
-    """The rule says something that this version cannot decide; the text says what."""
+    """This version cannot evaluate the rule. The message gives the reason."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Check:
-    """Rules with equal conditions share one, so that it is asked once for all of them.
+    """A compiled condition. Rules with equal conditions share one, so that it is evaluated once for all of them.
 
-    `kind` is the rule type, `items` the attribute of the facts that it looks at. `demands`: it has requirements.
-    `tell` describes an item that was hit without any."""
+    `kind` is the rule type, and `items` the attribute of `Facts` that it checks. `demands` is True if it has
+    requirements. `tell` describes an item selected by a condition without requirements.
+    """
 
     kind: str
     items: str
     judge: Judge
     demands: bool
     tell: Callable[[Any], str]
-    writes_only: bool = False  # it looks at the actor
+    writes_only: bool = False  # it depends on the actor
 
 
 def check_of(rule: PolicyRule, *, accepts: bool) -> Check:
-    """The rule's condition; `accepts` for the effect allow. Raises NotEvaluable."""
+    """Compiles the rule's condition. `accepts` is True for the effect `allow`. Raises NotEvaluable."""
     names = conditions_of(rule)
     if len(names) != 1:
         found = " and ".join(names) if names else "none that this version knows"
         raise NotEvaluable(f"a rule has exactly one condition, this one has {found}")
     (name,) = names
     condition = getattr(rule, name)
-    made = _made if name == "node_selector" else _shared  # it has a mapping, which is no key
+    made = _made if name == "node_selector" else _shared  # its mapping is not hashable
     try:
         return made(name, condition, accepts)
     except ValueError as error:
@@ -119,7 +120,7 @@ def _registries(condition: RegistryCondition) -> Check:
 
 
 def _signatures(condition: SignatureCondition) -> Check:
-    """Met as far as the name tells: the node verifies the rest (`policy.signing`)."""
+    """Checks only the image name; the node verifies the signature (`policy.signing`)."""
     references = Patterns(condition.references)
     for key in condition.keys:
         public_key(key)
@@ -211,7 +212,7 @@ def _volumes(condition: VolumeCondition) -> Check:
             return None
         size = volume.ephemeral.size_limit_bytes if volume.ephemeral else 0
         if not most or volume.ephemeral is None or 0 < size <= most:
-            return _MET  # the others bring their size along
+            return _MET  # the size limit applies only to ephemeral volumes
         what = f"{format_bytes(size)} is more than {format_bytes(most)}" if size else "the volume has no size limit"
         return ((f"{item.path}.{volume_kind(volume)}.sizeLimit", what),)
 
@@ -238,7 +239,7 @@ def _node_selector(condition: NodeSelectorCondition) -> Check:
 
 
 def _egress(condition: EgressCondition, *, accepts: bool) -> Check:
-    """What is allowed has to be all that a rule of the workload opens; what is denied, any of it."""
+    """An allow rule must cover all destinations of an egress rule; a deny rule needs to match only one."""
     destinations = Destinations(condition)
     selects = destinations.cover if accepts else destinations.meet
 
@@ -276,7 +277,7 @@ def _short(text: str) -> str:
 
 
 def _ingress_hosts(condition: IngressHostCondition, *, accepts: bool) -> Check:
-    """A wildcard is accepted only as a whole, and denied for any name that it matches."""
+    """A wildcard host is allowed only if all its names are, and denied if any of them is."""
     domains = Domains(condition.domains)
     selects = domains.contain if accepts else domains.overlap
 

@@ -33,7 +33,7 @@ _LIMITS: Final = PolicyRule("limits", PolicyEffect.DENY, resources=ResourceCondi
 
 
 def default_policies() -> tuple[Policy, ...]:
-    """In the order in which they are made."""
+    """Returns the default policies in creation order."""
     return (
         _policy(
             "deny-privileged",
@@ -62,7 +62,7 @@ def default_policies() -> tuple[Policy, ...]:
 
 def accepts_unlimited(policy: Policy, rule: PolicyRule) -> bool:
     """Whether this is the unchanged rule of the default policy `require-limits`. Fabrics stored it before containers
-    could be unlimited, and it must not deny there the Compose and Kubernetes files that it used to accept."""
+    could be unlimited, and it must not start to deny the Compose and Kubernetes files that it used to accept."""
     return rule == _LIMITS and LABEL in policy.metadata.labels
 
 

@@ -14,7 +14,7 @@ from cloudless.core.spec import EgressRule
 
 
 class Destinations:
-    """Raises ValueError for a port that is none."""
+    """A set of networks, host names and ports. Raises ValueError for an invalid port."""
 
     def __init__(self, condition: EgressCondition) -> None:
         self._words = condition.destinations
@@ -27,7 +27,7 @@ class Destinations:
         return tuple(network for word in self._words if (network := _network(word)) is not None)
 
     def meet(self, rule: EgressRule | None) -> bool:
-        """Whether the rule (None: there is none, and all is allowed) lets a workload connect to any of them."""
+        """Whether the rule lets a workload connect to any of these destinations. None allows every connection."""
         if rule is None:
             return True
         if rule.ports and not any(map(self._ports.match, rule.ports)):
@@ -40,7 +40,7 @@ class Destinations:
         return any(reached.version == each.version and reached.overlaps(each) for each in self._networks)
 
     def cover(self, rule: EgressRule | None) -> bool:
-        """Whether the rule lets a workload connect to nothing else."""
+        """Whether everything that the rule allows is among these destinations."""
         if self._ports.words and (rule is None or not rule.ports or not all(map(self._ports.match, rule.ports))):
             return False
         if self._every:
@@ -67,5 +67,5 @@ def _is_part(one: IPv4Network | IPv6Network, other: IPv4Network | IPv6Network) -
 
 
 def _is_within(name: str, other: str) -> bool:
-    """Whether all that `name` means is meant by `other`, too; `*.example.com` is everything below it."""
+    """Whether `other` matches every host that `name` matches. `*.example.com` matches all subdomains."""
     return name == other or (other.startswith("*.") and name.removeprefix("*").endswith(other[1:]))

@@ -25,5 +25,5 @@ class Domains:
         return False
 
     def overlap(self, host: str) -> bool:
-        """Whether any is."""
+        """Whether any name that the host matches is in one of the domains."""
         return not host or self.contain(host) or (host.startswith("*.") and host[2:] in self._parents)

@@ -27,15 +27,15 @@ from cloudless.core.policy import Policy, PolicyEffect, PolicyFinding, PolicyMat
 from cloudless.core.remembered import remembered
 from cloudless.core.spec import Metadata, WorkloadSpec
 
-FINDINGS_MAX: Final = 50  # of denials and of audits each
+FINDINGS_MAX: Final = 50  # separately for denials and audits
 _MESSAGE_MAX: Final = 400
 
-PolicyKey = tuple[str, str]  # namespace (empty: of the whole fabric), name
+PolicyKey = tuple[str, str]  # namespace (empty for a fabric-wide policy), name
 
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """What the policies say of a workload; the first denial is the one to tell first."""
+    """The result of evaluating policies for a workload. Findings are in reporting order."""
 
     denials: tuple[PolicyFinding, ...] = ()
     audits: tuple[PolicyFinding, ...] = ()
@@ -57,7 +57,7 @@ class _Rule:
 
 
 class _Compiled:
-    """One policy, ready to be asked. `order` is its place in what is told."""
+    """A compiled policy. `order` is the sort key of its findings."""
 
     __slots__ = (
         "_exclude",
@@ -111,14 +111,14 @@ _Place: TypeAlias = tuple[_Compiled, int, _Rule]
 
 
 class _Plan:
-    """The policies of one scope, laid out by what their rules look at: a kind of which a workload has nothing costs
-    nothing, however many rules are about it. `matching` are those that have to be asked first whether they apply."""
+    """The policies of one scope, indexed by the kind of item that their rules check, so that rules cost nothing for a
+    workload without such items. `matching` holds the policies that apply only to some workloads."""
 
     def __init__(self, compiled: Iterable[_Compiled]) -> None:
         self.matching: list[_Compiled] = []
         self.broken: list[_Place] = []
         self.allows: dict[str, list[_Asking]] = {}  # by rule type
-        self.hits: dict[str, dict[Check, list[_Place]]] = {}  # by what they look at; rules of equal conditions together
+        self.hits: dict[str, dict[Check, list[_Place]]] = {}  # by item kind; rules with equal conditions are grouped
         for each in compiled:
             if each.applies_always:
                 self.add(each)
@@ -138,13 +138,13 @@ class _Plan:
 
     @property
     def asks_spec_alone(self) -> bool:
-        """Whether all workloads of one spec get the same answer, whoever writes them: only expressions, and policies
-        that are not for all, look at anything else."""
+        """Whether the decision depends only on the spec. Only expressions and conditionally applying policies read
+        anything else, such as the actor."""
         return not self.matching and "cel" not in self.hits and "cel" not in self.allows
 
 
 class PolicySet:
-    """All policies of one revision. The one before, where it is known, saves compiling what did not change."""
+    """All policies of one revision, compiled. Unchanged policies are reused from `before`."""
 
     def __init__(self, policies: Iterable[Policy], *, before: PolicySet | None = None) -> None:
         known: Mapping[PolicyKey, _Compiled] = {} if before is None else before._by_key
@@ -157,7 +157,7 @@ class PolicySet:
         for compiled in sorted(self._by_key.values(), key=lambda each: each.order):
             by_namespace.setdefault(compiled.policy.metadata.namespace, []).append(compiled)
         self._plans = {namespace: _Plan(compiled) for namespace, compiled in by_namespace.items()}
-        self._of_spec: dict[str, Callable[[WorkloadSpec], Decision | None]] = {}  # by namespace; "": of all others
+        self._of_spec: dict[str, Callable[[WorkloadSpec], Decision | None]] = {}  # by namespace; "" for all others
         for namespace in ("", *self._plans):
             plans = self._asked(namespace)
             alone = all(plan.asks_spec_alone for plan in plans)
@@ -170,8 +170,8 @@ class PolicySet:
         return len(self._by_key)
 
     def signature_rules(self, metadata: Metadata, spec: WorkloadSpec) -> list[list[tuple[Policy, PolicyRule, Check]]]:
-        """The rules about signatures that apply to a placement of the workload, by scope: those of the whole fabric and
-        those of its namespace, each in the order in which they are told."""
+        """The signature rules that apply to a placement of the workload: one list of fabric-wide rules and one for its
+        namespace, each in reporting order."""
         if not self._signing:
             return []
         facts = Facts(metadata, spec, actor=None, role="")
@@ -187,10 +187,10 @@ class PolicySet:
         ]
 
     def evaluate(self, metadata: Metadata, spec: WorkloadSpec, *, actor: str | None, role: str = "") -> Decision:
-        """What is decided of the workload, whose defaults are filled in.
+        """Evaluates the policies for a workload whose defaults are filled in.
 
-        `actor` (`user/alice`) and the highest role that it has in the workload's namespace are of who writes; an actor
-        of None asks for a placement: policies and expressions that are about the actor are left out then.
+        `actor` (`user/alice`) is the writer, and `role` is their highest role in the workload's namespace. For a
+        placement, `actor` is None, and policies and expressions that depend on the actor are skipped.
         """
         decision = self.of_spec(metadata.namespace, spec)
         if decision is not None:
@@ -198,7 +198,7 @@ class PolicySet:
         return _decided(self._asked(metadata.namespace), Facts(metadata, spec, actor=actor, role=role))
 
     def evaluate_hosts(self, metadata: Metadata, hosts: Mapping[str, str], *, actor: str | None, role: str) -> Decision:
-        """As `evaluate`, for an ingress. `hosts`: the field that names each."""
+        """As `evaluate`, for an ingress. `hosts` maps each host to its manifest field."""
         if not self._about_hosts:
             return ALLOWED
         facts, plan = Facts(metadata, WorkloadSpec(), actor=actor, role=role), _Plan(())
@@ -209,11 +209,11 @@ class PolicySet:
         return _decided([plan], facts)
 
     def of_spec(self, namespace: str, spec: WorkloadSpec) -> Decision | None:
-        """What is decided of every workload of this spec, whoever asks; None where it depends on more than that."""
+        """The decision for every workload with this spec, or None if it depends on more than the spec."""
         return self._of_spec.get(namespace, self._of_spec[""])(spec)
 
     def _asked(self, namespace: str) -> list[_Plan]:
-        """Those of the whole fabric, and those of the namespace."""
+        """The fabric-wide plan and the namespace's plan, where they exist."""
         return [plan for scope in dict.fromkeys(("", namespace)) if (plan := self._plans.get(scope)) is not None]
 
 
@@ -233,7 +233,7 @@ def _decided_alone(plans: Iterable[_Plan], spec: WorkloadSpec) -> Decision:
 
 
 class _Asked:
-    """One workload on its way through the policies."""
+    """The state of one workload's evaluation."""
 
     def __init__(self, facts: Facts) -> None:
         self.facts = facts
@@ -301,8 +301,8 @@ class _Asked:
             self._add(compiled, place, rule, item.path, check.tell(item.value))
 
     def _accept(self, rules: list[_Asking]) -> None:
-        """Denies what none of the allow rules of one type accepts."""
-        for item in self._items(rules[0][3].items):  # the same for all of one type
+        """Denies each item that none of these allow rules of one type accepts."""
+        for item in self._items(rules[0][3].items):  # the same for all rules of one type
             accepted = False
             faults: list[tuple[str, str]] = []
             for compiled, at, each, check in rules:

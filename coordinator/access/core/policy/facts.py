@@ -24,7 +24,7 @@ from cloudless.core.spec import (
     containers_by_path,
 )
 
-HOST_FILES: Final = "files"  # among the host's namespaces: a host path or a device
+HOST_FILES: Final = "files"  # pseudo host namespace for host paths and devices
 
 _NOTHING: Final = SecurityContext()
 _CONTEXT_FIELDS: Final = tuple(field.name for field in fields(SecurityContext))
@@ -33,7 +33,7 @@ _KEYS: Final = {field.name: key_of(field) for field in fields(SecurityContext)}
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """One thing that a rule may be about. `value` is what its kind of condition looks at."""
+    """One part of a workload that a rule can check: its manifest path and the value for the condition."""
 
     path: str
     value: Any
@@ -41,7 +41,7 @@ class Item:
 
 @dataclass(frozen=True, slots=True)
 class InContext:
-    """A container with the security context that holds for it; `paths` says where each field was stated."""
+    """A container with its effective security context. `paths` has the manifest path at which each field was set."""
 
     name: str
     context: SecurityContext
@@ -50,12 +50,12 @@ class InContext:
     kind: str  # image, module, process
 
     def at(self, field: str, key: str) -> str:
-        """Where the field is stated, or would be."""
+        """The manifest path at which the field is set, or would be."""
         return self.paths.get(field) or f"{self.path}.securityContext.{key}"
 
 
 class Facts:
-    """Of one workload, asked for by one actor; `actor` is None where a placement asks."""
+    """The items of one workload, written by `actor`. `actor` is None for a placement."""
 
     def __init__(self, metadata: Metadata, spec: WorkloadSpec, *, actor: str | None, role: str) -> None:
         self.metadata = metadata
@@ -88,7 +88,7 @@ class Facts:
 
     @cached_property
     def capabilities(self) -> tuple[Item, ...]:
-        """The capabilities that are added: (name, what the container drops)."""
+        """The added capabilities, each as (name, the capabilities that its container drops)."""
         found = []
         for each in self.contexts:
             if (asked := each.context.capabilities) is not None:
@@ -103,7 +103,8 @@ class Facts:
 
     @cached_property
     def host_namespaces(self) -> tuple[Item, ...]:
-        """They are the replica's, so that one container that asks is enough, whatever the workload says."""
+        """Host namespaces apply to the whole replica, so one container's request counts regardless of the workload's
+        setting."""
         found: dict[str, Item] = {}
         places = [("spec.securityContext", self.spec.security_context)]
         places += [(f"{path}.securityContext", c.security_context) for path, c in self._containers]
@@ -111,7 +112,7 @@ class Facts:
             for name, key in (("network", "hostNetwork"), ("pid", "hostPID"), ("ipc", "hostIPC")):
                 if context is not None and getattr(context, f"host_{name}"):
                     found[f"{path}.{key}"] = Item(f"{path}.{key}", name)
-        # So that a fabric whose default policies are older than host paths and devices denies them too.
+        # Included so that default policies stored before host paths and devices existed deny those too.
         return (*found.values(), *(Item(item.path, HOST_FILES) for item in self.host_access))
 
     @cached_property
@@ -140,7 +141,7 @@ class Facts:
 
     @cached_property
     def volumes(self) -> tuple[Item, ...]:
-        """Also secrets in the environment, which are none in name alone: who forbids the one means the other."""
+        """Includes secrets in environment variables, so that a rule against secret volumes covers them too."""
         found = [Item(f"spec.volumes[{n}]", volume) for n, volume in enumerate(self.spec.volumes)]
         for n, volume in enumerate(self.spec.volumes):
             if volume.projected is not None and volume.projected.secrets:
@@ -172,7 +173,7 @@ class Facts:
 
     @cached_property
     def egress(self) -> tuple[Item, ...]:
-        """What the workload opens; None, once, where it says nothing and may connect anywhere."""
+        """The workload's egress rules; a single item with None if it has no `egress` and may connect anywhere."""
         if self.spec.egress is None:
             return (Item("spec.egress", None),)
         return tuple(Item(f"spec.egress.allow[{n}]", rule) for n, rule in enumerate(self.spec.egress.allow))
@@ -189,7 +190,8 @@ class Facts:
 
     @cached_property
     def variables(self) -> Mapping[str, Any]:
-        """What an expression sees. `spec.containers` ends with the init containers, so that they escape no rule."""
+        """The variables of CEL expressions. `spec.containers` ends with the init containers, so that they escape no
+        rule."""
         spec = view_of(self.spec)
         spec["containers"] += spec["initContainers"]
         return {
@@ -200,7 +202,7 @@ class Facts:
 
 
 def volume_kind(volume: Any) -> str:
-    """The manifest's word for what is set beside the name; empty for a kind that this version does not know."""
+    """The manifest key of the volume's source; empty for a kind that this version does not know."""
     for field in fields(volume):
         if field.name != "name" and getattr(volume, field.name) is not None:
             return key_of(field)

@@ -16,8 +16,8 @@ FILE: Final = "file://"
 
 @dataclass(frozen=True, slots=True)
 class ImageName:
-    """`registry` is `host[:port]`, in lower case; a module of the device itself has none. `tag` is `latest` where
-    neither a tag nor a digest is given."""
+    """`registry` is `host[:port]`, in lower case; a `file://` module has none. `tag` is `latest` if neither a tag nor a
+    digest is given."""
 
     registry: str
     repository: str
@@ -32,7 +32,7 @@ class ImageName:
 
 @lru_cache(4096)
 def image_name(text: str) -> ImageName:
-    """Total: what is no reference still has parts, and validation has refused it before."""
+    """Never raises: an invalid reference is split too, but validation has already rejected it."""
     if text.startswith(FILE):
         return ImageName("", text.removeprefix(FILE), "", "")
     name, _, digest = text.partition("@")

@@ -21,7 +21,7 @@ def told(finding: PolicyFinding) -> str:
 
 
 class Denied(PermissionDenied):
-    """What policies deny. `what` is `workload/ns/name`; `findings` are the denials, the first first."""
+    """A policy denial. `what` is `workload/ns/name`; `findings` are the denials in reporting order."""
 
     def __init__(self, text: str, *, what: str = "", findings: Sequence[PolicyFinding] = (), **rest: str) -> None:
         super().__init__(text, **rest)
@@ -32,7 +32,7 @@ class Denied(PermissionDenied):
 def denied(
     namespace: str, name: str, denials: Sequence[PolicyFinding], *, kind: str = "workload", remedy: str = _REMEDY
 ) -> Denied:
-    """The error for a resource that policies deny, which tells all that they found."""
+    """Builds the error for a resource that policies deny, listing the violations."""
     what = f"{kind} {namespace}/{name}"
     if len(denials) == 1:
         text = f"{what} is denied by {told(denials[0])}"

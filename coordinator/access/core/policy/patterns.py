@@ -8,9 +8,10 @@ from cloudless.core.rules.policy import parse_range
 
 
 class Patterns:
-    """Whether a text matches one of them; none at all: every text does. `*` stands for any text, `/` included.
+    """Matches a text against any of the patterns; without patterns, every text matches. `*` matches any text, including
+    `/`.
 
-    In linear time, whatever the pattern: between two stars, the first place where a part fits is as good as any.
+    Matching takes linear time for any pattern: for a part between two stars, the first occurrence is always sufficient.
     """
 
     __slots__ = ("_exact", "_starred", "every", "words")
@@ -47,9 +48,9 @@ def _fits(parts: tuple[str, ...], text: str) -> bool:
 
 
 class Ranges:
-    """Whether a number lies in one of the ranges `80` and `1000-2000`; none at all: every number does.
+    """Matches a number against ranges such as `80` and `1000-2000`; without ranges, every number matches.
 
-    Raises ValueError for what is no range.
+    Raises ValueError for an invalid range.
     """
 
     __slots__ = ("_ends", "words")

@@ -18,14 +18,14 @@ from cloudless.core.spec import Metadata, WorkloadSpec
 _SETS_KEPT: Final = 4
 _ANSWERS_KEPT: Final = 2048
 
-# The last few, newest first, by the identity of the map that they were made from: a state shares it with all that have
-# the same policies. What is kept follows from its key, so that nobody can tell it from what is made anew.
+# Recent policy sets, newest first, keyed by the identity of the policy table, which states with the same policies
+# share. A cached value depends only on its key, so the cache cannot affect results.
 _sets: list[tuple[Any, PolicySet]] = []
 _answers: dict[tuple[int, int], tuple[PolicySet, Metadata, WorkloadSpec, str]] = {}
 
 
 def policies_of(state: State) -> PolicySet:
-    """The state's policies, compiled once for each revision of theirs."""
+    """The state's policies, compiled once per policy revision."""
     stored = state.table(Policy)
     for policies, made in _sets:
         if policies is stored:
@@ -38,7 +38,7 @@ def policies_of(state: State) -> PolicySet:
 
 
 def why_not_placed(state: State, record: WorkloadRecord) -> str:
-    """Why no more replicas of the record's present spec may be placed; empty where they may."""
+    """Why policies forbid new replicas of the record's current spec; empty if they allow them."""
     if not state.table(Policy):
         return ""
     policies, metadata, spec = policies_of(state), record.metadata, record.spec

@@ -24,8 +24,8 @@ _Fault = tuple[str, str]
 
 
 def resources(condition: ResourceCondition) -> Callable[[Item], Sequence[_Fault] | None]:
-    """Judges (name, resources) of containers and, in the end, the workload itself. Raises ValueError for a name that
-    is no resource."""
+    """Returns a check for the (name, resources) of each container and for the workload itself. Raises ValueError for an
+    unknown resource name."""
     containers = Patterns(condition.containers)
     needed = tuple(
         (side, name, AMOUNTS[_known(name)][0])
@@ -92,7 +92,7 @@ def _replicas(item: Item, most: int) -> Sequence[_Fault]:
 
 
 def _ratio(path: str, requests: ResourceAmounts, limits: ResourceAmounts, percent: int) -> list[_Fault]:
-    """Of what has both; whether a limit has to be there is a requirement of its own."""
+    """Checks the limit-to-request ratio where both are set. Requiring a limit is a separate check."""
     faults = []
     for key, (attribute, write) in AMOUNTS.items():
         request, limit = getattr(requests, attribute), getattr(limits, attribute)

@@ -18,7 +18,7 @@ _Part = Callable[[InContext], "_Fault | None"]
 
 
 def security_context(condition: SecurityContextCondition) -> Callable[[Item], Sequence[_Fault] | None]:
-    """Judges containers in their contexts. Raises ValueError for ranges that are none."""
+    """Returns a check for a container's effective security context. Raises ValueError for invalid ranges."""
     containers = Patterns(condition.containers)
     parts = list(_parts(condition))
 
@@ -32,7 +32,7 @@ def security_context(condition: SecurityContextCondition) -> Callable[[Item], Se
 
 
 def _parts(condition: SecurityContextCondition) -> list[_Part]:
-    """One for each field that is stated."""
+    """Returns one check for each field that the condition sets."""
     parts: list[_Part] = []
     if condition.run_as_non_root is not None:
         parts.append(_non_root(condition.run_as_non_root))
@@ -85,7 +85,8 @@ def _number(field: str, key: str, ranges: Ranges) -> _Part:
 
 
 def _additional_groups(ranges: Ranges) -> _Part:
-    """They grant what the primary group does. Only the node knows the number of a name, so a name lies in no range."""
+    """Additional groups grant the same access as the primary group. Only the node can resolve a group name, so a name
+    matches no range."""
 
     def part(container: InContext) -> _Fault | None:
         context = container.context
@@ -150,7 +151,7 @@ def _sysctls(condition: SecurityContextCondition) -> _Part:
 
     def part(container: InContext) -> _Fault | None:
         for sysctl in container.context.sysctls:
-            name = sysctl.name.replace("/", ".")  # the kernel knows both
+            name = sysctl.name.replace("/", ".")  # the kernel accepts both separators
             if not allowed.match(name) or (forbidden is not None and forbidden.match(name)):
                 return container.at("sysctls", "sysctls"), f"{name} may not be set"
         return None

@@ -35,13 +35,13 @@ def signatures_of(policies: PolicySet, metadata: Metadata, spec: WorkloadSpec) -
 
 
 def asks_for_signatures(policy: Policy | None) -> bool:
-    """Whether what nodes verify may change with this policy."""
+    """Whether the policy has signature rules, which affect what nodes verify."""
     return policy is not None and any(rule.signatures is not None for rule in policy.spec.rules)
 
 
 def refusals(state: State, node_id: str, reports: Iterable[ReportedReplica]) -> Iterator[tuple[str, RecordEvent]]:
-    """Events of images that a node did not start for want of a signature. Each has a name, the same for all replicas of
-    a generation, wherever they are, so that it is told once."""
+    """Yields events for images that a node did not start because of a missing or invalid signature. Each has a key that
+    is the same for all replicas of a generation on any node, so that it is recorded once."""
     for report in reports:
         replica = state.replicas.get(report.replica_id)
         if replica is None:
@@ -79,7 +79,7 @@ def _of_scope(reference: str, rules: Sequence[tuple[Policy, PolicyRule, Check]])
 
 
 def _told(policy: Policy, rule: PolicyRule) -> str:
-    """`policy ns/name, rule name (what its author says)`."""
+    """Formats `policy ns/name, rule name (the rule's message)`."""
     scope = f"{policy.metadata.namespace}/" if policy.metadata.namespace else ""
     said = f" ({rule.message[:_SAID_MAX]})" if rule.message else ""
     return f"policy {scope}{policy.metadata.name}, rule {rule.name}{said}"

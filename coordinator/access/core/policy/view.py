@@ -29,7 +29,7 @@ def view_of(value: Any) -> dict[str, Any]:
         item = getattr(value, name)
         if item is None:
             if not is_optional:
-                written[key] = ""  # a word that is not stated
+                written[key] = ""  # an unset enum
         else:
             written[key] = _plain(item)
     return written

@@ -40,7 +40,7 @@ def limits_of(state: State, namespace: str) -> Mapping[str, Limit]:
     return _limits_by_namespace(state.table(Quota)).get(namespace, {})
 
 
-@remembered  # asked for each object that is stored, and each run that starts
+@remembered  # called for each stored object and each started run
 def _limits_by_namespace(quotas: Map[Key, Quota]) -> dict[str, dict[str, Limit]]:
     found: dict[str, dict[str, Limit]] = {}
     for key, quota in quotas.items():
@@ -53,7 +53,8 @@ def _limits_by_namespace(quotas: Map[Key, Quota]) -> dict[str, dict[str, Limit]]
 
 
 def excess(limits: Mapping[str, Limit], *, used: Mapping[str, int], request: Mapping[str, int]) -> str:
-    """Names each limit that the request exceeds; empty if there is none. Asking for no more never exceeds one."""
+    """Names each limit that the request exceeds; empty if there is none. A request that adds nothing never exceeds a
+    limit."""
     return "; ".join(
         f"exceeds quota {limit.quota} for {name}: requested {format_amount(name, request[name])}, "
         f"used {format_amount(name, used.get(name, 0))}, limited to {format_amount(name, limit.amount)}"

@@ -14,7 +14,7 @@ from cloudless.resources.quota.model import OF_REPLICAS, REPLICAS
 
 
 class Headroom:
-    """The quota that is left for the placements of one plan. It measures nothing until it is asked."""
+    """The quota that is left for the placements of one plan. Usage is measured lazily."""
 
     def __init__(self, state: State, record: WorkloadRecord) -> None:
         self._state = state
@@ -70,7 +70,7 @@ class Headroom:
 
     @cached_property
     def _held(self) -> usage.Use:
-        """Without the replicas that are being replaced for their node's sake: a quota must not prevent a failover."""
+        """Excludes replicas that are being replaced because of their node: a quota must not prevent a failover."""
         replicas = self._state.replicas_of(self._record.metadata.namespace, self._record.metadata.name)
         return usage.held(self._state, filter(self._stays, replicas))
 

@@ -1,4 +1,4 @@
-"""Keeps a part of each table with a fabric-wide limit for the other namespaces, by the rule of `core.shares`."""
+"""Reserves part of each fabric-wide limit for other namespaces, by the rule of `core.shares`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _SCHEMA: Final = 17
 
 def share_excess(state: State, namespace: str, held: Iterable[tuple[str, int]], *, pool: int, what: str) -> str:
     """Why the namespace may take no more of a pool; empty if it may. `held` has the namespace and the amount of each
-    record. For apply: it is empty until every coordinator decides in the same way."""
+    record. Always empty until all coordinators support this check, so that apply stays deterministic."""
     if versions.level(state) < _SCHEMA:
         return ""
     used = own = 0

@@ -48,9 +48,9 @@ def namespace_use(state: State, namespace: str, wanted: Collection[str]) -> Use:
     return use
 
 
-@remembered  # asked for each entry that stores objects
+@remembered  # called for each entry that stores objects
 def _buckets_by_namespace(buckets: Map[Key, Bucket]) -> dict[str, list[Bucket]]:
-    """Without those that hold snapshots: a drain must be able to write to them."""
+    """Excludes the internal buckets for snapshots: a drain must be able to write to them."""
     found: dict[str, list[Bucket]] = {}
     for (namespace, name), bucket in buckets.items():
         if not is_internal(name):
@@ -67,7 +67,7 @@ def snapshot_bytes(state: State, snapshot: VolumeSnapshot) -> int:
 
 
 class _Tally:
-    """The use of a namespace's workloads in one state, from which that of a later state follows by what changed."""
+    """The use of a namespace's workloads in one state, which can be updated incrementally to a later state."""
 
     def __init__(self, state: State, namespace: str) -> None:
         self.total: Use = Counter()
@@ -76,7 +76,7 @@ class _Tally:
         self._measure(state, state.workloads)
 
     def follow(self, state: State) -> bool:
-        """False if the changes are not known."""
+        """Updates the tally to `state`. Returns False if the changes since the last state are unknown."""
         keys = touched_since(state.touched_workloads, self._touched_workloads)
         replica_ids = touched_since(state.touched_replicas, self._touched_replicas)
         if keys is None or replica_ids is None:
@@ -100,7 +100,7 @@ _tallies: Final[dict[str, _Tally]] = {}  # a cache: each answer equals the sum o
 
 
 def _use_of_workloads(state: State, namespace: str) -> Use:
-    tally = _tallies.pop(namespace, None)  # another thread now makes its own
+    tally = _tallies.pop(namespace, None)  # removed while in use, so another thread builds its own
     if tally is None or not tally.follow(state):
         tally = _Tally(state, namespace)
     total = +tally.total
@@ -111,12 +111,12 @@ def _use_of_workloads(state: State, namespace: str) -> Use:
 
 
 def record_use(kind: str, record: Any) -> Use:
-    """Of a record of a registered kind, or of None."""
+    """The use of one record of a registered kind; empty for None."""
     if record is None or kind not in model.COUNTED:
         return Counter()
     use = Counter({model.COUNTED[kind]: 1})
     if isinstance(record, PersistentVolume | VolumeSnapshot) and not record.updated_at_ms:
-        return Counter()  # no user has asked for it: a node has reported it, or a transfer needs it
+        return Counter()  # not created by a user: a node reported it, or a transfer needs it
     if isinstance(record, PersistentVolume):
         use[model.STORAGE] = record.status.size_bytes
     elif isinstance(record, Service):
@@ -129,7 +129,7 @@ def _also_uses(record_type: type) -> str:
 
 
 def workload_use(state: State, record: WorkloadRecord) -> Use:
-    """Of each resource, the workload's reservation or what its replicas hold, whichever is more."""
+    """For each resource, the larger of the workload's reservation and its replicas' use."""
     use = reservation(record) | held(state, state.replicas_of(record.metadata.namespace, record.metadata.name))
     use[model.WORKLOADS] = 1
     return use
@@ -155,7 +155,7 @@ def stable_spec(record: WorkloadRecord) -> WorkloadSpec | None:
 
 
 def held(state: State, replicas: Iterable[Replica]) -> Use:
-    """Of those replicas of one workload that are placed and have not ended; stopping ones count."""
+    """The use of one workload's replicas that are placed and have not terminated. Stopping replicas count."""
     running = [replica for replica in replicas if replica.node_id and replica.status.phase not in _OVER]
     counts = Counter(replica.generation for replica in running)
     use: Use = Counter()
@@ -166,7 +166,7 @@ def held(state: State, replicas: Iterable[Replica]) -> Use:
 
 
 def footprint(spec: WorkloadSpec) -> Use:
-    """Of one replica. A container without a limit counts with its request."""
+    """The use of one replica. For a container without a limit, its request counts as the limit."""
     requests = resources.fragment_of(spec)
     limits = resources.fragment_of(
         replace(
@@ -188,7 +188,7 @@ def footprint(spec: WorkloadSpec) -> Use:
 
 
 def _at_its_limits(container: Container) -> Container:
-    # `fragment_of` takes the first of the two that is stated.
+    # Swap them: `fragment_of` uses the requests if they are set, and otherwise the limits.
     return replace(container, resources=Resources(container.resources.limits, container.resources.requests))
 
 

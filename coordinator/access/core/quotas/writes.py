@@ -54,7 +54,8 @@ def check_quotas(before: State, t: Transition, command: commands.Command) -> Non
 
 
 def affordable_replicas(state: State, record: WorkloadRecord, wanted: int) -> tuple[int, str]:
-    """The most replicas, up to `wanted`, to which the workload can be scaled, and why not more; empty if it can."""
+    """The most replicas, up to `wanted`, to which the workload can be scaled, and the reason if that is less than
+    `wanted`."""
     namespace, present = record.metadata.namespace, record.spec.replicas
     limits = limits_of(state, namespace) if wanted > present else {}
     if not limits:
