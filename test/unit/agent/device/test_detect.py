@@ -210,7 +210,7 @@ def test_classes(make, files, machine, expected):
     assert classify.device_class(make(files, machine=machine)) is expected
 
 
-def test_the_owner_names_the_class_and_a_wrong_word_is_refused(make, tmp_path):
+def test_owner_can_set_the_device_class_and_an_unknown_class_is_refused(make, tmp_path):
     config = AgentConfig(data_dir=tmp_path / "data", device_class="gateway")
     assert detect(config, system=make(LAPTOP)).device_class is DeviceClass.GATEWAY
     with pytest.raises(InvalidArgument, match="toaster"):
@@ -408,7 +408,7 @@ def test_iops_of_a_file_system_without_direct_writes(tmp_path):
         assert os.listdir(directory) == []
 
 
-def test_a_folder_that_cannot_be_written_has_no_class(tmp_path):
+def test_unwritable_directory_has_no_iops_class(tmp_path):
     (tmp_path / "file").write_text("")
     assert iops.iops_class(tmp_path / "file" / "data", now_ms=0) == ""
 

@@ -63,7 +63,7 @@ def test_a_battery_whose_level_sysfs_hides_is_asked_for(phone: System) -> None:
         ([], None),
     ],
 )
-def test_what_the_app_reports(phone: System, status: object, expected: Power | None) -> None:
+def test_termux_battery_status_is_parsed(phone: System, status: object, expected: Power | None) -> None:
     assert power.ask_termux(install(phone, f"echo '{json.dumps(status, indent=2)}'")) == expected
 
 

@@ -271,6 +271,6 @@ def test_a_long_log_is_read_no_further_than_it_is_shown() -> None:
     del ahead
 
 
-async def test_marking_does_not_need_a_folder(tmp_path: Path) -> None:
+async def test_marking_a_run_creates_the_log_directory(tmp_path: Path) -> None:
     await asyncio.to_thread(run_index.mark, tmp_path / "not/yet/main.log", 0)
     assert [run.attempt for run in run_index.read(tmp_path / "not/yet/main.log")] == [0]

@@ -157,7 +157,7 @@ def test_only_serving_replicas_get_connections(unused_tcp_port):
     held.close()
 
 
-def test_where_the_kernel_cannot_share_a_port_belongs_to_one(unused_tcp_port):
+def test_host_port_is_exclusive_without_kernel_support_for_sharing(unused_tcp_port):
     held = ports.HostPorts("br0", NETWORK)
     held.shares = False
     claim(held, "one", unused_tcp_port, owner="d/web")
@@ -182,7 +182,7 @@ async def test_a_new_node_waits_to_be_given_a_subnet_and_keeps_what_is_in_use():
     assert len(told) == 2
 
 
-async def test_where_no_coordinator_gives_subnets_the_node_has_a_local_one(monkeypatch):
+async def test_node_uses_a_local_subnet_if_no_coordinator_assigns_one(monkeypatch):
     monkeypatch.setattr("cloudless.agent.network.subnets._GIVEN_WITHIN_S", 0.01)
     assert str(await Subnets().first()) == "10.88.0.0/24"
 

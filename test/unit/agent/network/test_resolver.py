@@ -130,7 +130,7 @@ async def test_pending_answer_tasks_are_limited() -> None:
     await resolver.close()
 
 
-async def test_it_listens_where_there_are_replicas(rig: Rig) -> None:
+async def test_resolver_listens_on_each_replica_network(rig: Rig) -> None:
     assert rig.resolver.server_for(IPv4Address("127.0.0.9")) == "127.0.0.1"
     assert rig.resolver.server_for(IPv4Address("10.0.0.9")) == ""
     free = IPv4Network("127.7.0.0/24")

@@ -267,7 +267,7 @@ async def test_a_message_of_the_full_size_comes_back_and_a_larger_one_holds_noth
     assert await two.sends(one, b"x" * 1000)
 
 
-async def test_why_a_peer_refuses_is_told(fabric):
+async def test_peer_refusal_reason_is_reported(fabric):
     one = MeshNode("a", fabric.member("node", "a", ttl_ms=1_000, issued_ago_ms=30_000))
     two = MeshNode("b", fabric.member("node", "b"))
     know(one, two)

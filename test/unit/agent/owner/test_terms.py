@@ -312,7 +312,7 @@ async def test_unreadable_battery_level_gives_a_warning(tmp_path: Path) -> None:
     assert device.state()["warning"] == ""
 
 
-async def test_changes_of_the_files_are_told(tmp_path: Path) -> None:
+async def test_changes_to_the_terms_and_pause_files_are_applied(tmp_path: Path) -> None:
     device = Device(tmp_path)
     watch = await device.agent()
     assert watch.told.accepting
@@ -558,7 +558,7 @@ def test_a_bad_file_is_shown_and_not_written_over_and_does_not_keep_from_pausing
     assert not json.loads(run("show", "-o", "json")[1])["paused"]
 
 
-def test_what_the_running_agent_says_is_shown(run, tmp_path: Path) -> None:
+def test_show_prints_the_state_of_the_running_agent(run, tmp_path: Path) -> None:
     folder = tmp_path / "agent"
     folder.mkdir()
     state = {"accepting": False, "reason": "BatteryLow", "message": "at 3 %", "evicting": True, "sinceMs": 0}

@@ -92,7 +92,7 @@ def test_whether_the_device_was_restarted(saved: TimePoint | None, boot_id: str,
     assert tenure.rebooted(saved, boot_id=boot_id) is rebooted
 
 
-def test_without_a_boot_id_the_uptime_says_nothing() -> None:
+def test_uptime_is_ignored_without_a_boot_id() -> None:
     found = tenure.resumed(LEASE, TimePoint(3_000_000, 500), wall_ms=5, boottime_ms=9_000_000, boot_id="")
     assert found.trusted_ms == 3_000_000
 

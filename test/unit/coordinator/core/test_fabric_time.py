@@ -73,7 +73,7 @@ def test_a_jump_beyond_the_bound_is_followed_at_once(jump_ms: int) -> None:
     assert member.now() == jump_ms
 
 
-def test_a_jump_is_told_from_time_that_passes() -> None:
+def test_clock_jump_is_distinguished_from_elapsed_time() -> None:
     member = Member()
     member.now()
     member.true_ms = 5 * MINUTE

@@ -48,11 +48,11 @@ async def test_an_idle_loop_waits_for_one_round() -> None:
     assert await rounds(0.0, busy=0) == 1
 
 
-async def test_it_waits_while_the_loop_is_busy() -> None:
+async def test_batching_waits_while_the_loop_is_busy() -> None:
     assert await rounds(2 * BUSY_S, busy=5) == 6
 
 
-async def test_it_never_waits_for_long() -> None:
+async def test_batching_wait_is_bounded() -> None:
     round_s = WAIT_S_MAX / 8
     assert BUSY_S < round_s < QUIET_S
     assert await rounds(round_s, busy=100) == 8

@@ -174,7 +174,7 @@ def test_leader_syncs_in_a_thread_even_on_a_fast_disk(tmp_path, aside):
     simloop.run(main)
 
 
-def test_a_full_disk_keeps_the_order_and_goes_on_by_itself(tmp_path):
+def test_full_disk_keeps_the_write_order_and_recovers_automatically(tmp_path):
     async def main(loop):
         written = Written(tmp_path / "wal")
         written.put(1, entries(1, 1))

@@ -378,7 +378,7 @@ def test_the_hosts_processes_and_ipc_are_shared_only_when_asked_for():
     assert {"uts", "mount", "cgroup", "network"} == {space["type"] for space in shared}
 
 
-def test_what_is_mounted_of_the_host():
+def test_host_mounts_follow_the_security_context():
     def mounts(**changes):
         return {mount["destination"]: mount for mount in build(**changes)["mounts"]}
 

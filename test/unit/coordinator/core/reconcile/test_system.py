@@ -200,7 +200,7 @@ def test_label_change_does_not_mark_a_workload_dirty(mixed):
 
 
 @pytest.mark.parametrize("term", [{"workload": "cache"}, {"match_labels": {"tier": "cache"}}])
-def test_who_has_to_be_near_another_is_placed_when_that_one_is_there(term):
+def test_replica_with_required_affinity_is_placed_when_its_target_appears(term):
     """However much later it comes."""
     fabric = Fabric()
     for name in "ab":

@@ -92,7 +92,7 @@ def test_canary_pause_keeps_its_duration_across_a_clock_jump(jump_ms):
 
 
 @pytest.mark.parametrize("jump_ms", [15 * MINUTE, 40 * MINUTE])
-def test_a_pause_does_not_begin_anew_when_the_clock_jumps_by_less_than_was_waited(jump_ms):
+def test_canary_pause_does_not_restart_after_a_small_clock_jump(jump_ms):
     fabric = with_nodes(Fabric())
     fabric.advance(24 * HOUR)
     steps = Canary((CanaryStep(50, 2 * HOUR),))

@@ -41,7 +41,7 @@ def with_port(**changes):
     return dataclasses.replace(spec, containers=(dataclasses.replace(spec.containers[0], ports=port),))
 
 
-def test_what_fits_needs_no_change(one):
+def test_fitting_workload_gets_no_suggestions(one):
     assert remedies(one, service()) == ()
 
 
