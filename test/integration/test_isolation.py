@@ -194,7 +194,7 @@ def shared_memory():
 
 async def measure(place, directory, outside):
     python_image.build_python_image(
-        directory / "intruder.tar", IMAGE, program=Path(str(files("cloudless.testing"))) / "intruder.py"
+        directory / "intruder.tar", IMAGE, program=Path(str(files("cloudless.testing.containers"))) / "intruder.py"
     )
     runtime = ContainerdRuntime(place.config, data_dir=place.data_dir, clock=SystemClock(), node_name="n1")
     await runtime.start()
