@@ -24,9 +24,9 @@ from cloudless.identity.csr import make_csr
 from cloudless.identity.keys import key_pem, new_private_key
 from cloudless.identity.spiffe import USER, SpiffeId
 
-FIRST_ADMIN: Final = "admin"  # the person that a new fabric begins with
+FIRST_ADMIN: Final = "admin"  # the first user of a new fabric
 
-# Of a coordinator's data folder.
+# Paths in a coordinator's data directory.
 AUTHORITY: Final = "ca"
 CONTEXT_FILE: Final = "admin.yaml"
 LISTEN_FILE: Final = "listen.json"
@@ -36,10 +36,11 @@ OTHERS_FILE: Final = "member/coordinators.json"
 def signed(
     authority: CertificateAuthority, user: str, *, coordinators: Sequence[str], ttl_ms: int, name: str = ""
 ) -> Context:
-    """A context with a new key and a certificate for this person. `coordinators`: host:port of mTLS listeners; `name`:
-    the context's, by default the trust domain for the first admin, `USER@TRUST_DOMAIN` for others.
+    """Returns a context with a new key and certificate for `user`. `coordinators` are the host:port addresses of mTLS
+    listeners. `name` defaults to the trust domain for the first admin, and to `USER@TRUST_DOMAIN` for others.
 
-    Raises InvalidArgument (BadSpiffeId) for what is no user name, FailedPrecondition (IssuerExpired)."""
+    Raises InvalidArgument (BadSpiffeId) for an invalid user name, FailedPrecondition (IssuerExpired).
+    """
     domain = authority.trust_domain
     who, key = SpiffeId(domain, USER, user), new_private_key()
     issued = authority.sign_csr(make_csr(key, who), who, ttl_ms)
@@ -60,8 +61,8 @@ def signed(
 
 
 def open_authority(data_dir: Path, clock: Clock) -> CertificateAuthority:
-    """The authority in a coordinator's data folder, which stays as it is. Raises NotFound (CaMissing), Corrupt,
-    OSError where this user may not read it."""
+    """Loads the CA from a coordinator's data directory without modifying it. Raises NotFound (CaMissing), Corrupt, and
+    OSError if this user may not read it."""
     try:
         return CertificateAuthority.load(data_dir / AUTHORITY, clock, renew=False)
     except NotFound:
@@ -73,8 +74,8 @@ def open_authority(data_dir: Path, clock: Clock) -> CertificateAuthority:
 
 
 def known_coordinators(data_dir: Path) -> tuple[str, ...]:
-    """Where the coordinators of this folder's fabric were last (host:port of mTLS listeners), as far as its files tell:
-    this one's first. What cannot be read says nothing."""
+    """The last known mTLS addresses (host:port) of the fabric's coordinators, from the files in this data directory,
+    starting with its own. Unreadable files are ignored."""
     own = str(_read_json(data_dir / LISTEN_FILE, dict).get("api", ""))
     host, _, port = own.rpartition(":")
     everywhere = _is_wildcard(host)
@@ -83,7 +84,7 @@ def known_coordinators(data_dir: Path) -> tuple[str, ...]:
         stored = contexts.load(data_dir / CONTEXT_FILE).contexts
         found += [address for context in stored for address in context.coordinators]
     found += [str(address) for address in _read_json(data_dir / OTHERS_FILE, list)]
-    # Good on this machine only, so it comes last.
+    # Loopback works only on this machine, so it comes last.
     found += [f"127.0.0.1:{port}"] if everywhere else []
     return tuple(dict.fromkeys(found))
 

@@ -21,8 +21,8 @@ _DIGITS: Final = 8
 
 @cache
 def version() -> str:
-    """As in `0.2.0+3f2a9c1d`. Each installation of the same sources has the same. Takes some milliseconds the first
-    time, in a checkout 30; never raises."""
+    """The version, such as `0.2.0+3f2a9c1d`; the same for every installation of the same sources. The first call takes
+    a few milliseconds, or 30 ms in a checkout. Never raises."""
     try:
         lines = _recorded() or sorted(_lines())
     except OSError:
@@ -32,7 +32,7 @@ def version() -> str:
 
 
 def _recorded() -> list[str]:
-    """What the installer wrote down of this package's files; nothing where it runs from a checkout."""
+    """The digests of this package's Python files from the installer's RECORD; empty in a checkout."""
     for record in _PACKAGE.parent.glob("cloudless-*.dist-info/RECORD"):
         lines = [line.rpartition(",")[0] for line in record.read_text().splitlines()]
         return sorted(line for line in lines if line.startswith("cloudless/") and ".py,sha256=" in line)
@@ -40,7 +40,7 @@ def _recorded() -> list[str]:
 
 
 def _lines() -> Iterator[str]:
-    """The same, from the files themselves."""
+    """The same lines as `_recorded`, computed from the files."""
     above = len(f"{_PACKAGE.parent}/")
     for folder, folders, names in os.walk(str(_PACKAGE), followlinks=True):
         if folder == str(_PACKAGE) and "testing" in folders:  # a wheel does not have it

@@ -52,9 +52,9 @@ _TIME_MAX_MS = 253_402_300_799_999  # the end of the year 9999
 
 @dataclass(frozen=True, slots=True)
 class Context:
-    """One fabric as one person. `coordinators` are addresses (host:port) of the mTLS listener, tried in order;
-    `certificate`, `key` and `bundle` are PEM texts. `not_before_ms` and `expires_at_ms` are the certificate's times,
-    wall clock ms; both 0 when nobody has read it yet. `token_file` takes precedence over `token`, and both over the
+    """One user's access to one fabric. `coordinators` are the host:port addresses of mTLS listeners, tried in order.
+    `certificate`, `key` and `bundle` are PEM. `not_before_ms` and `expires_at_ms` are the certificate's validity in
+    wall-clock ms; both are 0 until it has been parsed. `token_file` takes precedence over `token`, and both over the
     certificate."""
 
     name: str
@@ -100,8 +100,8 @@ class Context:
         )
 
     def credentials(self) -> Credentials:
-        """What a channel needs; no certificate is parsed. Raises InvalidArgument with reason `BadContext` or
-        `BadToken`."""
+        """The credentials for a channel, without parsing the certificate. Raises InvalidArgument with reason
+        `BadContext` or `BadToken`."""
         if self.has_token:
             self.bearer_token()
             return dataclasses.replace(self.anonymous_credentials(), token=self.bearer_token)
@@ -123,19 +123,20 @@ class Context:
         )
 
     def is_replaced_by(self, other: Context) -> bool:
-        """Whether `other` can stand in its place: the same person in the same fabric, whose bundles share a root. While
-        its authority changes, a fabric has two."""
+        """Whether `other` may replace this context: it has the same user, and its bundle shares a root. During a CA
+        rotation, a fabric has two roots."""
         return self.user == other.user and not _roots(self.bundle).isdisjoint(_roots(other.bundle))
 
     def renew_at_ms(self) -> int:
-        """Wall clock ms at which two thirds of the certificate's life are over; 0 when its times are not known."""
+        """The wall-clock time in ms at which two thirds of the certificate's lifetime have passed; 0 if it is
+        unknown."""
         return renew_at_ms(not_before_ms=self.not_before_ms, expires_at_ms=self.expires_at_ms)
 
 
 @dataclass(frozen=True, slots=True)
 class Contexts:
-    """The file's content. `current` is "" or the name of one of `contexts`, whose names are unique. `warning` is a text
-    for the person: the file is readable by others; empty when all is well."""
+    """The contents of the contexts file. `current` is "" or the name of one of `contexts`, whose names are unique.
+    `warning` is a message for the user if others can read the file, else empty."""
 
     current: str = ""
     contexts: tuple[Context, ...] = ()
@@ -165,8 +166,8 @@ class Contexts:
         raise NotFound(f"there is no context {wanted!r}", reason="ContextNotFound", remedy=f"known: {known}")
 
     def merge(self, context: Context, *, make_current: bool = False) -> Contexts:
-        """With this context added, or in place of the one of its name. It becomes current when asked for or when
-        there is no other."""
+        """Returns a copy with this context added, replacing any of the same name. It becomes current with
+        `make_current`, or if none is current."""
         if any(known.name == context.name for known in self.contexts):
             every = tuple(context if known.name == context.name else known for known in self.contexts)
         else:
@@ -175,9 +176,8 @@ class Contexts:
         return dataclasses.replace(self, current=current, contexts=every)
 
     def add(self, context: Context, *, make_current: bool = False) -> Contexts:
-        """As `merge`, for a context that comes from elsewhere: it takes the place of one of its name only where that is
-        of the same person in the same fabric, for nobody has another copy of a key. Raises AlreadyExists with reason
-        `ContextExists`."""
+        """As `merge`, for an imported context. It replaces one of the same name only if user and fabric match, because
+        the old key may have no other copy. Raises AlreadyExists with reason `ContextExists`."""
         for known in self.contexts:
             if known.name == context.name and not known.is_replaced_by(context):
                 whose = f"user ({known.user})" if known.user != context.user else "fabric"
@@ -189,13 +189,13 @@ class Contexts:
         return self.merge(context, make_current=make_current)
 
     def name_for(self, context: Context) -> str:
-        """Under which `add` takes it: its own name, or that with the lowest number behind it that is left."""
+        """A name that `add` accepts for the context: its own, or its own with the lowest free numeric suffix."""
         others = {known.name for known in self.contexts if not known.is_replaced_by(context)}
         numbered = (f"{context.name}-{number}" for number in range(2, len(others) + 3))
         return next(name for name in (context.name, *numbered) if name not in others)
 
     def rename(self, name: str, new_name: str) -> Contexts:
-        """With another name for a context. Raises NotFound, and AlreadyExists with reason `ContextExists`."""
+        """Returns a copy with a context renamed. Raises NotFound, and AlreadyExists with reason `ContextExists`."""
         renamed = dataclasses.replace(self.get(name), name=new_name)
         if any(context.name == new_name != name for context in self.contexts):
             raise AlreadyExists(
@@ -205,17 +205,17 @@ class Contexts:
         return dataclasses.replace(self, current=new_name if self.current == name else self.current, contexts=every)
 
     def use(self, name: str) -> Contexts:
-        """With this context as the current one. Raises NotFound with reason `ContextNotFound`."""
+        """Returns a copy with this context as the current one. Raises NotFound with reason `ContextNotFound`."""
         return dataclasses.replace(self, current=self.get(name).name)
 
     def delete(self, name: str) -> Contexts:
-        """Without this context; when it was the current one, none is. Raises NotFound."""
+        """Returns a copy without this context. If it was current, none is current afterwards. Raises NotFound."""
         gone = self.get(name).name
         left = tuple(context for context in self.contexts if context.name != gone)
         return dataclasses.replace(self, current="" if self.current == gone else self.current, contexts=left)
 
     def save(self, path: Path) -> None:
-        """Writes the file, mode 0600, in one step; makes its directory. Raises OSError."""
+        """Writes the file atomically with mode 0600, creating its directory. Raises OSError."""
         if not path.parent.exists():
             make_private_directory(path.parent)
         write_private(path, encode(self))
@@ -274,8 +274,8 @@ def _from_environment(environment: Mapping[str, str]) -> Context:
 
 
 def load(path: Path) -> Contexts:
-    """The file's content; no file reads as no contexts. Raises InvalidArgument with reason `BadContextsFile`, naming
-    the file and what is wrong with it."""
+    """Reads the contexts file; a missing file has no contexts. Raises InvalidArgument with reason `BadContextsFile`,
+    naming the file and the problem."""
     try:
         with path.open("rb") as file:
             mode = stat.S_IMODE(os.fstat(file.fileno()).st_mode)
@@ -292,9 +292,9 @@ def load(path: Path) -> Contexts:
 
 
 def update(path: Path, change: Callable[[Contexts], Contexts | None]) -> None:
-    """Changes the file as it is now, in one step, while no other `update` does: `change` gets what it holds and
-    returns what it shall hold, or None to leave it. Raises what `load` and `save` raise, and BlockingIOError where
-    another update goes on for more than a second."""
+    """Reads, changes and atomically saves the file under a lock that excludes other `update` calls. `change` returns
+    the new contents, or None to leave the file alone. Raises as `load` and `save` do, and BlockingIOError if another
+    update holds the lock for more than a second."""
     descriptor = os.open(path.parent, os.O_RDONLY)
     try:
         _lock(descriptor)
@@ -302,7 +302,7 @@ def update(path: Path, change: Callable[[Contexts], Contexts | None]) -> None:
         if changed is not None:
             changed.save(path)
     finally:
-        os.close(descriptor)  # and with it the lock
+        os.close(descriptor)  # releases the lock
 
 
 def _lock(descriptor: int) -> None:
@@ -365,7 +365,7 @@ def decode(data: bytes, *, source: str) -> Contexts:
 
 
 class _Dumper(getattr(yaml, "CSafeDumper", yaml.SafeDumper)):  # type: ignore[misc]
-    """Writes certificates as blocks that people can read."""
+    """Writes certificates as readable block scalars."""
 
 
 def _write_text(dumper: Any, value: str) -> Any:

@@ -52,8 +52,7 @@ class CloudlessError(Exception):
         return f"{self.message} ({self.remedy})" if self.remedy else self.message
 
     def copy(self) -> CloudlessError:
-        """The same error as an object of its own, for each of several callers: tracebacks grow where one is raised
-        twice."""
+        """Returns a copy to raise for one of several callers: raising one instance twice extends its traceback."""
         return type(self)(self.message, reason=self.reason, remedy=self.remedy)
 
 
@@ -156,12 +155,12 @@ def _tree(cls: type[CloudlessError]) -> dict[str, type[CloudlessError]]:
 
 
 BY_CODE: dict[str, type[CloudlessError]] = _tree(CloudlessError) | {"internal": Internal}
-# The first class that has a status stands for it when a peer sent no word.
+# If a peer sends no error code, its gRPC status maps to the first class with that status.
 BY_GRPC_STATUS: dict[str, type[CloudlessError]] = {}
 for _cls in BY_CODE.values():
     BY_GRPC_STATUS.setdefault(_cls.grpc_status, _cls)
 
 
 def from_code(code: str, message: str, *, reason: str = "", remedy: str = "") -> CloudlessError:
-    """The error that a log result or a trailer names; an unknown word reads as Internal."""
+    """Builds the error for a code from a log result or a trailer. An unknown code gives Internal."""
     return BY_CODE.get(code, Internal)(message, reason=reason, remedy=remedy)

@@ -30,7 +30,7 @@ class Ability(Protocol):
     def detail(self) -> str: ...
 
 
-# What a device is worse off without: what that means, and what to do about it.
+# Abilities whose absence deserves a warning, each with its consequence and remedy.
 _MISSED: Final[Mapping[str, tuple[str, str]]] = {
     "containerd": (
         "containers cannot run on this node",
@@ -64,7 +64,7 @@ _MISSED: Final[Mapping[str, tuple[str, str]]] = {
 
 
 def missed(abilities: Iterable[Ability]) -> list[Finding]:
-    """A warning for each that the device is worse off without; what is missing and needed by few is none."""
+    """A warning for each missing ability in `_MISSED`. Abilities that few users need are not reported."""
     every = {ability.name: ability for ability in abilities}
     found = []
     for name, (meaning, remedy) in _MISSED.items():
@@ -72,13 +72,13 @@ def missed(abilities: Iterable[Ability]) -> list[Finding]:
         if ability is None or ability.available:
             continue
         if name == "tun" and not ("containerd" in every and every["containerd"].available):
-            continue  # only containers have a network of their own to reach
+            continue  # only containers have their own network, so only they need the overlay
         found.append(Finding(WARNING, name, f"{meaning}: {ability.detail or 'missing'}", remedy))
     return found
 
 
 def in_words(findings: Iterable[Finding]) -> Iterator[str]:
-    """Lines for people."""
+    """Formats findings as lines of text."""
     for finding in findings:
         yield f"{finding.level + ':':<9} {finding.check}: {finding.text}"
         if finding.remedy:

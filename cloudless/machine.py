@@ -27,7 +27,8 @@ def machine_id() -> str:
 
 
 def is_own_address(host: str) -> bool:
-    """Whether this machine has the IP address. True for what is no address, since nothing shows it to be remote."""
+    """Whether this machine has the IP address. Also True for anything but an IP address, since nothing shows it to be
+    remote."""
     try:
         address = ipaddress.ip_address(host.strip("[]").partition("%")[0])
     except ValueError:

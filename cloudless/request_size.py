@@ -7,7 +7,7 @@ from typing import Any, Final
 from cloudless.errors import ResourceExhausted
 from cloudless.identity.channel import MAX_MESSAGE_BYTES
 
-# Of one workload. A node receives all its assignments in one message, and ten generations are kept in memory.
+# Per workload. A node receives all its assignments in one message, and ten generations are kept in memory.
 WORKLOAD_BYTES_MAX: Final = 256 * 2**10
 
 

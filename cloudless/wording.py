@@ -9,7 +9,7 @@ _UNITS: Final = (("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000)
 
 
 def span(ms: int) -> str:
-    """A duration, rounded down to at most two units; the second one only while it matters."""
+    """A duration, rounded down to at most two units. The second unit is omitted once the first reaches 10."""
     if ms < 1000:
         return "0s"
     for (unit, size), (finer, finer_size) in itertools.pairwise(_UNITS):
