@@ -44,7 +44,7 @@ def from_proto(message: Message, cls: type) -> Any:
 
 
 def _generated(signature: str, lines: list[str], names: dict[str, Any]) -> Any:
-    """The function of this signature and body; `names` is what its code refers to."""
+    """Compiles a function from its signature and body; `names` are its globals."""
     source = "\n    ".join([f"def {signature}:", *lines])
     exec(source, names)  # noqa: S102 (see the module)
     return names[signature.partition("(")[0]]
@@ -83,7 +83,7 @@ def _writer(cls: type, descriptor: Any) -> _Write:
         elif field.kind == "oneof":
             names[f"write_{name}"] = _oneof_writer(field)
             lines += ["if v is not None:", f"    write_{name}(v, message)"]
-        elif field.kind == "map":  # its `update` asks first what it was given, which takes longer
+        elif field.kind == "map":  # slower with `update`, which first checks its argument's type
             lines += ["if v:", f"    part = message.{name}", "    for key in v:", "        part[key] = v[key]"]
         else:
             lines += ["if v:", f"    message.{name}.extend(v)"]
@@ -101,7 +101,7 @@ def _reader(cls: type, descriptor: Any) -> _Read:
         if field.kind == "message":
             read_part = _reader(field.cls, field.descriptor.message_type)
             names[f"read_{name}"] = _shared(read_part) if field.cls in SHARED else read_part
-            # What is read from nothing is the same each time, and immutable: one for all.
+            # The value for an absent message is constant and immutable, so it is shared.
             names[f"absent_{name}"] = None if field.optional else read_part(_empty(field.descriptor.message_type))
             value = f"read_{name}({value}) if message.HasField({name!r}) else absent_{name}"
         elif field.kind == "messages" and field.cls is cls:
@@ -131,7 +131,7 @@ def _oneof_writer(oneof: Field) -> _Write:
     def write_oneof(value: Any, message: Any) -> None:
         name, write = writers[type(value)]
         part = getattr(message, name)
-        part.SetInParent()  # one without fields is there, too
+        part.SetInParent()  # marks it present even if it has no fields
         write(value, part)
 
     return write_oneof
@@ -148,8 +148,8 @@ def _oneof_reader(oneof: Field) -> _Read:
 
 
 def _shared_writer(write: _Write) -> _Write:
-    """As `write`; the bytes of the newest objects are kept, and copied."""
-    known: dict[int, tuple[Any, bytes]] = {}  # by identity, which is its own as long as the object is kept
+    """Wraps `write` with a cache of the serialised bytes of recent objects."""
+    known: dict[int, tuple[Any, bytes]] = {}  # by id(), which stays unique while the cache holds the object
 
     def write_shared(value: Any, message: Any) -> None:
         found = known.get(id(value))
@@ -167,7 +167,7 @@ def _shared_writer(write: _Write) -> _Write:
 
 
 def _shared(read: _Read) -> _Read:
-    """As `read`; equal bytes give the same object, as long as it is among the newest that were read."""
+    """Wraps `read` with a cache, so that recently read equal bytes give the same object."""
     known: dict[bytes, Any] = {}
 
     def read_shared(message: Any) -> Any:

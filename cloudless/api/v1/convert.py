@@ -17,7 +17,7 @@ from cloudless.api.v1.shapes import SHARED, Field, enum_tables, fields
 
 try:
     from cloudless.api.v1._codec import Codec
-except ImportError:  # no compiler, or no headers of Python, where this was installed
+except ImportError:  # installed without a compiler or Python headers
     Codec = None
 
 M = TypeVar("M", bound=Message)
@@ -38,7 +38,7 @@ def encode(value: Any, message_type: type[Message]) -> bytes:
 
 def decode(data: bytes, cls: type[D], message_type: type[Message]) -> D:
     """The domain object for a message's bytes. An enum number that this version does not know reads as None. Raises
-    DecodeError for bytes that are no such message."""
+    DecodeError for bytes that are not a valid message."""
     codec = codec_of(cls, message_type)
     value: D | None = codec.decode(data) if codec is not None else None
     return value if value is not None else by_field.from_proto(message_type.FromString(data), cls)
@@ -57,7 +57,7 @@ def fill(value: Any, message: Message) -> None:
     data = codec.encode(value) if codec is not None else None
     if data is None:
         by_field.fill(value, message)
-    elif data:  # a message that nothing is written to stays absent
+    elif data:  # merging empty bytes would mark an absent message as present
         message.MergeFromString(data)
 
 
@@ -77,13 +77,13 @@ def _find(cls: type, message_type: type[Message]) -> Any:
         return None
 
 
-# The converter in C of a class and its message. None: `by_field` does it all.
+# Returns the C codec for a class and its message, or None if `by_field` must be used.
 codec_of: Final = cast("Callable[[type, type[Message]], Any]", cache(_find))
 
 
 @cache
 def _codec(cls: type, descriptor: Any) -> Any:
-    """With the table that codec.c goes by. Raises NotImplementedError for what is not known there."""
+    """Builds a C codec from the field table. Raises NotImplementedError for shapes that codec.c does not support."""
     table, absent = [], []
     for place, field in enumerate(fields(cls, descriptor)):
         if field.cls is cls:
@@ -97,7 +97,7 @@ def _codec(cls: type, descriptor: Any) -> Any:
 
 
 def _extra(field: Field) -> Any:
-    """What a kind needs besides: an enum's members by number, the part's own converter."""
+    """Extra data for the field's kind: an enum's members by number, or a nested message's codec."""
     if field.kind == "enum":
         _, members = enum_tables(field.cls, field.descriptor.enum_type)
         return tuple([members.get(number) for number in range(max(members) + 1)])
@@ -109,7 +109,7 @@ def _extra(field: Field) -> Any:
 
 
 def _absent(field: Field, extra: Any) -> Any:
-    """What the object has where the message lacks the field. Ellipsis: a new dict."""
+    """The attribute's value if the message lacks the field. Ellipsis means a new dict."""
     if field.kind == "enum":
         return extra[0]
     if field.optional or field.kind == "oneof":

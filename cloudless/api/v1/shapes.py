@@ -23,16 +23,16 @@ from cloudless.core.spec import WorkloadSpec
 
 Kind = Literal["scalar", "enum", "message", "messages", "scalars", "map", "oneof"]
 
-# Of these many are equal: a workload's history, its writes, a fabric's workloads. To read one takes longer than to find
-# it by its bytes, and equal ones then share their memory and are compared at once; the same holds for writing.
-# The replicas of a batch likewise have equal rejections.
+# Classes with many equal instances: specs across a workload's history and writes and across workloads, and the
+# rejections of a batch of replicas. Looking one up by its bytes is faster than decoding it, and equal ones then share
+# memory and compare by identity. Encoding is cached likewise.
 SHARED: Final = (WorkloadSpec, FilterRejection)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Field:
-    """One field of both shapes. `cls` is the enum, or the class of the message or of each of the messages;
-    `descriptor` is the oneof's own where `kind` says so, and `parts` are its fields."""
+    """A field of a class and its counterpart in the message. `cls` is the enum or the nested message's class. For a
+    oneof, `descriptor` is the oneof's and `parts` are its fields."""
 
     name: str
     kind: Kind
