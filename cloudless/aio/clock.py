@@ -12,7 +12,7 @@ class Clock(Protocol):
         ...
 
     def monotonic_ms(self) -> int:
-        """Milliseconds that only grow, from an arbitrary origin."""
+        """Monotonic milliseconds from an arbitrary origin."""
         ...
 
 

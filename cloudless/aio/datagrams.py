@@ -24,8 +24,8 @@ _SOCKET_BYTES: Final = 4 * 2**20
 
 
 class UdpSocket:
-    """Bound to `host:port`; port 0 is any free one. `::` takes IPv4 as well, and that alone where there is no IPv6.
-    Raises OSError."""
+    """A UDP socket bound to `host:port`; port 0 picks a free port. `::` is dual-stack, or IPv4 only on a host without
+    IPv6. Raises OSError."""
 
     def __init__(self, host: str, port: int) -> None:
         if host == "::" and not has_ipv6():
@@ -38,7 +38,7 @@ class UdpSocket:
                 self._socket.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
             for option, forced in ((socket.SO_RCVBUF, _SO_RCVBUFFORCE), (socket.SO_SNDBUF, _SO_SNDBUFFORCE)):
                 self._socket.setsockopt(socket.SOL_SOCKET, option, _SOCKET_BYTES)
-                with contextlib.suppress(OSError):  # beyond what the system allows everybody, for whom it lets
+                with contextlib.suppress(OSError):  # exceeds the system limit, if this process is privileged
                     self._socket.setsockopt(socket.SOL_SOCKET, forced, _SOCKET_BYTES)
             self._socket.bind((host, port))
         except OSError:
@@ -55,7 +55,7 @@ class UdpSocket:
         self._socket.close()
 
     def receive(self, at_least: int) -> Iterator[tuple[bytes, Endpoint]]:
-        """What has come, until nothing more is there or so many datagrams were given."""
+        """Yields pending datagrams until none is left or at least `at_least` have been yielded."""
         given = 0
         view = memoryview(self._buffer)
         while given < at_least:
@@ -64,7 +64,7 @@ class UdpSocket:
             except (BlockingIOError, InterruptedError):
                 return
             except OSError:
-                return  # what an earlier send met: QUIC notices by itself
+                return  # an error from an earlier send; QUIC detects the loss itself
             size = length
             for level, kind, value in ancillary:
                 if level == _SOL_UDP and kind == _UDP_GRO:
@@ -75,8 +75,8 @@ class UdpSocket:
                 yield bytes(view[start : min(start + size, length)]), endpoint
 
     def send(self, datagrams: Sequence[bytes], endpoint: Endpoint) -> None:
-        """Sends them in order. What cannot be sent is lost, as on any network, and QUIC takes it for that: the line is
-        gone or full, the datagram too large for it, the address of a family that this device has not."""
+        """Sends the datagrams in order. Those that cannot be sent are dropped, which QUIC treats as packet loss: the
+        link is down or full, the datagram exceeds its MTU, or the device lacks the address family."""
         start = 0
         while start < len(datagrams):
             end = self._run(datagrams, start)
@@ -87,15 +87,16 @@ class UdpSocket:
                 self._socket.sendmsg(datagrams[start:end], ancillary, 0, self._address(endpoint))
             except OSError as error:
                 if end - start > 1 and error.errno in (errno.EIO, errno.EOPNOTSUPP):
-                    self.joins = False  # this device's driver cannot
+                    self.joins = False  # the driver does not support UDP_SEGMENT
                     continue
                 if end - start > 1 and error.errno in (errno.EINVAL, errno.EMSGSIZE):
-                    for each in datagrams[start:end]:  # too large for this line, where one by one they go in parts
+                    for each in datagrams[start:end]:  # above the MTU; sent singly, they can be fragmented
                         self.send([each], endpoint)
             start = end
 
     def _run(self, datagrams: Sequence[bytes], start: int) -> int:
-        """Where a run ends that may go as one: all of one size, but for a shorter last one."""
+        """The end index of a run that can be sent as one buffer: datagrams of equal size, except for a shorter last
+        one."""
         size, end, total = len(datagrams[start]), start + 1, len(datagrams[start])
         while self.joins and end < len(datagrams) and end - start < _SEGMENTS_MAX and len(datagrams[end - 1]) == size:
             total += len(datagrams[end])
@@ -118,7 +119,7 @@ class UdpSocket:
 
 
 def has_ipv6() -> bool:
-    """Whether sockets here can be of IPv6."""
+    """Whether this host supports IPv6 sockets."""
     try:
         with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as probe:
             probe.bind(("::", 0))

@@ -14,14 +14,14 @@ ACKNOWLEDGE_EVERY_BYTES: Final = 512 * 2**10
 
 
 class Receipts:
-    """Of the receiver."""
+    """The receiver's count of bytes to acknowledge."""
 
     def __init__(self) -> None:
         self._total = 0
         self._told = 0
 
     def add(self, count: int) -> int:
-        """Bytes were taken in: how many in all are to be acknowledged now; 0: not yet."""
+        """Counts received bytes. Returns the total to acknowledge now, or 0 if no acknowledgement is due."""
         self._total += count
         if self._total - self._told < ACKNOWLEDGE_EVERY_BYTES:
             return 0
@@ -30,7 +30,7 @@ class Receipts:
 
 
 class Window:
-    """Of a sender in threads. `close` lets everybody go."""
+    """The sender's window; thread-safe. `close` wakes all waiters."""
 
     def __init__(self) -> None:
         self._changed = threading.Condition()
@@ -39,14 +39,14 @@ class Window:
         self._closed = False
 
     def take(self, count: int) -> bool:
-        """Waits until so much may be sent; False: it was closed."""
+        """Waits for space in the window and counts `count` bytes as sent. Returns False if the window was closed."""
         with self._changed:
             self._changed.wait_for(lambda: self._closed or self._sent - self._acknowledged < WINDOW_BYTES)
             self._sent += count
             return not self._closed
 
     def acknowledge(self, total: int) -> int:
-        """How many bytes were acknowledged that were not before."""
+        """Records the acknowledged total, and returns the number of newly acknowledged bytes."""
         with self._changed:
             new = max(total - self._acknowledged, 0)
             self._acknowledged += new

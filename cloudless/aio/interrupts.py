@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from sys import UnraisableHookArgs
 
-_AGAIN_S: Final = 0.01  # what dropped it is over by then
+_AGAIN_S: Final = 0.01  # long enough for the finalizer that dropped the interrupt to finish
 _BEFORE: Final = sys.excepthook
 _BEFORE_UNRAISABLE: Final = sys.unraisablehook
 _dropped = False
@@ -25,14 +25,14 @@ _hushed = False
 
 
 def was_dropped() -> bool:
-    """For handlers of signals: whether this is an earlier one that comes `again`. Says so once."""
+    """For signal handlers: whether this signal is a dropped interrupt that `again` repeated. True only once."""
     global _dropped
     dropped, _dropped = _dropped, False
     return dropped
 
 
 def hush() -> None:
-    """To be called once the program is interrupted: objects that were about to be made complain when they go."""
+    """Call after an interrupt, to silence errors from the finalizers of half-constructed objects."""
     global _hushed
     _hushed = True
 
@@ -43,10 +43,10 @@ def _without_interrupts(kind: type[BaseException], error: BaseException, trace: 
 
 
 def _not_dropped(unraisable: UnraisableHookArgs) -> None:
-    """Python drops what is raised in a finalizer or in a weak reference's callback. Every import runs such a one, so
-    that an interrupt would be lost there, and the program go on: it comes again a moment later."""
+    """Repeats an interrupt that Python dropped. Exceptions in finalizers and weak reference callbacks are ignored, and
+    every import runs such a callback, so the program would otherwise miss the interrupt."""
     if issubclass(unraisable.exc_type, KeyboardInterrupt):
-        with suppress(RuntimeError):  # no more threads: the program ends anyway
+        with suppress(RuntimeError):  # no new threads: the program is exiting anyway
             _thread.start_new_thread(_interrupt_again, (_thread.get_ident(),))
     elif not _hushed:
         _BEFORE_UNRAISABLE(unraisable)

@@ -20,7 +20,7 @@ class MessageStream(Protocol[Out, In]):
         ...
 
     async def receive(self) -> In | None:
-        """The next message, or None when the peer ended the stream in good order."""
+        """The next message, or None when the peer closed the stream gracefully."""
         ...
 
     async def close(self) -> None:

@@ -9,10 +9,11 @@ T = TypeVar("T")
 
 
 async def first_done(*work: asyncio.Future[Any]) -> None:
-    """Returns once one of them is done; all go on when this is cancelled.
+    """Returns once one of the futures is done. Cancelling this call does not cancel them.
 
-    `asyncio.wait` without a cycle: since Python 3.14 a task that is cancelled while in it stays, with all that its
-    frames hold, until the garbage collector runs. What holds a gRPC call must not: it counts as an open stream so long.
+    Like `asyncio.wait`, but without a reference cycle: since Python 3.14, a task cancelled in `asyncio.wait` stays
+    alive with its frames until the garbage collector runs. A gRPC call that those frames hold would count as an open
+    stream until then.
     """
     if any(each.done() for each in work):
         return
@@ -32,9 +33,9 @@ async def first_done(*work: asyncio.Future[Any]) -> None:
 
 
 async def outcome(work: asyncio.Future[T]) -> T:
-    """What `work` gives or raises; it goes on when this is cancelled, and others may wait for it as well.
+    """Returns the result of `work`. Cancelling this call does not cancel `work`, and several callers may wait for it.
 
-    `asyncio.shield` without its noise: since Python 3.14 that one reports an error which comes when nobody waits.
+    Like `asyncio.shield`, which since Python 3.14 logs an error that arrives after the waiter has gone.
     """
     try:
         await first_done(work)
@@ -45,6 +46,6 @@ async def outcome(work: asyncio.Future[T]) -> T:
 
 
 def _seen(work: asyncio.Future[Any]) -> None:
-    """An error that nobody waits for any more is no news."""
+    """Retrieves the exception, so that asyncio does not log it."""
     if not work.cancelled():
         work.exception()

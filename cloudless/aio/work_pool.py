@@ -22,10 +22,10 @@ from cloudless.errors import ResourceExhausted
 
 T = TypeVar("T")
 
-THREADS: Final = 3  # they share one interpreter with the event loop, so more would only slow it
-WAITING_MAX: Final = 1024  # of one share
-WAITING_BYTES_MAX: Final = 64 * 2**20  # of the inputs that they hold
-# The event loop gives up the interpreter at each system call, and waits this long to get it back from a busy thread.
+THREADS: Final = 3  # they share the GIL with the event loop, so more would only slow it
+WAITING_MAX: Final = 1024  # waiting requests per share
+WAITING_BYTES_MAX: Final = 64 * 2**20  # total input size of those requests
+# The event loop releases the GIL at each system call, and waits this long to get it back from a busy thread.
 _SWITCH_INTERVAL_S: Final = 0.00005
 
 
@@ -101,7 +101,7 @@ class _Pool:
 
     async def run(self, share: str, work: Callable[[], T], size_bytes: int) -> T:
         async with self._turns.take(share, size_bytes):
-            # A thread cannot be stopped: a caller that gave up leaves its work behind, and that still counts.
+            # A thread cannot be cancelled, so abandoned work still occupies the share.
             if (abandoned := self._running.get(share)) is not None:
                 await asyncio.wait([abandoned])
             future = asyncio.get_running_loop().run_in_executor(self._threads, _SWITCHING.often()(in_background), work)
