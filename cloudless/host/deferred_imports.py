@@ -24,9 +24,10 @@ class _Deferred(ModuleType):
 
 @contextlib.contextmanager
 def deferred(*names: str) -> Iterator[None]:
-    """Whoever imports one of these modules in the block gets a proxy, which imports it when an attribute is first read.
+    """Within the block, importing one of these modules gives a proxy, which imports it when an attribute is first read.
 
-    The block must not import a submodule of one, which would then be executed twice."""
+    The block must not import a submodule of one, which would then be executed twice.
+    """
     for name in names:
         sys.modules.setdefault(name, _Deferred(name))
     try:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-LEFT_BYTES_MIN: Final = 2 * 10**9  # as the alert CloudlessLogDiskFilling has it
-SMALL_DISK_SHARE: Final = 10  # of a small disk, a tenth
+LEFT_BYTES_MIN: Final = 2 * 10**9  # same threshold as the alert CloudlessLogDiskFilling
+SMALL_DISK_SHARE: Final = 10  # on a small disk, the threshold is a tenth of its size
 
 
 def nearly_full(*, free_bytes: int, total_bytes: int) -> bool:
-    """Whether what is left belongs to the log. Without room for it, no write is accepted."""
+    """Whether the remaining space must be reserved for the log, which accepts no writes on a full disk."""
     return free_bytes < min(LEFT_BYTES_MIN, total_bytes // SMALL_DISK_SHARE)

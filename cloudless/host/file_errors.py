@@ -8,7 +8,7 @@ from typing import Final
 
 from cloudless.errors import AlreadyExists, CloudlessError, DiskFull, FailedPrecondition, InvalidArgument, NotFound
 
-# Each: class, reason, what is said of the path, remedy.
+# By errno: error class, reason, message template for the path, remedy.
 _KNOWN: Final[dict[int, tuple[type[CloudlessError], str, str, str]]] = {
     errno.EACCES: (
         FailedPrecondition,
@@ -32,7 +32,7 @@ _SAME: Final = {errno.EPERM: errno.EACCES, errno.EDQUOT: errno.ENOSPC, errno.EFB
 
 
 def explained(error: OSError) -> CloudlessError | None:
-    """None: this is not about a file. Errors of networks and of other programs are not."""
+    """Returns None if the error is not about a file, such as a network or subprocess error."""
     number = error.errno or 0
     known = _KNOWN.get(_SAME.get(number, number))
     path = error.filename if error.filename is not None else error.filename2

@@ -16,21 +16,21 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def open_process(pid: int) -> int:
-    """A handle of a process (pidfd_open(2)): who holds it signals or awaits that very process, whoever has its pid
-    later. It can be read once the process has exited; the caller closes it. Raises ProcessLookupError, and other
-    OSErrors where the kernel (before 5.3) or a filter has none."""
+    """Opens a pidfd (pidfd_open(2)), which refers to this process even if its pid is reused. It becomes readable when
+    the process exits; the caller closes it. Raises ProcessLookupError, or another OSError if the kernel (before 5.3) or
+    a seccomp filter does not support the call."""
     return _result(_libc.syscall(ctypes.c_long(_PIDFD_OPEN), ctypes.c_long(pid), ctypes.c_long(0)))
 
 
 def send_signal(process: int, number: int) -> None:
-    """To the process of a handle. Raises ProcessLookupError where it has ended."""
+    """Signals the process of a pidfd. Raises ProcessLookupError if it has exited."""
     words = map(ctypes.c_long, (_PIDFD_SEND_SIGNAL, process, number, 0, 0))
     _result(_libc.syscall(*words))
 
 
 def memory_file(name: str) -> int:
-    """A file that no disk sees (memfd_create(2)), empty, closed on exec; `name` is for people. Raises OSError where the
-    system has none."""
+    """Creates an empty in-memory file (memfd_create(2)) that is closed on exec. `name` is only for display. Raises
+    OSError if the system does not support it."""
     create = getattr(_libc, "memfd_create", None)
     if create is None:
         raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
@@ -38,8 +38,8 @@ def memory_file(name: str) -> int:
 
 
 def sync_filesystem(folder: str) -> None:
-    """Writes all that the file system of a folder has in memory to its disk (syncfs(2)). Blocks for as long as that
-    takes. Raises OSError, also where something could not be written (since Linux 5.8)."""
+    """Flushes the file system that contains this directory to disk (syncfs(2)). Blocks until it is done. Raises
+    OSError, since Linux 5.8 also for failed writes."""
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         _result(_libc.syncfs(ctypes.c_int(descriptor)))
