@@ -46,9 +46,9 @@ MAGIC: Final = b"CLBACKUP"
 FORMAT: Final = 2
 STATE: Final = "state"
 TABLES: Final = "tables"
-REQUEST_FILE: Final = "restore.backup"  # in an otherwise empty data folder: the coordinator's first start restores it
-LOCK_FILE: Final = "lock"  # what a start leaves behind that had nothing to begin with
-FORCE_FILE: Final = "restore.force"  # made by a person: begin although old coordinators run
+REQUEST_FILE: Final = "restore.backup"  # in an otherwise empty data directory; the first start restores it
+LOCK_FILE: Final = "lock"  # left behind by a start that stored nothing else
+FORCE_FILE: Final = "restore.force"  # created by the operator: start even if old coordinators are running
 
 HEADER_BYTES_MAX: Final = 64 * 2**10
 SECTIONS_MAX: Final = 64
@@ -67,9 +67,9 @@ _REMEDY: Final = "use another backup of the fabric; nothing was restored from th
 
 @dataclass(frozen=True, slots=True)
 class BackupInfo:
-    """What a backup says of itself. `index` and `term`: of the newest entry of the log that is in it. `state_hash`: hex
-    SHA-256 of the state. `version`: of the coordinator that wrote it; `schema`: the schema of log entries that a
-    coordinator must understand to continue it; `engine`: what replicated the log."""
+    """A backup's header. `index` and `term` identify its newest log entry. `state_hash` is the state's SHA-256 in hex.
+    `version` is that of the coordinator that wrote it, `schema` the log schema needed to restore it, and `engine` the
+    engine that replicated the log."""
 
     trust_domain: str
     index: int
@@ -94,8 +94,8 @@ def pieces(
     info: BackupInfo, state: bytes, identity: Mapping[str, bytes], tables: Path | None = None
 ) -> Iterator[bytes]:
     """The file, in order, in pieces of at most `PIECE_BYTES`. `state` has `info.state_hash` (ValueError otherwise);
-    `identity` maps paths below the data folder to contents; `tables` is a file that does not change
-    meanwhile. Blocks while it reads and hashes."""
+    `identity` maps paths below the data directory to contents; `tables` is a file that does not change meanwhile.
+    Blocks while it reads and hashes."""
     whole = hashlib.sha256()
 
     def hashed(piece: bytes) -> bytes:
@@ -130,7 +130,7 @@ def _file_section(name: str, path: Path) -> Iterator[bytes]:
 
 
 def size_bytes(info: BackupInfo, state: bytes, identity: Mapping[str, bytes], tables: Path | None = None) -> int:
-    """How many bytes `pieces` makes of this."""
+    """The total size of the output of `pieces`."""
     sections = sum(len(_section_head(name, 0)) + len(data) + _DIGEST_BYTES for name, data in _sections(state, identity))
     if tables is not None:
         sections += len(_section_head(TABLES, 0)) + tables.stat().st_size + _DIGEST_BYTES
@@ -157,7 +157,7 @@ def _section_head(name: str, length: int) -> bytes:
 
 
 class BackupWriter:
-    """A backup that arrives in pieces. It appears under its name whole, checked and durable, or not at all.
+    """Writes a backup in pieces. The file appears under its name only once it is complete, verified and synced.
 
     with BackupWriter(path) as writer:
         for piece in arriving:
@@ -166,12 +166,12 @@ class BackupWriter:
     """
 
     def __init__(self, path: Path) -> None:
-        """Raises OSError where the folder cannot be written."""
+        """Raises OSError if the directory is not writable."""
         self._path = path
         try:
             descriptor, name = tempfile.mkstemp(prefix=f".{path.name[:100]}.", dir=path.parent)
         except OSError as error:
-            error.filename = str(path)  # the one that people know
+            error.filename = str(path)  # report the user's path, not the temporary one
             raise
         self._temporary = Path(name)
         os.fchmod(descriptor, PRIVATE_FILE)
@@ -181,13 +181,13 @@ class BackupWriter:
         return self
 
     def __exit__(self, *_: object) -> None:
-        """What was not finished leaves nothing behind."""
-        with suppress(OSError):  # a disk that is full says so once more
+        """Deletes the temporary file of an unfinished backup."""
+        with suppress(OSError):  # closing fails again on a full disk
             self._file.close()
         self._temporary.unlink(missing_ok=True)
 
     def give_to_owner_of(self, folder: Path) -> None:
-        """Only root can; what any other user writes stays theirs. Raises OSError."""
+        """Gives the file the directory's owner. Does nothing unless run as root. Raises OSError."""
         if os.geteuid() == 0:
             owner = folder.stat()
             os.fchown(self._file.fileno(), owner.st_uid, owner.st_gid)
@@ -200,7 +200,7 @@ class BackupWriter:
             raise _disk_full(self._path, error) from error
 
     def sync(self) -> None:
-        """Waits until the disk has what was written. Raises DiskFull, OSError."""
+        """Flushes the written data to disk. Raises DiskFull, OSError."""
         try:
             self._file.flush()
             os.fsync(self._file.fileno())
@@ -208,8 +208,8 @@ class BackupWriter:
             raise _disk_full(self._path, error) from error
 
     def finish(self) -> BackupInfo:
-        """Reads back what arrived, and gives it its name; what had that name is replaced. Raises Corrupt, DiskFull,
-        OSError."""
+        """Reads the file back to verify it, then renames it into place, replacing any existing file. Raises Corrupt,
+        DiskFull, OSError."""
         self.sync()
         info = read_backup(self._file, source=str(self._path))
         self._file.close()
@@ -224,10 +224,10 @@ class BackupWriter:
 def read_backup(
     file: BinaryIO, open_section: Callable[[str, int], Sink] | None = None, *, source: str = "the backup"
 ) -> BackupInfo:
-    """Reads a whole backup from a file that can seek, and checks every byte of it. `open_section(name, length)` says
-    where the data of each section goes; None: nowhere. What went there is good only when this returns.
+    """Reads and verifies a whole backup from a seekable file. `open_section(name, length)` returns the sink for each
+    section; without it, the data is discarded. The sinks' data is valid only once this function returns.
 
-    Raises Corrupt, with the place, for everything that is not exactly a backup; what the sinks raise; OSError.
+    Raises Corrupt, with the position, for any deviation from the format; the errors of the sinks; OSError.
     """
     reader = _Reader(file, source)
     magic, version, length = _START.unpack(reader.take(_START.size, "its start"))
@@ -266,7 +266,7 @@ def read_backup(
 
 
 def verify(path: Path) -> BackupInfo:
-    """Reads a backup from one end to the other. Raises Corrupt, NotFound, OSError."""
+    """Reads and verifies a whole backup. Raises Corrupt, NotFound, OSError."""
     with _opened(path) as file:
         return read_backup(file, source=str(path))
 
@@ -308,11 +308,11 @@ def extract(path: Path, directory: Path) -> BackupInfo:
 
 def place(path: Path, data_dir: Path) -> BackupInfo:
     """Asks the coordinator of `data_dir`, which must be empty or not exist, to begin with this backup at its first
-    start. The file gets the owner of the folder, who is a service's own user. Raises Corrupt, NotFound,
+    start. The file gets the directory's owner, which is the service's user. Raises Corrupt, NotFound,
     FailedPrecondition (DataDirNotEmpty), DiskFull, OSError."""
     info = verify(path)
-    make_private_directory(data_dir.resolve())  # systemd makes it a link, and what that leads to may have been removed
-    for left_over in data_dir.glob(f".{REQUEST_FILE}.*"):  # of a copy that was cut off
+    make_private_directory(data_dir.resolve())  # systemd makes it a symlink, whose target may have been removed
+    for left_over in data_dir.glob(f".{REQUEST_FILE}.*"):  # from an interrupted copy
         left_over.unlink()
     refuse_used(data_dir, except_for=frozenset({LOCK_FILE, FORCE_FILE}))
     data_dir.chmod(PRIVATE_DIRECTORY)
@@ -325,7 +325,7 @@ def place(path: Path, data_dir: Path) -> BackupInfo:
 
 
 def refuse_used(data_dir: Path, *, except_for: frozenset[str] = frozenset()) -> None:
-    """Raises FailedPrecondition (DataDirNotEmpty) where the folder holds anything but these names."""
+    """Raises FailedPrecondition (DataDirNotEmpty) if the directory holds anything but these names."""
     found = sorted(p.name for p in data_dir.iterdir() if p.name not in except_for)
     if found:
         shown = ", ".join(found[:5]) + (", ..." if len(found) > 5 else "")
@@ -354,7 +354,7 @@ def decode_header(data: bytes) -> BackupInfo:
 
 
 class _Reader:
-    """Takes a file apart from its start; knows how much of it is left, and the hash of what was taken."""
+    """Reads a file sequentially, tracking the bytes left and the hash of those read."""
 
     def __init__(self, file: BinaryIO, source: str) -> None:
         self._file = file
@@ -440,7 +440,7 @@ def _close_durably(writing: list[BinaryIO]) -> None:
 
 
 def _disk_full(path: Path, error: OSError) -> OSError | DiskFull:
-    """The same error, in words where it says that there is no room."""
+    """Converts an out-of-space error to DiskFull, and returns any other error unchanged."""
     if error.errno not in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG):
         return error
     return DiskFull(f"{path} cannot be written: {error.strerror}", remedy="free space, or write it elsewhere")

@@ -19,8 +19,8 @@ REQUEST_FILE: Final = "recover.request"
 
 
 def ask(data_dir: Path) -> None:
-    """Leaves the request; may be repeated. Blocks. Raises NotFound (LogMissing): the folder is not that of a
-    coordinator with a log of its own; FailedPrecondition (DataDirectoryInUse): it runs; OSError."""
+    """Writes the recovery request. Idempotent; blocks. Raises NotFound (LogMissing) if the directory has no coordinator
+    log, FailedPrecondition (DataDirectoryInUse) if the coordinator is running, OSError."""
     try:
         found = list((data_dir / "log" / "wal").iterdir())
     except (FileNotFoundError, NotADirectoryError):
@@ -37,7 +37,7 @@ def ask(data_dir: Path) -> None:
 
 
 def _refuse_running(data_dir: Path) -> None:
-    """It would find the request only at its next start, whenever that is."""
+    """Rejects a running coordinator, which would see the request only at some later start."""
     try:
         descriptor = os.open(data_dir / LOCK_FILE, os.O_RDWR | os.O_CLOEXEC)
     except FileNotFoundError:
@@ -51,4 +51,4 @@ def _refuse_running(data_dir: Path) -> None:
             remedy="stop it first: sudo systemctl stop cloudless-coordinator",
         ) from None
     finally:
-        os.close(descriptor)  # and with it goes the lock
+        os.close(descriptor)  # releases the lock

@@ -27,7 +27,7 @@ from cloudless.s3.endpoint import S3Location
 
 SUFFIX: Final = ".enc"
 NAME: Final = re.compile(r"fabric-\d{8}T\d{6}Z-[A-Za-z0-9._-]+\.backup\.enc")
-PASSWORD_LENGTH_MIN: Final = 16  # whoever runs the endpoint can try passwords offline
+PASSWORD_LENGTH_MIN: Final = 16  # the endpoint's operator can try passwords offline
 BLOCK_BYTES: Final = 2**20
 _MAGIC: Final = b"CLBE\x01"
 _HEADER_BYTES: Final = len(_MAGIC) + 16
@@ -98,7 +98,7 @@ def encrypt(pieces: Iterable[bytes], password: str) -> Iterator[bytes]:
 
 
 def decrypt(pieces: Iterable[bytes], password: str) -> Iterator[bytes]:
-    """Raises Corrupt, possibly after it has returned the start."""
+    """Raises Corrupt, possibly after it has yielded the first blocks."""
     rest, start = iter(pieces), bytearray()
     while len(start) < _HEADER_BYTES and (piece := next(rest, None)) is not None:
         start += piece
@@ -135,7 +135,7 @@ def _cipher(password: str, header: bytes) -> ChaCha20Poly1305:
 
 
 def _one_word(text: str) -> str:
-    """A comment may follow it. Raises ValueError."""
+    """Parses one shell word, optionally followed by a comment. Raises ValueError."""
     words = shlex.shlex(rest := io.StringIO(text), posix=True)
     words.whitespace_split, words.commenters = True, ""  # shlex would begin a comment inside a word too
     word = words.get_token()
