@@ -291,7 +291,7 @@ class RegistriesConfig:
 
 @dataclasses.dataclass(frozen=True)
 class AgentMetricsConfig(MetricsConfig):
-    # Another port than the coordinator's: the two share a machine.
+    # Differs from the coordinator's port, because both may run on one machine.
     listen: str = setting(
         "127.0.0.1:9092",
         "Listen address of /metrics and /healthz (plain HTTP, loopback by default); empty: off.",

@@ -11,7 +11,7 @@ from cloudless.config import kinds
 from cloudless.config.kinds import Kind
 from cloudless.core.syntax import quantity
 
-# The ending of a field's name says how its values are read and written.
+# The suffix of a field's name selects the parser and formatter of its values.
 QUANTITIES = {
     "_ms": (quantity.parse_duration, quantity.format_duration),
     "_bytes": (quantity.parse_bytes, quantity.format_bytes),
@@ -20,8 +20,8 @@ QUANTITIES = {
 
 
 def setting(default: Any, doc: str, kind: Kind | None = None) -> Any:
-    """A setting with its default, its documentation (one sentence; it becomes the flag's help) and what its values may
-    be (None: what follows from its type and name)."""
+    """Declares a setting. `doc` is one sentence and becomes the flag's help. `kind` validates the values; by default it
+    is derived from the field's type and name."""
     metadata = {"doc": doc, "kind": kind}
     if isinstance(default, dict):
         return dataclasses.field(default_factory=lambda: dict(default), metadata=metadata)

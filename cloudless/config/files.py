@@ -15,8 +15,8 @@ from cloudless.config.values import show
 class Entry:
     """One setting in a file."""
 
-    value: Any  # not parsed yet: text, or a list or dict of it
-    source: str  # file, line and setting, to begin a message with
+    value: Any  # unparsed: a string, or a list or dict of strings
+    source: str  # file, line and setting, as the prefix of error messages
 
 
 def read_file(path: Path, known: dict[tuple[str, ...], Leaf]) -> dict[tuple[str, ...], Any]:
@@ -27,8 +27,9 @@ def read_file(path: Path, known: dict[tuple[str, ...], Leaf]) -> dict[tuple[str,
 def read_entries(path: Path, known: dict[tuple[str, ...], Leaf]) -> dict[tuple[str, ...], Entry]:
     """The settings in the file, as typed, by their path. A key without a value is left out where the default is empty.
 
-    Raises InvalidArgument (BadSetting) for a file that cannot be read or is no YAML, and for a key that comes twice, is
-    not in `known`, lacks a value or has one of the wrong shape."""
+    Raises InvalidArgument (BadSetting) for a file that cannot be read or is not YAML, and for a key that is duplicated,
+    is not in `known`, lacks a value or has one of the wrong shape.
+    """
     from cloudless.config import yaml_settings
 
     return {key: Entry(value, source) for key, value, source in yaml_settings.read(path, known)}

@@ -32,14 +32,14 @@ _CONTAINERD_NAME = re.compile(r"[A-Za-z0-9]+(?:[._-][A-Za-z0-9]+)*")
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """A sort of value. `check` gets the parsed value and raises ValueError."""
+    """A value type. `check` takes the parsed value and raises ValueError."""
 
     metavar: str
     check: Callable[[Any], None]
 
 
 def _accept(value: Any) -> None:
-    """Anything goes."""
+    """Accepts any value."""
 
 
 def _require(good: bool, value: object, rule: str) -> None:

@@ -32,12 +32,13 @@ def load(
     about: str = "",
     check: Callable[[C], None] | None = None,
 ) -> C:
-    """The configuration from flags, environment and `--config FILE`; `about` says in the help what the program is.
-    Exits with 2 on a bad flag, as argparse does; raises InvalidArgument (BadSetting) for a bad value, naming where it
-    stands.
+    """The configuration from flags, environment and `--config FILE`; `about` describes the program in the help. Exits
+    with status 2 on a bad flag, as argparse does; raises InvalidArgument (BadSetting) for a bad value, naming its
+    source.
 
     With `check` the program has the flag `--check-config`, which calls it with the configuration and exits with 0
-    unless it raises."""
+    unless it raises.
+    """
     parser = argparse.ArgumentParser(
         program,
         usage="%(prog)s [--config FILE] [SETTING ...]",
@@ -95,8 +96,8 @@ def from_environment(cls: type[C], environment: Mapping[str, str]) -> C:
 
 
 def overlaid(cls: type[C], path: Path, *, under: Mapping[str, Any]) -> C:
-    """A flat configuration object from the YAML file `path`, and where that says nothing from `under` (by attribute).
-    Raises InvalidArgument (BadSetting) that names the file and what is wrong with it."""
+    """Loads a flat configuration object from the YAML file `path`, with missing values taken from `under` (by
+    attribute). Raises InvalidArgument (BadSetting) that names the file and what is wrong with it."""
     known = {leaf.path: leaf for leaf in leaves(typing.cast(type, cls))}
     values: dict[tuple[str, ...], Any] = {(name,): value for name, value in under.items()}
     for key, entry in read_entries(path, known).items():

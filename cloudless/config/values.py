@@ -12,8 +12,8 @@ from cloudless.errors import InvalidArgument
 
 
 def parse(leaf: Leaf, value: Any, source: str) -> Any:
-    """The checked value of a setting, from text or from what YAML makes of it. Raises InvalidArgument (BadSetting) that
-    begins with `source`: where the value stands."""
+    """Parses and validates a setting's value, given as text or as parsed YAML. Raises InvalidArgument (BadSetting) with
+    `source`, the value's origin, as the message prefix."""
     try:
         parsed = _parsed(leaf, value)
         leaf.kind.check(parsed)
@@ -37,7 +37,7 @@ def _parsed(leaf: Leaf, value: Any) -> Any:
         except ValueError:
             raise ValueError(f"{text[:200]!r} is not a {'whole ' if leaf.hint is int else ''}number") from None
     if leaf.hint is Path:
-        # Absolute, because helper processes are started in other folders.
+        # Absolute, because helper processes are started in other directories.
         return Path(text).absolute() if text else Path()
     if typing.get_origin(leaf.hint) is tuple:
         return tuple(part.strip() for part in text.split(",") if part.strip())

@@ -14,7 +14,7 @@ from cloudless.errors import InvalidArgument
 from cloudless.yamlfile.document import decimal, load_document
 from cloudless.yamlfile.loader import BYTES_MAX, Mapping, Node, Scalar, Sequence
 
-# YAML 1.1's other words for a switch. They are text for every other type of setting.
+# YAML 1.1's other spellings of booleans. They stay text in settings of any other type.
 _SWITCHES: Final = {"yes": "true", "on": "true", "no": "false", "off": "false"}
 
 
@@ -57,7 +57,7 @@ def _value(leaf: Leaf, node: Node) -> Any:
     shape = typing.get_origin(leaf.hint)
     # An empty data_dir would be the working directory.
     if _is_null(node) or (leaf.path == ("data_dir",) and isinstance(node, Scalar) and not node.text):
-        # For some settings empty means off, so the default is no safe guess.
+        # For some settings empty means off, so assuming the default would be unsafe.
         raise ValueError(f"no value; write one, or remove the line for the default ({show(leaf)})")
     if shape is dict and isinstance(node, Mapping):
         return {key: _texts(item) if isinstance(item, Sequence) else _text(item) for key, item in node.items.items()}
