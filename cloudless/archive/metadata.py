@@ -19,7 +19,7 @@ def path_in(folder: int, name: str) -> str:
 
 
 def xattrs(place: int | str) -> tuple[tuple[bytes, bytes], ...]:
-    """Of an open file, or of the file or link at a path."""
+    """The extended attributes to keep, of an open file or of the file or link at a path."""
     follow = isinstance(place, int)
     try:
         names = sorted(map(os.fsencode, os.listxattr(place, follow_symlinks=follow)))
@@ -45,8 +45,8 @@ def data_ranges(descriptor: int, size: int) -> list[Range]:
 
 
 def restore(descriptor: int, entry: Entry) -> None:
-    """Owner, attributes, mode and times. `descriptor` may be opened with O_PATH: the calls then reach that very inode,
-    even if it is a symbolic link or its name has been given to another file."""
+    """Restores owner, attributes, mode and times. `descriptor` may be opened with O_PATH: the calls then reach that
+    exact inode, even if it is a symbolic link or its name has been given to another file."""
     path = f"/proc/self/fd/{descriptor}"
     os.chown(path, entry.uid, entry.gid)  # first, because it clears setuid and capabilities
     if entry.kind not in (Kind.SYMLINK, Kind.DIRECTORY):

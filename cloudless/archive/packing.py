@@ -20,24 +20,25 @@ _FOLDER: Final = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_DIRECTORY
 
 
 class Packer:
-    """`stream` yields the archive. What cannot be read is left out and named in `report`; so are devices, and
-    without `exact` sockets and pipes. Links are stored as links, never followed."""
+    """`stream` yields the archive. Unreadable entries and devices are skipped and listed in `report`; without `exact`,
+    so are sockets and pipes. Symbolic links are stored, never followed."""
 
     def __init__(
         self, *, told: Callable[[int], None] = lambda count: None, owners: bool = False, exact: bool = False
     ) -> None:
-        """`told` hears of content as it is read, in bytes. Without `owners`, everything belongs to root. `exact`, for
+        """`told` is called with the byte count of each read. Without `owners`, everything belongs to root. `exact`, for
         root on Linux: the archive has all that a snapshot keeps."""
         self._owners = owners or exact
         self._exact = exact
         self._no_atime = os.O_NOATIME if exact else 0
-        self._linked: dict[tuple[int, int], tuple[str, int]] = {}  # by inode: its first name, and how many may follow
+        # by inode: its first name, and the number of links left
+        self._linked: dict[tuple[int, int], tuple[str, int]] = {}
         self.report = Report()
         self._told = told
 
     def stream(self, descriptor: int, name: str, *, contents: bool = False) -> Iterator[bytes]:
-        """Of an open file or folder, under `name`; with `contents` what is in a folder, under no name. Keeps the
-        descriptor open. Raises OSError where not even that can be read."""
+        """Archives an open file or directory under `name`; with `contents`, archives a directory's entries at the top
+        level. Leaves the descriptor open. Raises OSError if the top entry itself cannot be read."""
         status = os.fstat(descriptor)
         if stat.S_ISREG(status.st_mode):
             yield from self._file(descriptor, name, status)
@@ -51,7 +52,7 @@ class Packer:
         yield END
 
     def _tree(self, descriptor: int, prefix: str) -> Iterator[bytes]:
-        # Not recursive: as many folders are open as the tree is deep, and no list is kept of any.
+        # Iterative: one directory is open per level, and no listing is held in memory.
         levels = [(os.dup(descriptor), prefix, os.scandir(descriptor))]
         try:
             while levels:
@@ -133,7 +134,7 @@ class Packer:
                 self._told(len(data))
                 yield data
             self.report.files += 1
-        except OSError as error:  # its header says how long it is: the rest is filled up
+        except OSError as error:  # the header already gave the size, so pad the rest with zeros
             self.report.leave_out(path, error.strerror or str(error))
             for start in range(0, left, _READ_BYTES):
                 yield bytes(min(_READ_BYTES, left - start))

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-RANGES_MAX: Final = 500_000  # of one file
+RANGES_MAX: Final = 500_000  # per file
 
 Range = tuple[int, int]  # offset, length
 

@@ -35,7 +35,7 @@ _TIME: Final = re.compile(r"(-?)([0-9]{1,18})(?:\.([0-9]{0,9})[0-9]*)?")
 
 
 class BadArchive(ValueError):
-    """The bytes are no archive, or one that nobody honest makes; the message tells why."""
+    """The archive is malformed or malicious. The message gives the reason."""
 
 
 class Kind(enum.Enum):
@@ -43,7 +43,7 @@ class Kind(enum.Enum):
     HARDLINK = b"1"
     SYMLINK = b"2"
     DIRECTORY = b"5"
-    OTHER = b""  # devices, pipes, and what is not known
+    OTHER = b""  # devices, pipes and unknown types
 
 
 _KINDS: Final = {b"0": Kind.FILE, b"\0": Kind.FILE, b"7": Kind.FILE, b"1": Kind.HARDLINK, b"2": Kind.SYMLINK,
@@ -52,9 +52,9 @@ _KINDS: Final = {b"0": Kind.FILE, b"\0": Kind.FILE, b"7": Kind.FILE, b"1": Kind.
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """`size` is that of the content that follows, 0 for all but files. `mode` is the permissions alone. `target` is
-    where a link leads. `special` is the type of a pipe, a socket, or the character device 0:0 with which overlayfs
-    marks a deleted file; else 0. `mtime_ns` and `atime_ns` are None where the archive has only `mtime_s`."""
+    """`size` is the length of the content that follows, 0 for all but files. `mode` has only the permission bits.
+    `target` is a link's target. `special` is the type of a pipe, a socket, or the character device 0:0 with which
+    overlayfs marks a deleted file; else 0. `mtime_ns` and `atime_ns` are None where the archive has only `mtime_s`."""
 
     path: str
     kind: Kind
@@ -72,7 +72,7 @@ class Entry:
 
 
 class Done(enum.Enum):
-    """The content of the file that came last is complete."""
+    """Marks the end of the current file's content."""
 
     DONE = "done"
 
@@ -81,8 +81,8 @@ DONE: Final = Done.DONE
 
 
 def parts(path: str) -> tuple[str, ...]:
-    """The components of an archive's name, without a leading slash, empty ones and dots. Raises BadArchive for one that
-    leads upwards."""
+    """The components of an archive's name, without a leading slash, empty ones and dots. Raises BadArchive if it
+    contains `..`."""
     found = tuple(part for part in path.split("/") if part not in ("", "."))
     if ".." in found:
         raise BadArchive(f"the name {path!r} points outside the archive")
@@ -90,14 +90,14 @@ def parts(path: str) -> tuple[str, ...]:
 
 
 def last_name(path: str) -> str:
-    """What a file or folder at `path` is called at the top of its archive. Empty for a path that ends with no name
-    (`/`, `a/.`, `..`), of which the contents are copied."""
+    """The top-level name in the archive of the file or directory at `path`. Empty if the path does not end in a name
+    (`/`, `a/.`, `..`); its contents are copied instead."""
     name = path.rstrip("/").rpartition("/")[2]
     return "" if name in (".", "..") else name
 
 
 def header(entry: Entry) -> bytes:
-    """What stands before an entry's content. Raises BadArchive for what the format cannot hold."""
+    """The header blocks before an entry's content. Raises BadArchive if the format cannot represent the entry."""
     name, target = _bytes(entry.path), _bytes(entry.target)
     if entry.kind is Kind.DIRECTORY and not name.endswith(b"/"):
         name += b"/"
@@ -107,7 +107,7 @@ def header(entry: Entry) -> bytes:
     if entry.sparse is not None:
         records += _record(b"GNU.sparse.major", b"1") + _record(b"GNU.sparse.minor", b"0")
         records += _record(b"GNU.sparse.name", name) + _record(b"GNU.sparse.realsize", b"%d" % entry.sparse.size)
-        # A reader that does not know the format must not put the map and the ranges in the file's place.
+        # A reader without sparse support must not extract the map and ranges under the file's real name.
         name = (b"GNUSparseFile.0/" + name.rpartition(b"/")[2])[:_NAME]
         holes = entry.sparse.encoded()
         holes += padding(len(holes))
@@ -146,7 +146,7 @@ def _metadata_records(entry: Entry) -> bytes:
 
 
 def padding(size: int) -> bytes:
-    """What fills the last block of a content."""
+    """The zeros that pad content of this size to a whole block."""
     return bytes(-size % BLOCK)
 
 
@@ -185,26 +185,26 @@ def _block(
 
 
 class Decoder:
-    """Feed it the stream in any pieces: it gives entries, the content of files in pieces, and DONE after each file's.
-    Holds at most one block, or one bounded header, at a time."""
+    """An incremental tar decoder. Accepts the stream in chunks of any size, and yields entries, chunks of file content,
+    and DONE after each file. Buffers at most one block or one bounded header."""
 
     def __init__(self, *, sparse: bool = False) -> None:
-        """`sparse`: the caller heeds `Entry.sparse`. Otherwise a sparse file is an error."""
+        """`sparse`: the caller supports `Entry.sparse`. Otherwise a sparse file is an error."""
         self._takes_sparse = sparse
-        self._map: _Map | None = None  # of the entry that is given when this is complete
-        self.ended = False  # the archive's own end was seen; what follows it is ignored
+        self._map: _Map | None = None  # the sparse map being read; its entry is yielded once it is complete
+        self.ended = False  # the end marker was seen; later data is ignored
         self._buffer = bytearray()
         self._wanted = BLOCK
         self._meta = b""  # the kind of header whose content is being collected
         self._meta_size = 0
-        self._content = 0  # bytes of the present file that are still to come
+        self._content = 0  # remaining bytes of the current file
         self._in_file = False
         self._skip = 0
         self._zeros = 0
-        self._next: dict[str, str] = {}  # what extra headers say of the next entry
+        self._next: dict[str, str] = {}  # fields for the next entry from extended headers
 
     def feed(self, data: bytes) -> Iterator[Entry | bytes | Done]:
-        """Raises BadArchive; then it is of no further use."""
+        """Raises BadArchive, after which the decoder is unusable."""
         view = memoryview(data)
         while len(view) and not self.ended:
             if self._content:
@@ -436,7 +436,7 @@ def _decimal(text: str) -> int:
 
 
 def _id(extended: str | None, digits: bytes) -> int:
-    """0 for an id that no file can have: most readers ignore owners, so it does not spoil the archive."""
+    """Returns 0 for an invalid id: most readers ignore owners, so it should not fail the archive."""
     try:
         number = _number(digits, "owner") if extended is None else _decimal(extended)
     except BadArchive:

@@ -23,12 +23,12 @@ _FOLDER: Final = getattr(os, "O_PATH", os.O_RDONLY) | os.O_DIRECTORY | os.O_NOFO
 _READABLE_FOLDER: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _NEW: Final = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 _PRESENT: Final = os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
-_SHARED: Final = stat.S_ISGID | stat.S_IWGRP  # a directory whose group may write all that is in it
+_SHARED: Final = stat.S_ISGID | stat.S_IWGRP  # a shared directory, whose contents its group may write
 _ITSELF: Final = getattr(os, "O_PATH", 0) | os.O_NOFOLLOW | os.O_CLOEXEC
 _PAGE_BYTES: Final = 4096
 _COPY_BYTES: Final = 1 << 20
 _CLOSED_FOLDERS_MAX: Final = 100_000
-# What concerns one name only: it is left out, and the rest is copied.
+# Errors that affect a single entry: it is skipped, and the rest is copied.
 _OF_THE_NAME: Final = frozenset(
     {
         errno.EACCES, errno.EPERM, errno.EROFS, errno.EEXIST, errno.EISDIR, errno.ENOTDIR, errno.ENOTEMPTY,
@@ -39,7 +39,7 @@ _OF_THE_NAME: Final = frozenset(
 
 
 class Owners(enum.Enum):
-    """Who gets the new files."""
+    """Selects the owner of new files."""
 
     PROCESS = "process"
     ARCHIVE = "archive"  # the numeric ids in the archive
@@ -47,13 +47,12 @@ class Owners(enum.Enum):
 
 
 class Unpacker:
-    """Feed it the archive; then `finish`, or `abandon`, which removes the file that was under way.
+    """Extracts an archive. Call `feed` with its data, then `finish`, or `abandon` to remove the partial file.
 
-    `rename`: all entries must be below one first component, which is replaced by this; None: names are taken as they
-    are. `only`: that first component must be this one; empty: any. `mode_mask` is what of the permissions is kept.
-    `inward`, for an archive of strangers: symbolic links that could lead out of what is unpacked are left out, and hard
-    links, which could be to anything that was there before. `exact`, for root on Linux: restores all that a snapshot
-    keeps.
+    With `rename`, all entries must share one first component, which is replaced by it; None keeps the names. If `only`
+    is not empty, the first component must equal it. `mode_mask` selects the permission bits to keep. `inward` is for
+    untrusted archives: it skips symbolic links that could point outside the extracted tree, and hard links, which could
+    refer to any existing file. `exact`, for root on Linux, restores everything that a snapshot keeps.
     """
 
     def __init__(
@@ -67,24 +66,24 @@ class Unpacker:
         owners: Owners = Owners.PROCESS,
         exact: bool = False,
     ) -> None:
-        """`base`: an open folder, which stays open."""
+        """`base` is an open directory, which the caller closes."""
         self.report = Report()
         self._base = base
         self._rename = rename
-        self._one_name = rename is not None or bool(only)  # at the top
+        self._one_name = rename is not None or bool(only)  # entries share one top-level name
         self._mode_mask = mode_mask
         self._inward = inward
         self._owners = owners
         self._exact = exact
-        self._unfinished: list[tuple[tuple[str, ...], Entry]] = []  # with `exact`: folders above the present entry
+        self._unfinished: list[tuple[tuple[str, ...], Entry]] = []  # with `exact`: directories above the current entry
         self._decoder = Decoder(sparse=True)
         self._first = only
         self._file: _File | None = None
-        self._held: tuple[tuple[str, ...], int] | None = None  # the last folder, open
-        self._closed: list[tuple[tuple[str, ...], int]] = []  # folders that get their real permissions at the end
+        self._held: tuple[tuple[str, ...], int] | None = None  # the last directory opened
+        self._closed: list[tuple[tuple[str, ...], int]] = []  # directories that get their final mode at the end
 
     def feed(self, data: bytes) -> None:
-        """Raises BadArchive, and OSError for what concerns more than one name (no space)."""
+        """Raises BadArchive, and OSError for errors that affect more than one entry, such as a full disk."""
         for item in self._decoder.feed(data):
             if isinstance(item, bytes):
                 self._write(item)
@@ -94,7 +93,7 @@ class Unpacker:
                 self._begin(item)
 
     def finish(self) -> Report:
-        """At the stream's end. Raises BadArchive where the archive is not whole."""
+        """Call at the end of the stream. Raises BadArchive if the archive is truncated."""
         if not self._decoder.ended:
             raise BadArchive("the archive ended too early")
         self._finish_folders(None)
@@ -110,18 +109,18 @@ class Unpacker:
         return self.report
 
     def abandon(self) -> None:
-        """Safe to call at any time, also twice."""
+        """Removes the partial file and closes the descriptors. Idempotent; safe to call at any time."""
         if self._file is not None:
             self._file.discard()
             self._file = None
         self._release()
 
-    # one entry after the other
+    # Entries
 
     def _begin(self, entry: Entry) -> None:
         path = self._renamed(parts(entry.path))
         self._finish_folders(path)
-        if not path:  # the folder itself
+        if not path:  # the target directory itself
             self._unfinished += [(path, entry)] if self._updates_folder(entry) else []
             return
         try:
@@ -130,7 +129,7 @@ class Unpacker:
             elif entry.kind is Kind.FILE:
                 parent = self._open(path[:-1])
                 self._file = _File(path[-1], entry, *self._access(parent, path[-1], entry), exact=self._exact)
-                self._file.open(parent)  # after `abandon` can find it
+                self._file.open(parent)  # only now, so that `abandon` can find the file
             elif entry.kind is Kind.SYMLINK:
                 self._symlink(path, entry)
             elif entry.kind is Kind.HARDLINK:
@@ -144,12 +143,12 @@ class Unpacker:
             self._left_out("/".join(path), error)
 
     def _updates_folder(self, entry: Entry) -> bool:
-        """Whether a folder that exists gets the entry's owner and mode. A backup has access times; a plain `tar c .`
-        has none, and must not take the volume from the user of its containers."""
+        """Whether an existing directory gets the entry's owner and mode. Only a backup does this, and is recognised by
+        its access times; a plain `tar c .` must not take the volume away from its containers' user."""
         return self._exact and entry.kind is Kind.DIRECTORY and entry.atime_ns is not None
 
     def _finish_folders(self, following: tuple[str, ...] | None) -> None:
-        """A folder gets its times and its default ACL when all that is in it has been written."""
+        """Sets a directory's times and default ACL once all its contents have been written."""
         while self._unfinished:
             path, entry = self._unfinished[-1]
             if following is not None and len(following) > len(path) and following[: len(path)] == path:
@@ -171,7 +170,7 @@ class Unpacker:
         self.report.files += 1
 
     def _access(self, parent: int, name: str, entry: Entry) -> tuple[int, tuple[int, int] | None]:
-        """The mode and the owner of a new entry; None: this process."""
+        """The mode and owner of a new entry. An owner of None means this process."""
         mode = entry.mode & self._mode_mask
         if self._owners is not Owners.DIRECTORY:
             return mode, (entry.uid, entry.gid) if self._owners is Owners.ARCHIVE else None
@@ -192,7 +191,7 @@ class Unpacker:
 
     def _write(self, data: bytes) -> None:
         if self._file is None:
-            return  # left out
+            return  # the entry was skipped
         try:
             self._file.write(data)
         except OSError:
@@ -220,7 +219,7 @@ class Unpacker:
         try:
             os.mkdir(path[-1], 0o700, dir_fd=parent)
         except FileExistsError:
-            os.close(os.open(path[-1], _FOLDER, dir_fd=parent))  # raises where it is none, or a link to one
+            os.close(os.open(path[-1], _FOLDER, dir_fd=parent))  # raises for a non-directory or a symlink
             self._unfinished += [(path, entry)] if self._updates_folder(entry) else []
             return
         self._unfinished += [(path, entry)] if self._exact else []
@@ -252,7 +251,7 @@ class Unpacker:
         source = self._renamed(parts(target))
         if not source:
             raise BadArchive(f"invalid link target {target!r}")
-        if self._inward:  # a symbolic one, at another height, could lead out
+        if self._inward:  # a hard link to a symlink at another depth could point outside
             self.report.leave_out("/".join(path), f"a hard link to {target!r}")
             return
         folder = os.dup(self._open(source[:-1], make=False))
@@ -267,10 +266,10 @@ class Unpacker:
             os.close(folder)
         self.report.files += 1
 
-    # folders
+    # Directories
 
     def _open(self, path: tuple[str, ...], *, make: bool = True) -> int:
-        """The folder, open until the next call. What is missing is made."""
+        """Opens a directory, creating missing ones if `make` is set. The descriptor is valid until the next call."""
         if self._held is not None and self._held[0] == path:
             return self._held[1]
         here = os.dup(self._base)
@@ -308,15 +307,15 @@ class Unpacker:
 
 
 class _File:
-    """A file that is being written: beside its place, and moved there when it is whole. Where the folder cannot be
-    written but the file can (it is mounted, say), in its place."""
+    """A file being extracted. It is written under a temporary name and renamed when complete. If only the file is
+    writable, not its directory (a mounted file, for example), it is overwritten in place."""
 
     def __init__(
         self, name: str, entry: Entry, mode: int, owner: tuple[int, int] | None = None, *, exact: bool = False
     ) -> None:
         self._entry, self._exact = entry, exact
         self._ranges = iter(((0, entry.size),) if entry.sparse is None else entry.sparse.ranges)
-        self._offset = self._left = 0  # in the present range
+        self._offset = self._left = 0  # in the current range
         # An archive without access times was not made by an exact packer, and has zeros where its files had holes.
         self._finds_holes = exact and entry.sparse is None and entry.atime_ns is None
         self._owner = owner
@@ -329,7 +328,7 @@ class _File:
         self._descriptor = -1
 
     def open(self, parent: int) -> None:
-        """Raises OSError, and has left nothing then. After any other exception, such as an interrupt, `discard`."""
+        """Raises OSError after cleaning up. After any other exception, such as an interrupt, call `discard`."""
         _refuse_folder(parent, self.name)
         self._parent = os.dup(parent)
         self._temporary = _temporary(self.name)
@@ -375,7 +374,7 @@ class _File:
             self.discard()
 
     def discard(self) -> None:
-        """Safe to call at any time, also twice, and where an earlier call was interrupted."""
+        """Removes the temporary file. Idempotent, even if an earlier call was interrupted."""
         if self._temporary:
             with suppress(OSError):
                 os.unlink(self._temporary, dir_fd=self._parent)
@@ -396,7 +395,7 @@ class _File:
         os.utime(self._descriptor, (self._mtime_s, self._mtime_s))
 
     def _into_place(self, busy: OSError) -> None:
-        """Something is mounted on the name: its content is replaced instead."""
+        """The target is a mount point, so overwrite its content instead of renaming."""
         target = _present(self._parent, self.name, busy)
         try:
             os.lseek(self._descriptor, 0, os.SEEK_SET)
@@ -410,7 +409,7 @@ class _File:
 
 
 def _run(data: memoryview, offset: int) -> tuple[int, bool]:
-    """How many of the first bytes are in pages of one kind, and whether that kind has only zeros."""
+    """The length of the leading run of pages that are all holes or all data, and whether they are holes."""
     end = min(len(data), _PAGE_BYTES - offset % _PAGE_BYTES)
     is_hole = _is_zero(data[:end])
     while end < len(data) and _is_zero(data[end : end + _PAGE_BYTES]) is is_hole:
@@ -431,7 +430,7 @@ def _restore(parent: int, name: str, entry: Entry) -> None:
 
 
 def _present(parent: int, name: str, otherwise: OSError) -> int:
-    """A regular file that is there, emptied. Raises `otherwise` where there is none that can be written."""
+    """Opens and truncates an existing regular file. Raises `otherwise` if there is no such writable file."""
     try:
         found = os.open(name, _PRESENT, dir_fd=parent)
     except OSError:
@@ -453,13 +452,13 @@ def _refuse_folder(parent: int, name: str) -> None:
 
 
 def _place(parent: int, name: str, make: Callable[[str], None]) -> None:
-    """What `make` makes under the name that it is given stands in the place of `name` then."""
+    """Calls `make` with a temporary name, then renames the result to `name`."""
     temporary = _temporary(name)
     try:
         make(temporary)
         os.rename(temporary, name, src_dir_fd=parent, dst_dir_fd=parent)
     finally:
-        # Of two names of one file, renaming one to the other leaves both.
+        # If both names are links to one file, rename leaves both in place.
         with suppress(FileNotFoundError):
             os.unlink(temporary, dir_fd=parent)
 
@@ -469,9 +468,9 @@ def _temporary(name: str) -> str:
 
 
 def _leads_inward(path: tuple[str, ...], target: str) -> bool:
-    """Whether a link at `path` stays below the folder whatever other links there are that do: upwards only at its
-    beginning, where its own real folders are, and never above the top. `path` is empty for a link in the folder's
-    place."""
+    """Whether a symlink at `path` stays inside the target directory, given that all other links do. Its target may have
+    `..` only at the start, where the parents are real directories, and never above the top. `path` is empty if the link
+    would replace the target directory itself."""
     if target.startswith("/") or not path:
         return False
     names = [part for part in target.split("/") if part not in ("", ".")]
