@@ -11,16 +11,16 @@ from prometheus_client.registry import Collector
 
 
 def from_zero(counter: Counter, *values: str) -> Counter:
-    """The counter, of one label, with a series for each of these values: one that begins with its first event shows no
-    increase then, and no alert sees it."""
+    """Initialises the series of a single-label counter for these values. A series that starts with its first event
+    shows no increase for it, so alerts would miss it."""
     for value in values:
         counter.labels(value)
     return counter
 
 
 class LoopCounter(Collector):
-    """What `prometheus_client.Counter` shows, for a third of its cost: it takes no lock, so that one thread at a time
-    may `inc`. `zeros`: of a counter of one label, the values that have a series from the beginning, as `from_zero`."""
+    """Exports the same data as `prometheus_client.Counter` at a third of the cost. It takes no lock, so only one thread
+    at a time may call `inc`. For a single-label counter, `zeros` are the values to initialise, as in `from_zero`."""
 
     def __init__(
         self,
@@ -38,11 +38,11 @@ class LoopCounter(Collector):
         registry.register(self)
 
     def inc(self, *values: str) -> None:
-        """Counts one more for these values of the labels."""
+        """Increments the series with these label values."""
         self._counts[values] += 1
 
     def add(self, amount: int, *values: str) -> None:
-        """Counts so many more."""
+        """Adds `amount` to the series with these label values."""
         self._counts[values] += amount
 
     def describe(self) -> Iterable[CounterMetricFamily]:

@@ -31,11 +31,12 @@ _PROTOCOLS: Final = ("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_P
 
 log = structlog.get_logger(__name__)
 
-Tell = Callable[[str, str], None]  # (endpoint, why it takes nothing; empty: it does again)
+Tell = Callable[[str, str], None]  # (endpoint, cause of the failure; empty once it has recovered)
 
 
 def endpoint_of(config: TracingConfig, environment: Mapping[str, str]) -> str:
-    """Where spans shall go; empty: nowhere. A standard endpoint that speaks HTTP is none of ours."""
+    """The OTLP endpoint, or empty if tracing is off. A standard endpoint variable is ignored unless its protocol is
+    gRPC."""
     if environment.get("OTEL_SDK_DISABLED", "").lower() == "true":
         return ""
     if config.otlp_endpoint:
@@ -60,17 +61,19 @@ def configure(
     tell: Tell = _log_change,
     timeout_s: float | None = None,
 ) -> Callable[[], None]:
-    """Sends this process's spans to the collector that settings or environment name, if one is. The result sends what
-    is left, for at most `FLUSH_S`, and ends it. `instance` tells this process from others of the service; `tell` is
-    called from another thread; `timeout_s` is for each batch, repeats included (None: the standard's ten seconds).
+    """Exports this process's spans to the collector from the settings or the environment, if there is one.
 
-    Raises FailedPrecondition when our own setting asks for it and the SDK is not installed.
+    Returns a function that flushes for at most `FLUSH_S` and stops the export. `instance` distinguishes this process
+    from others of the service. `tell` is called from another thread. `timeout_s` limits each batch, including retries
+    (None: the standard ten seconds).
+
+    Raises FailedPrecondition if `tracing.otlp_endpoint` is set and the SDK is not installed.
     """
     endpoint = endpoint_of(config, environment)
     beginnings = tracing.Beginnings(config.sample_ratio, config.spans_per_s)
     if not endpoint:
         if not isinstance(trace.get_tracer_provider(), trace.ProxyTracerProvider):
-            tracing.switch(beginnings)  # who started this process has seen to where they go
+            tracing.switch(beginnings)  # the launcher has already configured a provider
         return lambda: None
     try:
         from opentelemetry.exporter.otlp.proto.grpc.trace_exporter import OTLPSpanExporter
@@ -88,7 +91,7 @@ def configure(
     attributes = {"service.version": __version__, "service.instance.id": instance}
     if not environment.get("OTEL_SERVICE_NAME"):
         attributes["service.name"] = service
-    # Which traces are wanted was decided before a span is made: `tracing.Beginnings`.
+    # Sampling happens before a span is created, in `tracing.Beginnings`.
     provider = TracerProvider(
         resource=Resource.create({name: value for name, value in attributes.items() if value}),
         shutdown_on_exit=False,
@@ -104,13 +107,13 @@ def configure(
         flushing.start()
         flushing.join(FLUSH_S)
         if flushing.is_alive():
-            exporter.shutdown()  # what is under way ends with it
+            exporter.shutdown()  # aborts the export in progress
 
     return stop
 
 
 def _said_once(exporter: SpanExporter, endpoint: str, tell: Tell) -> SpanExporter:
-    """The exporter, whose failures are told when they begin and when they end, and not for each batch."""
+    """Wraps the exporter to report only the start and the end of an outage, not each failed batch."""
     from opentelemetry.sdk.trace.export import SpanExporter, SpanExportResult
 
     words = _Words.instead_of_the_librarys()
@@ -133,8 +136,8 @@ def _said_once(exporter: SpanExporter, endpoint: str, tell: Tell) -> SpanExporte
 
 
 class _Words(logging.Handler):
-    """Keeps what the library says last: its own lines would stand between those of the JSON log, one for each batch
-    and, with a full queue, for each span."""
+    """Keeps only the library's last log message. Its lines would otherwise be mixed into the JSON log, one per batch
+    and, with a full queue, one per span."""
 
     last = "the collector does not accept spans"
 

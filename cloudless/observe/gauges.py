@@ -6,7 +6,7 @@ from prometheus_client import Gauge
 
 
 class LoopGauge:
-    """Shows `value` when it is asked: `Gauge.set` takes a lock and four calls."""
+    """A gauge that reads `value` at scrape time; `Gauge.set` costs a lock and four calls."""
 
     def __init__(self, name: str, documentation: str) -> None:
         self.value: float = 0

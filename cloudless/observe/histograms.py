@@ -14,7 +14,7 @@ from prometheus_client.utils import floatToGoString
 
 
 class Series:
-    """What was observed under one set of labels."""
+    """The observations for one set of label values."""
 
     __slots__ = ("_bounds", "_counts", "_exemplars", "_sum")
 
@@ -25,7 +25,7 @@ class Series:
         self._sum = 0.0
 
     def observe(self, amount: float, exemplar: Mapping[str, str] | None = None) -> None:
-        """`exemplar`: labels that lead to where the amount comes from."""
+        """`exemplar` has labels that identify the observation's source, such as a trace id."""
         bucket = bisect_left(self._bounds, amount)
         self._counts[bucket] += 1
         self._sum += amount
@@ -43,8 +43,9 @@ class Series:
 
 
 class LoopHistogram(Collector):
-    """What `prometheus_client.Histogram` shows, for a third of its cost: it takes no lock, so that one thread at a time
-    may `observe`. `buckets`: upper bounds, ascending. One with `labels` is observed by its series."""
+    """Exports the same data as `prometheus_client.Histogram` at a third of the cost. It takes no lock, so only one
+    thread at a time may call `observe`. `buckets` are ascending upper bounds. With `labels`, observe through `series`.
+    """
 
     def __init__(
         self,
@@ -65,7 +66,7 @@ class LoopHistogram(Collector):
         registry.register(self)
 
     def series(self, *values: str) -> Series:
-        """That of these values of the labels, the same one each time."""
+        """Returns the series for these label values, creating it on first use."""
         found = self._series.get(values)
         if found is None:
             found = self._series[values] = Series(self._bounds)

@@ -18,7 +18,7 @@ LATENESS = LoopHistogram(
 
 
 async def watch() -> None:
-    """Measures the running loop, for ever."""
+    """Samples the lag of the running event loop until cancelled."""
     while True:
         due = time.monotonic() + INTERVAL_S
         await asyncio.sleep(INTERVAL_S)

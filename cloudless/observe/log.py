@@ -32,12 +32,12 @@ _IDENTIFIERS = frozenset(
 _DEPTH_MAX = 4
 
 
-# The call that a task serves, with `request_id` and `method`, which its lines say.
+# The call that the current task serves. Its `request_id` and `method` are added to log lines.
 SERVED: ContextVar[Any] = ContextVar("cloudless_served")
 
 
 def add_call(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
-    """Ties the line to the call that is being served, if one is."""
+    """Adds the request id and method of the current call, if there is one."""
     call = SERVED.get(None)
     if call is not None:
         event.setdefault("request_id", call.request_id)
@@ -46,7 +46,7 @@ def add_call(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> Mut
 
 
 def redact(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
-    """Takes out values under secret-looking keys, tokens inside any text, private keys, and the secret values that this
+    """Redacts values under secret-looking keys, tokens inside any text, private keys, and the secret values that this
     process holds (`redaction`), at any depth."""
     secrets = redaction.known(replica=event.get("replica") or None)
     for key, value in event.items():
@@ -88,7 +88,7 @@ def _print_crash(kind: type[BaseException], error: BaseException, frames: Traceb
 
 
 def add_trace(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
-    """Ties the line to the span that is being recorded, if one is."""
+    """Adds the trace and span ids of the current span, if it is sampled."""
     context = trace.get_current_span().get_span_context()
     if context.trace_flags.sampled:
         event["trace_id"] = format(context.trace_id, "032x")
@@ -97,8 +97,8 @@ def add_trace(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> Mu
 
 
 def spell_out(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
-    """For text that a terminal shows: control characters, which could steer it, as `\\x1b`. Ends of lines stay, for
-    tracebacks; in other values the renderer escapes them."""
+    """Escapes control characters (as `\\x1b`) in text for a terminal, which they could otherwise manipulate. Newlines
+    are kept for tracebacks; the renderer escapes them in other values."""
     for key, value in event.items():
         if isinstance(value, str) and not value.isprintable():
             event[key] = "".join(c if c.isprintable() or c in "\n\t" else ascii(c)[1:-1] for c in value)
@@ -106,10 +106,11 @@ def spell_out(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> Mu
 
 
 class _Lines(structlog.PrintLogger):
-    """A line that cannot be written, for a full disk or a reader that has gone, is lost: whoever logs goes on."""
+    """Drops lines that cannot be written, as with a full disk or a closed pipe, so that logging never fails the
+    caller."""
 
     def msg(self, message: str) -> None:
-        with contextlib.suppress(OSError, ValueError):  # ValueError: of a closed file
+        with contextlib.suppress(OSError, ValueError):  # ValueError: the file is closed
             super().msg(message)
 
     log = debug = info = warn = warning = msg
@@ -146,7 +147,7 @@ def configure(config: LogConfig, component: str, *, stream: TextIO | None = None
             structlog.processors.TimeStamper(fmt="iso", utc=True),
             add_component,
             add_trace,
-            structlog.processors.format_exc_info,  # before secrets are taken out: an error may quote one
+            structlog.processors.format_exc_info,  # before redaction: an error may quote a secret
             redact,
             *final,
         ],

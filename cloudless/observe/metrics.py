@@ -29,7 +29,7 @@ BUILD_INFO = Info("cloudless_build", "Version of the running program.")
 
 @dataclass(frozen=True, slots=True)
 class Guard:
-    """Who is let in over TLS: `refusal` says why the holder of a certificate (DER) is not; empty: is."""
+    """TLS access control. `refusal` returns why a client certificate (DER) is rejected, or empty to accept it."""
 
     context: ssl.SSLContext
     refusal: Callable[[bytes], str]
@@ -59,8 +59,9 @@ async def serve(
     prepare: Callable[[], Awaitable[None]] = _nothing,
     guard: Guard | None = None,
 ) -> MetricsServer | None:
-    """Starts the listener; None when it is switched off. `health` answers liveness and must not block; `prepare` brings
-    up to date what is counted only when somebody asks; without a `guard` it speaks plain HTTP with everybody.
+    """Starts the listener, or returns None if it is disabled. `health` answers liveness checks and must not block.
+    `prepare` updates the metrics that are computed at scrape time. Without a `guard`, it serves plain HTTP without
+    authentication.
 
     Raises InvalidArgument for a bad address, FailedPrecondition when the port is taken.
     """
@@ -87,7 +88,7 @@ async def serve(
                     status, kind, body = "403 Forbidden", "text/plain", f"{refusal}\n".encode()
                 else:
                     if _path(head) == _METRICS:
-                        deadline.reschedule(None)  # it limits the peer; an overloaded server has to be seen too
+                        deadline.reschedule(None)  # the timeout is for the peer; a slow server must still be scraped
                         await prepare()
                         deadline.reschedule(asyncio.get_running_loop().time() + _REQUEST_TIMEOUT_S)
                     status, kind, body = _answer(head, health)
@@ -97,7 +98,7 @@ async def serve(
                     + body
                 )
                 writer.close()
-                await writer.wait_closed()  # all of it is on its way
+                await writer.wait_closed()  # until the response is flushed
         except (TimeoutError, asyncio.IncompleteReadError, asyncio.LimitOverrunError, OSError):
             pass  # a peer that does not finish its request gets no answer
         finally:
@@ -114,7 +115,7 @@ async def serve(
             ssl_handshake_timeout=_REQUEST_TIMEOUT_S if guard is not None else None,
         )
     except OSError as error:
-        # asyncio's own text repeats the address; a name that does not resolve has a number of its own.
+        # asyncio's message repeats the address, so use the errno's. Resolver errors have their own numbers.
         number = error.errno or 0
         cause = os.strerror(number) if number > 0 else error.strerror
         raise FailedPrecondition(
@@ -126,12 +127,12 @@ async def serve(
 
 
 def _certificate(writer: asyncio.StreamWriter) -> bytes:
-    """The other side's, which the handshake has verified."""
+    """The peer's certificate, which the handshake has verified."""
     return writer.get_extra_info("ssl_object").getpeercert(binary_form=True) or b""
 
 
 def _path(head: bytes) -> bytes:
-    """What is asked for; empty where it is not a GET."""
+    """The request path; empty unless the method is GET or HEAD."""
     parts = head.split(b"\r\n", 1)[0].split(b" ")
     return parts[1].split(b"?")[0] if len(parts) == 3 and parts[0] in (b"GET", b"HEAD") else b""
 
@@ -148,7 +149,7 @@ def _answer(head: bytes, health: Callable[[], bool]) -> tuple[str, str, bytes]:
 
 
 def _metrics(head: bytes) -> tuple[str, bytes]:
-    """Their type and text. Only OpenMetrics has exemplars, which lead to traces."""
+    """Returns the content type and the body. Only OpenMetrics has exemplars, which link to traces."""
     if not tracing.on():
         return CONTENT_TYPE_LATEST, generate_latest(REGISTRY)
     fields = (line.partition(b":") for line in head.split(b"\r\n")[1:])

@@ -22,9 +22,9 @@ FRAGMENT_BYTES: Final = 6
 # Shorter values occur in any text by chance, and the gaps in a known message would reveal them.
 VALUE_BYTES_MIN: Final = 4
 TEXT_LENGTH_MAX: Final = 8192  # longer text loses its middle: redaction runs on the event loop
-BASE64_BYTES_MAX: Final = 4096  # of a value whose base64 form is looked for too
+BASE64_BYTES_MAX: Final = 4096  # largest value whose base64 form is also redacted
 
-_LINE_BYTES_MIN: Final = 16  # of a line of a value that `masker` replaces by itself
+_LINE_BYTES_MIN: Final = 16  # shortest line of a value that `masker` replaces on its own
 _SEARCHES_MAX: Final = 64  # beyond this, one pass over all fragments is faster than a search for each
 _FRAGMENT: Final = re.compile(b"." * FRAGMENT_BYTES, re.DOTALL)
 _IGNORED: Final = bytes(range(0x21)) + b"\\\x7f"
@@ -51,8 +51,9 @@ class SecretValues:
     """Values that `redact` removes for as long as this object is referenced. Immutable.
 
     With `replica`, they are that replica's own, and fragments of them are removed too. Without, they are credentials
-    that the node uses for `namespace` (empty: for all), and only whole values are removed: a workload must not be able
-    to guess a value that it cannot read piece by piece, by watching which of its own output is redacted."""
+    that the node uses for `namespace` (empty: for all), and only whole values are removed: otherwise a workload could
+    guess such a value piece by piece, by watching which of its own output is redacted.
+    """
 
     def __init__(self, values: Iterable[bytes], *, replica: str = "", namespace: str = "") -> None:
         self.replica = replica

@@ -31,15 +31,16 @@ TRACEPARENT: Final = "traceparent"
 
 _W3C = TraceContextTextMapPropagator()
 _NOTHING = nullcontext(trace.INVALID_SPAN)
-# Stands where a span would: what happens below it is of a trace that nobody wants.
+# Placeholder for a span in an unsampled trace, so that its children are not sampled either.
 _UNTRACED = trace.set_span_in_context(trace.NonRecordingSpan(trace.SpanContext(1, 1, is_remote=False)), Context())
 
 _on = False
 
 
 class Beginnings:
-    """Which traces begin here: this share of them, and none while more spans than `spans_per_s` (0: any number) come
-    about. Traces that began elsewhere go on, and count. From any thread; it need not be exact."""
+    """Samples the traces that start in this process: a `ratio` of them, and none while the span rate exceeds
+    `spans_per_s` (0: no limit). Traces that started elsewhere always continue, and count towards the rate. Any thread
+    may call it; the counts need not be exact."""
 
     def __init__(
         self,
@@ -53,7 +54,7 @@ class Beginnings:
         self._spans_per_s = spans_per_s
         self._seconds = seconds
         self._draw = draw
-        self._left = float(spans_per_s)  # what one second may have; below 0 where a trace took more
+        self._left = float(spans_per_s)  # token bucket of one second; negative if a trace overdrew it
         self._at_s = seconds()
 
     def wanted(self) -> bool:
@@ -74,13 +75,13 @@ _beginnings = Beginnings()
 
 
 def switch(beginnings: Beginnings | None) -> None:
-    """Spans go to the process's provider from now on; None: they go nowhere."""
+    """Enables tracing with this sampler, or disables it for None."""
     global _on, _beginnings
     _on, _beginnings = beginnings is not None, beginnings or _beginnings
 
 
 def on() -> bool:
-    """Whether spans go anywhere."""
+    """Whether tracing is enabled."""
     return _on
 
 
@@ -93,10 +94,10 @@ def span(
     kind: trace.SpanKind = trace.SpanKind.INTERNAL,
     took_s: float = 0.0,
 ) -> AbstractContextManager[trace.Span]:
-    """A span for as long as the block lasts, and for `took_s` before it.
+    """A span that covers the block and starts `took_s` before it.
 
-    `parent` is the traceparent of what led to it; None: the span around it, or else a new trace, if one is wanted;
-    empty: something that is in no trace, so that this is in none either.
+    `parent` is the traceparent of its cause. None uses the current span, or starts a new trace if it is sampled. Empty
+    means that the cause is untraced, so this span is untraced too.
     """
     if not _on:
         return _NOTHING
@@ -115,7 +116,8 @@ def span(
 
 
 def begin(tracer: trace.Tracer, name: str, attributes: Attributes | None = None, *, parent: str) -> trace.Span | None:
-    """A span that others are put below by its `traceparent` only; `end` it. None: `parent` is in no trace."""
+    """Starts a span without making it current; children refer to it by `traceparent`. The caller must `end` it. Returns
+    None if `parent` is untraced."""
     context = _below(parent) if _on else None
     if context is None:
         return None
@@ -124,13 +126,12 @@ def begin(tracer: trace.Tracer, name: str, attributes: Attributes | None = None,
 
 
 def apart() -> AbstractContextManager[object]:
-    """What is started in the block has nothing to do with the span around: for tasks that outlast it."""
+    """Detaches the block from the current span, for starting tasks that outlive it."""
     return _Within(Context()) if _on else _NOTHING
 
 
 def traceparent(of: trace.Span | None = None) -> str:
-    """What puts something that happens elsewhere or later below this span (None: the one around); empty where there is
-    none."""
+    """The W3C traceparent of a span (by default the current one); empty if it is not sampled."""
     if not _on:
         return ""
     context = (of or trace.get_current_span()).get_span_context()
@@ -140,7 +141,8 @@ def traceparent(of: trace.Span | None = None) -> str:
 
 
 def exemplar(of: trace.Span | None = None) -> dict[str, str] | None:
-    """What leads from a histogram to the trace of this span (None: the one around); None where there is none."""
+    """A histogram exemplar that links to the trace of a span (by default the current one); None if it is not
+    sampled."""
     if not _on:
         return None
     context = (of or trace.get_current_span()).get_span_context()
@@ -148,7 +150,7 @@ def exemplar(of: trace.Span | None = None) -> dict[str, str] | None:
 
 
 def _below(parent: str) -> Context | None:
-    """None: it is in no trace, or nobody wants that one."""
+    """The context for a child of `parent`; None if `parent` is empty, invalid or not sampled."""
     if not parent:
         return None
     context = _W3C.extract({TRACEPARENT: parent}, Context())
@@ -160,7 +162,7 @@ def _before(took_s: float) -> int | None:
 
 
 class _Current:
-    """Makes a span the one around, and ends it."""
+    """Makes a span current, and ends it on exit."""
 
     __slots__ = ("_span", "_token")
 
@@ -173,7 +175,7 @@ class _Current:
 
     def __exit__(self, _: type[BaseException] | None, error: BaseException | None, __: TracebackType | None) -> None:
         detach(self._token)
-        if error is not None and not isinstance(error, asyncio.CancelledError):  # nobody wanted it any more
+        if error is not None and not isinstance(error, asyncio.CancelledError):  # cancellation is not a failure
             reason = error.reason if isinstance(error, CloudlessError) else type(error).__name__
             self._span.set_status(trace.StatusCode.ERROR, reason)
         self._span.end()
