@@ -18,10 +18,10 @@ from cloudless.yamlfile.problem import Problem
 
 BYTES_MAX: Final = 16 * 2**20
 DEPTH_MAX: Final = 64
-NODES_MAX: Final = 500_000  # of one file, aliases expanded
+NODES_MAX: Final = 500_000  # per file, with aliases expanded
 EXPANDED_BYTES_MAX: Final = BYTES_MAX  # of the keys and scalars of one file as UTF-8, aliases expanded
 KEY_LENGTH_MAX: Final = 1024  # YAML's own limit for implicit keys; a key is repeated in the path of each value below it
-PROBLEMS_MAX: Final = 200  # of one file; more would not be read
+PROBLEMS_MAX: Final = 200  # per file; nobody would read more
 
 _Loader: Any = getattr(yaml, "CLoader", yaml.Loader)
 _NULL: Final = re.compile(r"(?:null|Null|NULL|~|)")
@@ -29,7 +29,7 @@ _BOOL: Final = re.compile(r"(?:true|True|TRUE|false|False|FALSE)")
 _INT: Final = re.compile(r"[-+]?(?:0|[1-9][0-9]*)")
 _FLOAT: Final = re.compile(r"[-+]?(?:[0-9]+\.[0-9]*|\.[0-9]+|[0-9]+(?=[eE]))(?:[eE][-+]?[0-9]+)?")
 _SURROGATES: Final = re.compile(r"(?<!\\)((?:\\\\)*)\\u([dD][89abAB][0-9a-fA-F]{2})\\u([dD][c-fC-F][0-9a-fA-F]{2})")
-# Plain characters to JSON; to YAML 1.1 line breaks, or not allowed.
+# Characters that JSON allows unescaped, but YAML 1.1 rejects or treats as line breaks.
 _JSON_PLAIN: Final = {code: f"\\u{code:04x}" for code in (*range(0x7F, 0xA0), 0x2028, 0x2029, 0xFEFF, 0xFFFE, 0xFFFF)}
 _STR_TAG: Final = "tag:yaml.org,2002:str"
 _STANDARD_TAGS: Final = tuple(f"tag:yaml.org,2002:{name}" for name in ("bool", "int", "float", "seq", "map"))
@@ -62,7 +62,7 @@ class Sequence:
 
 @dataclass(slots=True)
 class Mapping:
-    """`items` has a node for each key, in the order of the file; `keys` the key's own place."""
+    """`items` has a node for each key, in the order of the file; `keys` has each key's position."""
 
     line: int
     column: int
@@ -77,7 +77,7 @@ Node = Scalar | Sequence | Mapping
 
 
 def plain_kind(text: str) -> str:
-    """What an unquoted scalar is: null, bool, int, float or str."""
+    """The type of an unquoted scalar: null, bool, int, float or str."""
     if _NULL.fullmatch(text):
         return "null"
     if _BOOL.fullmatch(text):
@@ -95,10 +95,11 @@ def utf8_length(text: str) -> int:
 def load(
     data: bytes | str, file: str, *, standard_tags: bool = False, own_tags: tuple[str, ...] = ()
 ) -> tuple[list[Node], list[Problem]]:
-    """The documents of one file, without the empty ones. With problems of syntax, the documents before them.
+    """The documents of one file, without the empty ones. After a syntax error, returns the documents before it.
 
     With `standard_tags`, !!bool, !!int, !!float, !!seq and !!map are ignored instead of refused. `own_tags` are
-    accepted too, and the caller finds them in each node's `tag`."""
+    accepted too, and the caller finds them in each node's `tag`.
+    """
     text, problem = _text(data, file)
     if problem is not None:
         return [], [problem]
@@ -223,7 +224,7 @@ class _Composer:
         self._report(line, column, *(_unquoted("!") if self._within_secret() else known))
 
     def _within_secret(self) -> bool:
-        """Whether what is read now may be a secret's value, which no problem quotes."""
+        """Whether the current node may be a secret value, which error messages must not quote."""
         return any(each.key in _SECRET_KEYS for each in self._stack)
 
     def _document_start(self, _event: Any, _line: int, _column: int) -> None:
@@ -337,7 +338,7 @@ class _Composer:
             target.keys[key] = top.key_at
 
     def _merge(self, target: Mapping, merged: Node, place: tuple[int, int]) -> None:
-        """YAML's merge key: what `<<` names, below what the mapping says itself."""
+        """Applies YAML's merge key `<<`. The mapping's own keys take precedence."""
         for source in merged.items if isinstance(merged, Sequence) else [merged]:
             if not isinstance(source, Mapping):
                 self._report(*place, "<< merges mappings only", "give it an alias of a mapping")
