@@ -38,7 +38,7 @@ _PARSERS: Final[Mapping[str, tuple[Callable[[str], int], str]]] = {
     "grace": (quantity.parse_grace, "write a duration such as 30s, or auto"),
 }
 MISSING: Final = object()
-Attributes: TypeAlias = tuple[str | int, ...]  # the way from a spec to one of its values
+Attributes: TypeAlias = tuple[str | int, ...]  # the path from a spec to one of its values
 
 
 class EmptyValue(NamedTuple):
@@ -83,7 +83,7 @@ class Decoder:
         self.problems.append(Problem(self.file, line, column, path, message, remedy))
 
     def locate(self, path: str) -> tuple[int, int]:
-        """Where a path stands, or the nearest thing around it that the file has."""
+        """The line and column of a path, or of its nearest ancestor in the file."""
         while path not in self.positions and path:
             path = path[: max(path.rfind("."), path.rfind("["), 0)]
         return self.positions.get(path, (0, 0))
@@ -162,7 +162,7 @@ class Decoder:
                 self.report(here, "the item is empty", "write a value or remove it")
                 continue
             value = self.value(kind.item, item, here, (*attributes, index))
-            # An unreadable object still stands for itself, so that the indices after it agree.
+            # Keep a placeholder for an unreadable object, so that later indices stay correct.
             read.append(kind.item.cls() if value is MISSING and kind.item.kind == "object" else value)
         return tuple(value for value in read if value is not MISSING)
 

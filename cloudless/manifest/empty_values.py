@@ -22,8 +22,8 @@ def _each(outcome: str, names: str) -> dict[str, str]:
     return dict.fromkeys(names.split(), outcome)
 
 
-# What happens when the field is left out, and so also when it is empty. `core.rules.defaults` is asked directly
-# instead.
+# The effect of omitting each field, which an empty value has too. Defaults from `core.rules.defaults` are computed, not
+# listed here.
 REPLACED: Final[Mapping[str, str]] = {
     "Metadata.namespace": "the default namespace applies, if the kind needs one",
     # Workloads
@@ -121,7 +121,7 @@ REPLACED: Final[Mapping[str, str]] = {
 }
 # In these fields 0 is an amount. In the other fields of the same class it removes a bound.
 _REQUESTS: Final = frozenset({"requests", "min_requests", "min_limits"})
-_UNITS: Final[tuple[tuple[str, Callable[[Any], str]], ...]] = (  # how attributes end, and how they are written
+_UNITS: Final[tuple[tuple[str, Callable[[Any], str]], ...]] = (  # attribute suffixes and their formatters
     ("offline_grace_ms", quantity.format_grace),
     ("_ms", quantity.format_duration),
     ("_millis", quantity.format_cpu),
@@ -144,7 +144,7 @@ def refuse_zeros(decoder: Decoder, filled: WorkloadSpec) -> None:
 
 
 def warnings(decoder: Decoder, document: Document, *, only_numbers: bool = False) -> Iterator[Problem]:
-    """These are no errors, because earlier releases accepted such files. A field with a problem gets none."""
+    """Yields warnings, not errors, because earlier releases accepted such files. Skips fields that have an error."""
     refused = {problem.path for problem in decoder.problems}
     spec, filled = getattr(document, "spec", None), dict[Attributes, WorkloadSpec]()
     for empty in decoder.empty_values:

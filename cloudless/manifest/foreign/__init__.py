@@ -29,7 +29,7 @@ from cloudless.manifest.local_work import ImageBuild, VolumeUpload
 from cloudless.manifest.problem import Problem
 from cloudless.manifest.workstation import Workstation
 
-Files = list[tuple[str, list[Node], list[Problem]]]  # names, documents, and what is wrong with them
+Files = list[tuple[str, list[Node], list[Problem]]]  # file name, documents and problems
 
 
 @dataclass(slots=True)

@@ -43,7 +43,7 @@ from cloudless.manifest.foreign.compose.volumes import mounted
 from cloudless.manifest.foreign.reading import Reader, Translation, Writer, word
 from cloudless.manifest.loader import Mapping, Node, Scalar
 
-ROUTED_PORT: Final = "route-"  # begins the name of a port that only a Traefik label states
+ROUTED_PORT: Final = "route-"  # name prefix of a port that only a Traefik label declares
 _SERVICE_NAME: Final = re.compile(r"[a-zA-Z0-9._-]+")
 _DNS_NAME: Final = re.compile(r"(?=.{1,253}$)[\w-]{1,63}(\.[\w-]{1,63})*", re.ASCII)
 _HASHES: Final = re.compile(r"traefik\..*\.basicauth\.users", re.IGNORECASE)  # viewers can read annotations
@@ -65,7 +65,7 @@ class _Service:
     aliases: dict[str, At] = field(default_factory=dict)
     is_headless: bool = False
     labels: dict[str, tuple[str, At]] = field(default_factory=dict)
-    routed: dict[int, At] = field(default_factory=dict)  # the ports that ingresses lead to
+    routed: dict[int, At] = field(default_factory=dict)  # the ports that ingresses route to
 
 
 def is_one(root: Node) -> bool:
@@ -165,7 +165,7 @@ def _labels(names: list[str]) -> dict[str, str]:
 
 
 def _relate(project: Project, services: dict[str, _Service], defined: Reader) -> bool:
-    """Resolves what services say of each other. Returns whether that was possible."""
+    """Resolves references between services. Returns False if that reported a problem."""
     lenders, before = {}, len(project.translation.problems)
     containers = {
         each.source.peek("container_name") or f"{project.name}-{name}-1": name for name, each in services.items()

@@ -92,7 +92,7 @@ def _time_zone(mounter: Mounter, mount: Mount, project: Project) -> None:
 
 @dataclass(slots=True)
 class Content:
-    """What is at a local path. `files` is None if that is too much for config maps and secrets."""
+    """The contents of a local path. `files` is None if they are too large for config maps and secrets."""
 
     files: list[uploads.File] | None = field(default_factory=list)
     size_bytes: int = 0
