@@ -21,7 +21,7 @@ from cloudless.manifest.workstation import Workstation
 from cloudless.resources.document import Document
 
 _XML: Final = re.compile(rb"(\xef\xbb\xbf|\xff\xfe|\xfe\xff)?\s*<[?!A-Za-z]")
-_PROBLEMS_MAX: Final = 1000  # of one file. Aliases can repeat a mistake so often that explaining each takes minutes.
+_PROBLEMS_MAX: Final = 1000  # per file: aliases can repeat a mistake so often that explaining each takes minutes
 
 
 class _TooManyProblems(Exception):
@@ -105,7 +105,7 @@ def _decoded(
     as_written: Callable[[Node, list[Problem]], list[Problem]] = lambda _, problems: problems,
     is_translated: Callable[[Node], bool] = lambda _: False,
 ) -> Parsed:
-    """The functions lead from a translated document back to the user's file and fields."""
+    """The callbacks map a translated document back to the user's file and fields."""
     parsed: list[Document] = []
     problems: list[Problem] = []
     warnings: list[Problem] = []
@@ -127,7 +127,7 @@ def _decoded(
             replaced = empty_values.warnings(decoder, manifest, only_numbers=is_translated(document))
             warnings += as_written(document, list(islice(replaced, max(0, _PROBLEMS_MAX - len(warnings)))))
             if isinstance(manifest, NamespaceManifest):
-                continue  # each file may name the one that it is about
+                continue  # several files may declare the same namespace
             first = seen.setdefault((type(manifest), *manifest.key), manifest)
             if first is not manifest and manifest.metadata.name:
                 what = (

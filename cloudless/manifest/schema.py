@@ -59,7 +59,7 @@ class Field:
     optional: bool = False  # None and an empty object differ
 
 
-# Known to the manifest and refused by name; an empty value (null, false, [], {}) asks for nothing and passes.
+# Fields that are recognised but refused. An empty value (null, false, [], {}) is accepted.
 UNSUPPORTED: Final[Mapping[type, Mapping[str, str]]] = {
     NodeSpec: {
         "limits": "the device's owner sets them there: owner in agent.yaml",
@@ -67,7 +67,7 @@ UNSUPPORTED: Final[Mapping[type, Mapping[str, str]]] = {
     },
 }
 
-# What `get -o yaml` writes beside what was asked for; read back, it is passed over.
+# Server-generated fields in the output of `get -o yaml`, which are ignored on input.
 READ_ONLY: Final[Mapping[type, frozenset[str]]] = {
     Metadata: frozenset({"generation", "revision", "createdAt", "updatedAt", "deleting"}),
 }
@@ -75,7 +75,7 @@ READ_ONLY: Final[Mapping[type, frozenset[str]]] = {
 # Shown, but refused in a manifest, and so never suggested.
 SET_BY_FABRIC: Final[Mapping[type, frozenset[str]]] = {WorkloadSpec: frozenset({"step"})}
 
-# Where users of Kubernetes look for it.
+# Kubernetes field names and their native equivalents, for suggestions.
 ELSEWHERE: Final[Mapping[str, str]] = {
     "httpGet": "http",
     "tcpSocket": "tcp",
@@ -116,7 +116,7 @@ ELSEWHERE: Final[Mapping[str, str]] = {
 
 
 def is_kubernetes(version: str, kind: str) -> bool:
-    """Whether a document of this header is one of Kubernetes, whose kinds are read as ours, or refused as its own."""
+    """Whether this apiVersion and kind belong to a Kubernetes document, which is then translated or refused as such."""
     if _KUBERNETES.fullmatch(version):
         return kind not in ("Workload", "Policy", "Node")
     return kind not in ("", "Workload", "Policy", "Node") and _OF_OTHERS.fullmatch(version) is not None

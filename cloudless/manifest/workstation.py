@@ -56,7 +56,7 @@ class Workstation:
         return data
 
     def files_below(self, directory: Path) -> Iterator[tuple[Path, os.stat_result | None]]:
-        """All entries except directories, in a stable order. The status is None for what is not a regular file or a
+        """All entries except directories, in a stable order. The status is None for anything but a regular file or a
         link to one within `directory`. Raises OSError."""
         root, waiting = Path(os.path.realpath(directory)), [directory]
         while waiting:

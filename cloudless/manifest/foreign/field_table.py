@@ -28,7 +28,7 @@ class Field:
     treatment: Treatment
     text: str = ""
     remedy: str = ""
-    unless: tuple[str, ...] = ()  # values that ask for what holds anyway, and pass silently like an empty value
+    unless: tuple[str, ...] = ()  # values that match the fabric's behaviour, and pass silently like an empty value
     of: Table | None = None  # the fields of its value, or of each item of its list
 
 
@@ -48,7 +48,7 @@ def honoured(note: str = "", *, of: Table | None = None, unless: tuple[str, ...]
 
 
 def satisfied(note: str) -> Field:
-    """Honoured without translation: whatever the field says holds here. `note` says why."""
+    """Honoured without translation, because the fabric already satisfies any value. `note` explains why."""
     return Field(Treatment.HONOURED, note, unless=(ANYTHING,))
 
 

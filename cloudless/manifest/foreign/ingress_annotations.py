@@ -17,7 +17,7 @@ _CONTROLLERS: Final = re.compile(
     r"ingress|nginx\.(org|com)|haproxy|konghq|contour|apisix|traefik|networking\.gke|pomerium|tailscale|skipper|zalando"
 )
 _PRIVATE_CLASS: Final = re.compile(r"intern|intranet|private|tailscale|pomerium|vpn|(^|[-.])lan($|[-.])")
-# Of ingress-nginx, whose annotations are refused unless they are known.
+# Annotations of ingress-nginx; unknown ones are refused.
 _TUNING: Final = re.compile(
     r"proxy-(buffer.*|busy-buffers-size|connect-timeout|send-timeout|http-version|max-temp-file-size|next-upstream.*"
     r"|request-buffering|cookie-.*|redirect-.*)|client-body-buffer-size|cors-.*|enable-(cors|.*-log|open.*)|open.*"
@@ -26,13 +26,13 @@ _TUNING: Final = re.compile(
     r"|preserve-trailing-slash|use-port-in-redirects|x-forwarded-prefix|relative-redirects|websocket-services"
 )
 _REROUTING: Final = re.compile(r"canary.*|(permanent|temporal)-redirect.*|ssl-passthrough|secure-backends|fastcgi-.*")
-# Of other controllers, likewise.
+# Harmless annotations of other known controllers; unknown ones are refused too.
 _HARMLESS: Final = re.compile(
     r"(?!.*(auth|oidc|jwt|limit|snippet)).*(health|timeout|buffer|websocket|cors|affinity|sticky|static-ip|certificate-arn|managed-certificates).*"
     r"|target-type|target-group-attributes|listen-ports|group\..*|tags|subnets|success-codes|load-balanc.*"
     r"|preserve-?host(header)?|backends|url-map|(https-)?(forwarding-rule|target-proxy)|ssl-cert|pre-shared-cert"
 )
-# Of controllers that are not listed, where only the key can tell.
+# For unlisted controllers: keys that suggest access control.
 _PROTECTING: Final = re.compile(
     r"auth(?!ors?($|[^a-z]))|allow|deny|(white|black|grey|gray|block).?list|oidc|openid|jwt|saml|ldap|mtls|waf|polic(y|ies)"
     r"|client.?(cert|ca|tls|ssl)|(tls|ssl).?(client|verify)|middleware|plugin|module|snippet|security|firewall|restrict"
@@ -40,7 +40,7 @@ _PROTECTING: Final = re.compile(
     r"|(^|[^a-z])(sso|acls?)($|[^a-z])",
     re.IGNORECASE,
 )
-# Of tools that see no request.
+# Annotations of tools that do not handle requests.
 _BOOKKEEPING: Final = re.compile(
     r"(.*\.)?(kubectl\.kubernetes\.io|config\.kubernetes\.io|helm\.sh|argoproj\.io|fluxcd\.io|kapp\.k14s\.io)"
 )

@@ -16,12 +16,12 @@ from cloudless.manifest.loader import Sequence as SequenceNode
 from cloudless.manifest.problem import Problem
 
 LEAVE_OUT: Final = "leave it out"
-# What `kubectl get -o yaml` writes beside what was asked for.
+# Server-generated fields in the output of `kubectl get -o yaml`.
 WRITTEN_BY_KUBERNETES: Final = (
     "creationTimestamp", "generation", "managedFields", "ownerReferences", "resourceVersion", "selfLink", "uid",
 )  # fmt: skip
 _ZERO: Final = re.compile(r"[-+]?[0.]{1,20}(?:[A-Za-zµ]{1,3}[0.]{0,20}){0,3}")  # with any unit
-_SUGGESTIONS_MAX: Final = 200  # of one file; finding a similar name is slow
+_SUGGESTIONS_MAX: Final = 200  # per file; finding a similar name is slow
 
 
 class ExpansionExceeded(Exception):
@@ -99,7 +99,7 @@ class Reader:
         return f"{self.path}.{key}" if self.path else key
 
     def names(self) -> list[str]:
-        """Those that nobody has taken yet."""
+        """The keys that have not been taken yet."""
         return list(self._left)
 
     def is_null(self, key: str) -> bool:
@@ -107,12 +107,12 @@ class Reader:
         return isinstance(node, Scalar) and node.kind == "null"
 
     def peek(self, key: str) -> str:
-        """The text of a scalar, which stays; empty where there is none."""
+        """The text of a scalar, without taking it; empty if there is none."""
         node = self._left.get(key)
         return node.text if isinstance(node, Scalar) and node.kind != "null" else ""
 
     def place(self, key: str) -> tuple[int, int]:
-        """Where a key stands; the mapping itself where it does not."""
+        """The position of a key, or of the mapping if the key is absent."""
         at = self.node.keys.get(key) if self.node is not None else None
         return self.at if at is None else Place(at, self.below(key), file_of(at) or file_of(self.at))
 
@@ -122,14 +122,14 @@ class Reader:
         return Place(at, f"{self.below(key)}[{index}]", file_of(at) or file_of(self.place(key)))
 
     def take(self, key: str) -> Node | None:
-        """The node of a key, which is done with; None where there is none, or null."""
+        """Marks a key as handled and returns its node; None if it is absent or null."""
         node = self._left.pop(key, None)
         if node is not None and self.table is not None:
             self.translation.taken.add((self.table, key))
         return None if isinstance(node, Scalar) and node.kind == "null" else node
 
     def word(self, key: str) -> str:
-        """The text of a scalar; empty where there is none."""
+        """Takes a scalar and returns its text; empty if there is none."""
         return self.text_of(self.take(key), key)
 
     def text_of(self, node: Node | None, key: str) -> str:
@@ -181,7 +181,7 @@ class Reader:
             yield name, inner.word(name), inner.place(name)
 
     def passes(self, key: str, *values: str) -> None:
-        """What asks for nothing but what holds here anyway: one of these values, or nothing at all."""
+        """Silently accepts a field that is empty or has one of these values, which match the fabric's behaviour."""
         node = self._left.get(key)
         if node is None:
             return
@@ -190,11 +190,12 @@ class Reader:
             del self._left[key]
 
     def hints(self, remedies: Mapping[str, str]) -> None:
-        """What to do about keys that are left over."""
+        """Sets the remedies to report for keys that are not taken."""
         self._remedies.update(remedies)
 
     def demand(self, selector: MappingNode, key: str, value: Scalar, path: str) -> None:
-        """A label that nodes have to have, beside those of the selector; a problem at `path` where it has another."""
+        """Adds a required node label to the selector. Reports a problem at `path` if the selector has another value for
+        it."""
         before = selector.items.get(key)
         if isinstance(before, Scalar) and before.text != value.text:
             what = f"{key[:60]} must be both {before.text[:60]} and {value.text[:60]}, so no node matches"
@@ -222,7 +223,7 @@ class Reader:
             if self.table is not None:
                 self._apply(self.table, key)
                 continue
-            self.passes(key, "false")  # what is off asks for nothing
+            self.passes(key, "false")  # a disabled feature needs no support
             if key in self._left:
                 self.refuse(key, "this is not supported", self._remedies.get(key, LEAVE_OUT))
 
@@ -263,7 +264,7 @@ class Writer:
         self.node: MappingNode = PlacedMapping(*at, place=at)
 
     def put(self, path: str, node: Node | None, at: tuple[int, int] | None = None) -> None:
-        """Nothing where there is no node."""
+        """Sets the field at `path`. Does nothing if `node` is None."""
         if node is None:
             return
         place = at or (node.line, node.column)
@@ -278,7 +279,7 @@ class Writer:
         target.keys[key] = place
 
     def text(self, path: str, text: str, at: tuple[int, int]) -> None:
-        """Nothing where it is empty."""
+        """Sets a string field, unless the text is empty."""
         if text:
             self.put(path, Scalar(*at, "str", text), at)
 
@@ -296,7 +297,7 @@ class Writer:
             self.text(path, f"{seconds}s", at)
 
     def move(self, source: Reader, *names: str, **renamed: str) -> None:
-        """Carries fields over as they are: `names` under their own, `renamed` as new="old"."""
+        """Copies fields unchanged: `names` keep their keys, and `renamed` is given as new="old"."""
         for name in names:
             at = source.place(name)
             self.put(name, source.take(name), at)
@@ -305,7 +306,7 @@ class Writer:
             self.put(new, source.take(old), at)
 
     def list(self, path: str, nodes: Iterable[Node], at: tuple[int, int]) -> None:
-        """Nothing where there are none."""
+        """Sets a list field, unless there are no nodes."""
         if items := [*nodes]:
             self.put(path, SequenceNode(*at, items), at)
 
@@ -316,7 +317,7 @@ def word(root: Node, key: str) -> str:
 
 
 def plain(text: str, at: tuple[int, int]) -> Scalar:
-    """What an unquoted text is: a number where it looks like one."""
+    """A scalar typed like unquoted YAML: a number if it looks like one."""
     return Scalar(*at, plain_kind(text), text)
 
 

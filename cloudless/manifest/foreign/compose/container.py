@@ -42,7 +42,7 @@ def program(source: Reader, target: Writer, container: Writer, project: Project)
     put(container, "image", source.word("image"), source.place("image"))
     if written(container, "image") is None:
         source.translation.report(source.at, source.path, "the service has no image and no build", "add one of them")
-        container.text("image", "missing", source.at)  # so that validation does not say it again
+        container.text("image", "missing", source.at)  # a placeholder, so that validation does not report it again
     _pull_policy(source, container)
     container.text("substitution", "None", source.at)
     _command(source, container)
@@ -69,7 +69,7 @@ def _pull_policy(source: Reader, container: Writer) -> None:
 
 
 def _command(source: Reader, container: Writer) -> None:
-    """As in Docker, an empty command is none, and an empty entrypoint clears the image's."""
+    """As in Docker, an empty command counts as unset, and an empty entrypoint clears the image's."""
     entrypoint, command = command_line(source, "entrypoint"), command_line(source, "command")
     if entrypoint is not None and [each.text for each in entrypoint] in ([], [""]):
         if not command:
@@ -126,7 +126,7 @@ def from_files(source: Reader, key: str, project: Project) -> Values:
         except DotenvError as error:
             source.translation.report((Line(error.line, scope), 1), "", error.message, error.remedy)
             continue
-        if unset:  # not by name: it may be the end of a password
+        if unset:  # do not name the variable: it may be the end of a password
             what = "a $ in a value starts a variable that is not set, so that part is empty"
             source.translation.warn((Line(0, scope), 0), "", what, "put the value in single quotes")
         source.translation.count(at, data.decode(), *(value for value, _ in entries.values()), values=len(found))
@@ -146,7 +146,7 @@ def _environment(source: Reader, container: Writer, variables: Values) -> None:
         else:
             source.translation.count(at, stated if value is None else "")
             variables[name] = stated, at
-    variables.pop("", None)  # what an unset variable leaves of a list item
+    variables.pop("", None)  # a list item that was only an unset variable
     source.translation.count(source.at, values=len(variables))
     rows = [native({"name": name, "value": value}, at) for name, (value, at) in variables.items()]
     put(container, "env", rows, source.place("environment"))

@@ -43,7 +43,8 @@ def dependencies(source: Reader, needs: dict[str, Need] | None = None) -> list[t
 
 
 def cycle_in(graph: Mapping[str, Mapping[str, Need]]) -> list[str]:
-    """Names of which each needs the next, with the first repeated at the end; empty if there is no cycle."""
+    """Returns a cycle as a list of names, each depending on the next, with the first repeated at the end; empty if
+    there is none."""
     try:
         TopologicalSorter(graph).prepare()
     except CycleError as error:
@@ -52,7 +53,8 @@ def cycle_in(graph: Mapping[str, Mapping[str, Need]]) -> list[str]:
 
 
 def check_needs(translation: Translation, graph: Mapping[str, dict[str, Need]], defined: Mapping[str, object]) -> bool:
-    """Reports unknown services and cycles, and removes what is not enabled. Returns whether there is no cycle."""
+    """Reports unknown services and cycles, and drops dependencies on services that are not enabled. Returns whether
+    there is no cycle."""
     for needs in graph.values():
         for name in [name for name in needs if name not in graph]:
             need = needs.pop(name)

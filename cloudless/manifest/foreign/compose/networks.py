@@ -73,8 +73,7 @@ def networks_of(source: Reader, used: set[str] | None = None, external: dict[str
 def connected(
     source: Reader, target: Writer, networks: Networks, ports: Ports, external: Mapping[str, str] | None = None
 ) -> Attachment:
-    """Takes what a service says of its networks, and of the namespaces that it shares. Clears `ports` that Docker
-    would not publish."""
+    """Takes a service's networks and shared namespaces. Clears `ports` that Docker would not publish."""
     attachment = _attachment(source, networks)
     at, mode = source.place("network_mode"), source.word("network_mode")
     if mode and attachment.networks:
@@ -155,13 +154,14 @@ class Member:
     workload: Writer
     attachment: Attachment
     ports: Ports
-    routed: dict[int, At] = field(default_factory=dict)  # the ports that ingresses lead to
+    routed: dict[int, At] = field(default_factory=dict)  # the ports that ingresses route to
 
 
 def isolate(project: Project, members: list[Member], external: Mapping[str, str]) -> None:
     """Declares a policy for each network, if some services share none.
 
-    Policies select by labels of their own, so one that a later version of the project no longer has selects nothing."""
+    Policies select by their own labels, so a policy left over from an earlier version of the project selects nothing.
+    """
     sets = {frozenset(member.attachment.networks) for member in members} - {frozenset[str]()}
     is_divided = len(sets) > _COMPARED_MAX or any(one.isdisjoint(other) for one, other in combinations(sets, 2))
     for member in members:

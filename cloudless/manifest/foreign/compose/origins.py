@@ -39,7 +39,7 @@ class Substitution:
 
 
 class Line(int):
-    """A line number. `step` leads to its field from that of `parent`, as `.ports` or `[0]` do."""
+    """A line number with its source. Its field path is that of `parent` plus `step`, such as `.ports` or `[0]`."""
 
     scope: Scope
     parent: Line | None

@@ -104,7 +104,8 @@ def _published(address: str, published: str, target: str, protocol: str) -> list
 
 
 def service_of(source: Reader, name: str, ports: Ports, at: At, workload: str = "") -> list[MappingNode]:
-    """A Service as Docker's network has it: every port answers, whether or not the container is healthy."""
+    """A Service that behaves like Docker's network: every port is reachable, whether or not the container is
+    healthy."""
     target = document("Service", name, at)
     target.text("spec.workload", workload or name, at)
     put(target, "spec.allPorts", True, at)

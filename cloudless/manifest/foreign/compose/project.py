@@ -60,7 +60,8 @@ class Project:
             set_entry(target, "metadata.labels", COMPOSE_PROJECT, label_value(self.name), at)
 
     def record_directory(self, target: Writer, at: At) -> None:
-        """Tells a project that is named after its directory from one in another directory of the same name."""
+        """Records the directory of a project that is named after it, to distinguish projects in directories of the same
+        name."""
         if self.name and not self.is_named:
             text = str(self.directory).encode(errors="replace").decode()
             self.translation.count(at, text)

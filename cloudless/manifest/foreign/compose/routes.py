@@ -21,7 +21,7 @@ from cloudless.manifest.foreign.traefik_rules import Match, both
 from cloudless.resources.ingress.hosts import wildcard_of
 from cloudless.resources.ingress.model import EXACT, H2C, NONE, STRING_PREFIX
 
-ROUTES_MAX: Final = 500  # of a project; each is compared with each other one
+ROUTES_MAX: Final = 500  # per project; routes are compared pairwise
 
 
 @dataclass(slots=True)
@@ -34,7 +34,7 @@ class _Route:
 
 
 def routed(project: Project, services: Mapping[str, Labelled], names: Mapping[str, str]) -> dict[str, dict[int, At]]:
-    """Declares the ingresses. `names` has each service's name as a resource. Returns the ports that they lead to."""
+    """Declares the ingresses. `names` has each service's name as a resource. Returns the ports that they route to."""
     translation = project.translation
     routers: list[Router] = []
     count = 0

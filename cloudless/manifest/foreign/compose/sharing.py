@@ -16,7 +16,7 @@ from cloudless.manifest.loader import Mapping as MappingNode
 from cloudless.manifest.loader import Node, Scalar, Sequence
 
 _JOINED: Final = ("containers", "initContainers", "volumes", "hostAliases")
-# The native fields that hold for a whole replica, with the keys that set them.
+# The native fields that apply to a whole replica, with the keys that set them.
 _OF_THE_REPLICA: Final = {
     "restartPolicy": "restart", "termination": "stop_grace_period", "shmSize": "shm_size", "placement": "placement",
     "replicas": "replicas", "type": "mode", "hostname": "hostname", "domainname": "domainname", "dns": "dns",
@@ -75,7 +75,8 @@ def join(translation: Translation, guest: Writer, host: Writer, at: At) -> None:
 
 
 def _push_down_security(workload: Writer) -> None:
-    """A service's user and privileges are its own container's alone."""
+    """Moves the workload's security context to its containers, so that it does not apply to other services in the
+    replica."""
     context = written(workload, "spec.securityContext")
     if not isinstance(context, MappingNode):
         return

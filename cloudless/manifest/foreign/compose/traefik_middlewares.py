@@ -14,7 +14,7 @@ from cloudless.resources.ingress import passwords
 
 Settings: TypeAlias = dict[str, tuple[str, At]]  # the labels of one router, service or middleware, after its name
 
-USES_MAX: Final = 64  # of one router, through chains too
+USES_MAX: Final = 64  # per router, including chains
 _HARMLESS: Final = re.compile(
     r"(compress|retry|errors|circuitbreaker|contenttype)(\..*)?|buffering\.(mem.*|retryexpression|maxresponsebodybytes)"
     r"|basicauth\.removeheader|stripprefix\.forceslash|redirectscheme\.port|ip(allow|white)list\.rejectstatuscode"
@@ -103,7 +103,7 @@ def _apply(effects: Effects, key: str, value: str) -> tuple[str, str] | None:
         case "headers.sslredirect":
             effects.redirects |= value.lower() == "true"
         case "redirectscheme.permanent":
-            pass  # every redirect is
+            pass  # redirects are always permanent
         case _ if _REROUTING.fullmatch(key) or key == "redirectscheme.scheme":
             effects.obstacle = f"{key.partition('.')[0]} is not supported"
         case _ if not _HARMLESS.fullmatch(key):

@@ -1,4 +1,4 @@
-"""Reads the Traefik routers in the labels of a Compose project. Their names hold in the whole project."""
+"""Reads the Traefik routers in the labels of a Compose project. Their names are project-wide."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Router:
     plain: bool  # it serves HTTP
     secure: bool  # it serves HTTPS
     matches: list[Match] = field(default_factory=list)
-    service: str = ""  # of Compose
+    service: str = ""  # the Compose service
     port: int = 0
     protocol: str = ""
     obstacle: str = ""

@@ -16,7 +16,7 @@ from cloudless.manifest.foreign.compose.project import Project, digest, dns_labe
 from cloudless.manifest.foreign.compose.values import octal, put, set_entry, written
 from cloudless.manifest.foreign.reading import word
 
-FILES_MAX: Final = 256  # of one upload; each is listed in the workload
+FILES_MAX: Final = 256  # per upload; each is listed in the workload
 BYTES_MAX: Final = 700 * 2**10  # in base64 it still fits an entry of etcd
 RESTART_ON_CHANGE: Final = "spec.rollout.restartOnSecretChange"
 
@@ -57,14 +57,15 @@ def packed(
 ) -> tuple[dict[str, Any], str]:
     """Declares the resources `name`. Returns a native volume of these files, and the resources' names for a message.
 
-    With `versioned`, the config map is immutable and named after its content. Nodes write the files of such a one
-    without the links that allow updates in place, which programs that scan a directory would see."""
+    With `versioned`, the config map is immutable and named after its content. Nodes write the files of an immutable
+    config map without the links that allow updates in place, which programs that scan a directory would see.
+    """
     sources: dict[str, Any] = {}
     names = []
     for kind, key, is_secret in (("ConfigMap", "configMaps", False), ("Secret", "secrets", True)):
         if not (part := [each for each in files if each.is_secret is is_secret]):
             continue
-        version = "" if is_secret else _fingerprint(part)  # viewers could test guesses against a secret's
+        version = "" if is_secret else _fingerprint(part)  # a secret's hash would let viewers test guesses
         is_immutable = versioned and not is_secret
         own = f"{name}-{version}" if is_immutable else name
         if (kind, own) not in project.documents:

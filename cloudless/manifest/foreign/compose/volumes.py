@@ -66,7 +66,7 @@ def _in_memory(mounter: Mounter, mount: Mount) -> None:
 
 
 def _anonymous(mounter: Mounter, mount: Mount, project: Project) -> None:
-    """Compose hands an anonymous volume on to the container's replacement, so each replica has a Volume."""
+    """Compose passes an anonymous volume to the container's replacement, so each replica has a Volume."""
     own = word(written(mounter.target, "metadata") or mounter.target.node, "name")
     workload = project.workloads.get(mount.owner, own)
     name = anonymous_volume_name(project=project.name, service=mount.owner, workload=workload, path=mount.target)

@@ -35,7 +35,7 @@ from cloudless.manifest.loader import Mapping as MappingNode
 from cloudless.manifest.loader import Node, Scalar
 from cloudless.manifest.loader import Sequence as SequenceNode
 
-_NOTES: Final = ("kubectl.kubernetes.io/", "deployment.kubernetes.io/")  # its own, among the annotations
+_NOTES: Final = ("kubectl.kubernetes.io/", "deployment.kubernetes.io/")  # prefixes of Kubernetes' own annotations
 _KEEP_THEIR_NAMES: Final = ("ConfigMap", "Secret", "Namespace", "Service")
 _GROUPS: Final = ("", "apps", "batch", "extensions", "autoscaling", "policy", "networking.k8s.io", "discovery.k8s.io")
 _SUGGESTIONS_MAX: Final = 200

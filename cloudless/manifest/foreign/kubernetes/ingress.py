@@ -1,7 +1,7 @@
 """Converts Kubernetes' Ingress.
 
-One whose routes could not work is skipped with a warning, so that the rest of the application still runs. That is a
-refusal if it protects them, or if another Ingress would get their requests.
+An Ingress whose routes could not work is skipped with a warning, so that the rest of the application still runs. It is
+refused instead if it protects those routes, or if another Ingress would get their requests.
 """
 
 from __future__ import annotations
@@ -174,7 +174,7 @@ class _Backends:
         self._configs, self._namespace, self._notes = configs, namespace, notes
 
     def of(self, source: Reader) -> dict[str, Any]:
-        """The native fields for a backend. The Service, if it is in the files, may say what its port speaks."""
+        """The native fields for a backend. The Service, if it is in the files, may declare its port's protocol."""
         service = source.inner("service")
         stated = service.inner("port")
         name, number, port_name = service.word("name"), integer(stated, "number"), stated.word("name")

@@ -21,7 +21,7 @@ from cloudless.manifest.foreign.kubernetes_values import (
 from cloudless.manifest.foreign.reading import Reader, Writer, texts
 from cloudless.manifest.loader import Node, Scalar
 
-# Kubernetes' names of what every node has here.
+# Kubernetes' names for the built-in node labels.
 _NODE_LABELS: Final[Mapping[str, str]] = {
     "kubernetes.io/arch": "arch",
     "kubernetes.io/os": "os",
@@ -75,7 +75,7 @@ def _node_affinity(source: Reader, selector: Writer) -> list[Node]:
     required.close()
     expressions = items_below(terms[0].node, "matchExpressions") if len(terms) == 1 else None
     if expressions is not None and all(map(_is_equality, expressions)):
-        # As a selector it is cheaper to evaluate, and a contradiction shows now.
+        # A selector is cheaper to evaluate, and contradictions are detected during parsing.
         for each in expressions:
             value = items_below(each, "values")[0]
             assert isinstance(value, Scalar)

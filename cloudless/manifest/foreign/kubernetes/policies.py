@@ -157,7 +157,7 @@ def _metric(source: Reader) -> Node | None:
     written.text("resource", resource, measured.place("name"))
     put_word(written, "container", measured, "container")
     goal = measured.inner("target")
-    goal.word("type")  # the field beside it says the same
+    goal.word("type")  # redundant: the value's field implies the type
     put_number(written, "utilization", goal, "averageUtilization")
     at = goal.place("averageValue")
     if resource != "cpu":

@@ -60,7 +60,7 @@ def service(source: Reader, target: Writer, configs: ConfigMaps, namespace: str)
 
 
 def _backends(spec: Reader, target: Writer, kind: str, endpoints: list[Node]) -> dict[str, str]:
-    """Writes where the traffic goes. Returns the target ports that Endpoints give, by name."""
+    """Writes the service's backends. Returns the target ports that Endpoints give, by name."""
     selector, name, at = text_map(spec, "selector"), spec.word("externalName").removesuffix("."), spec.at
     if kind == "ExternalName" and not is_reachable(name):
         if not name:

@@ -25,8 +25,8 @@ from cloudless.manifest.foreign.reading import Reader, Translation, word
 from cloudless.manifest.loader import Mapping, Node, Scalar, Sequence
 from cloudless.manifest.workstation import Workstation
 
-FILES_MAX: Final = 500  # that `include` and `extends` load for one project
-CHAIN_MAX: Final = 32  # of `include`, and of `extends`
+FILES_MAX: Final = 500  # most files that `include` and `extends` load for one project
+CHAIN_MAX: Final = 32  # nesting depth of `include`, and of `extends`
 
 _PROJECT_NAME: Final = re.compile(r"[a-z0-9][a-z0-9_-]*")
 _REMOTE: Final = re.compile(r"[a-z]+://|git@")
@@ -103,7 +103,7 @@ class _Loader:
             except DotenvError as error:
                 self._translation.report((Line(error.line, scope), 1), "", error.message, error.remedy)
                 continue
-            if unset:  # not by name: it may be the end of a password
+            if unset:  # do not name the variable: it may be the end of a password
                 what = "a $ in a value starts a variable that is not set, so that part is empty"
                 self._translation.warn((Line(0, scope), 0), "", what, "put the value in single quotes")
             found |= {name: value for name, (value, _) in entries.items()}

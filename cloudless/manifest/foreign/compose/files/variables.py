@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 NESTING_MAX: Final = 32
-LENGTH_MAX: Final = 2**20  # of what variables add to one text
+LENGTH_MAX: Final = 2**20  # most text that variables may add to one value
 
 Lookup = Callable[[str], str | None]
 
@@ -25,8 +25,8 @@ class InterpolationError(Exception):
 
 
 def interpolate(text: str, lookup: Lookup, unset: Callable[[str], None] = lambda _: None, _depth: int = 0) -> str:
-    """`text` with its variables replaced. `unset` is told of each that has neither a value nor a default, and is
-    therefore empty. Raises InterpolationError."""
+    """`text` with its variables replaced. `unset` is called for each variable that has neither a value nor a default,
+    and is therefore empty. Raises InterpolationError."""
     if _depth > NESTING_MAX:
         raise InterpolationError(f"variables are nested deeper than {NESTING_MAX} levels", "use fewer defaults")
     parts: list[str] = []
