@@ -67,7 +67,7 @@ class Api:
         self._pool = pool
 
     def method(self, route_method: str) -> MethodDescriptor:
-        """Of a call as gRPC names it, `/package.Service/Method`."""
+        """The descriptor of a gRPC method path, `/package.Service/Method`."""
         service, _, name = route_method.lstrip("/").partition("/")
         return self._pool.FindServiceByName(service).methods_by_name[name]
 
@@ -158,7 +158,7 @@ def _path(request: Descriptor, name: str) -> tuple[str, ...]:
 
 
 def _parameters(request: Descriptor) -> Iterator[str]:
-    """Fields that may stand in an address, in their short forms."""
+    """The fields that can be URL parameters, by their short names."""
     for field in request.fields:
         if field.message_type is None:
             yield field.camelcase_name
@@ -180,7 +180,7 @@ def _parameter(api: Api, request: Descriptor, name: str, place: str) -> dict[str
 def _reference(api: Api, message: Descriptor, schemas: dict[str, Any]) -> dict[str, str]:
     if message.name not in schemas:
         schema: dict[str, Any] = {"type": "object"}
-        schemas[message.name] = schema  # first: messages may hold each other
+        schemas[message.name] = schema  # register first: messages may be recursive
         if comment := api.comments.get(message.full_name):
             schema["description"] = comment
         if message.fields:
@@ -223,7 +223,7 @@ def _values(kind: EnumDescriptor) -> list[str]:
 
 
 def markdown(api: Api) -> Iterator[str]:
-    """The tables of docs/api.md: each call that a person may make."""
+    """The tables of docs/api.md: each call that a user may make."""
     service = ""
     for name, declared in METHODS.items():
         rule = declared.access
@@ -252,7 +252,7 @@ def main() -> None:
     source, document, page = map(Path, sys.argv[1:])
     api = Api(FileDescriptorSet.FromString(source.read_bytes()))
     document.write_text(json.dumps(openapi(api), indent=1, ensure_ascii=False) + "\n")
-    # The tables take the place of what stood below the introduction, which is written by hand.
+    # The tables replace everything after the hand-written introduction.
     introduction = re.split(r"^## \w+Service$", page.read_text(), maxsplit=1, flags=re.M)[0].rstrip()
     page.write_text("\n".join([introduction, *markdown(api)]) + "\n")
 

@@ -21,7 +21,7 @@ _START_S = 30.0
 
 @dataclass(frozen=True)
 class Sample:
-    """Figures of one thing measured several times, all in `unit`."""
+    """Statistics of a repeated measurement, all in `unit`."""
 
     median: float
     minimum: float
@@ -75,13 +75,14 @@ class Report:
 
 
 def cpu_s(pid: int, *, children: bool = False) -> float:
-    """Seconds of CPU that a process has used so far; with `children`, those that it saw end as well."""
+    """The CPU seconds that a process has used so far; with `children`, including those of the children it has
+    reaped."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2].split()
     return sum(map(int, fields[11 : 15 if children else 13])) / _TICKS
 
 
 def bind(pid: int, cores: Iterable[int]) -> None:
-    """A process, with the threads that it has, runs on these cores only."""
+    """Pins a process and its current threads to these cores."""
     for thread in Path(f"/proc/{pid}/task").iterdir():
         with contextlib.suppress(ProcessLookupError):
             os.sched_setaffinity(int(thread.name), cores)
@@ -90,9 +91,9 @@ def bind(pid: int, cores: Iterable[int]) -> None:
 def start_coordinator(
     directory: Path, *, metrics: str = "", settings: Mapping[str, str] | None = None
 ) -> tuple[subprocess.Popen[bytes], Path]:
-    """A coordinator of a fabric of its own that listens, on ports that the system picks, and its data folder.
-    `metrics`: where its metrics are served; `settings` by their names on the command line. Raises SystemExit with its
-    log where it does not start."""
+    """Starts the coordinator of a new fabric on ephemeral ports, and returns its process and data directory once it
+    listens. `metrics` is its metrics address; `settings` are keyed by flag name. Raises SystemExit with its log if it
+    does not start."""
     data = directory / "coordinator"
     argv = [
         str(Path(sys.executable).parent / "cloudless-coordinator"),

@@ -79,7 +79,7 @@ _NOT_NEEDED = (
 
 
 class ContainerdFailed(RuntimeError):
-    """The daemon did not start or did not end; the message says what its log said last."""
+    """The daemon did not start or stop. The message includes the end of its log."""
 
 
 def selected_series() -> str:
@@ -108,8 +108,8 @@ def missing(series: str | None = None) -> str:
 
 
 class PrivateContainerd:
-    """One daemon, described wholly by its directory. `isolated`: what one namespace has is not there for another, as if
-    they were on devices of their own. `series`: one of SERIES; empty: the installed one; None: `selected_series()`."""
+    """One daemon, described wholly by its directory. With `isolated`, namespaces share no content, as if they were on
+    separate devices. `series`: one of SERIES; empty: the installed one; None: `selected_series()`."""
 
     def __init__(self, directory: Path, *, isolated: bool = False, series: str | None = None) -> None:
         self.series = selected_series() if series is None else series
@@ -148,7 +148,7 @@ class PrivateContainerd:
         return found[1] if found else "unknown"
 
     def start(self) -> None:
-        """Starts the daemon and waits until it answers. Repeatable. Raises ContainerdFailed, also if the daemon of this
+        """Starts the daemon and waits until it answers. Idempotent. Raises ContainerdFailed, also if the daemon of this
         directory is running and belongs to another series."""
         if self.process() is not None:
             if self.series and not (version := self.version()).startswith(f"{self.series}."):
@@ -195,13 +195,13 @@ class PrivateContainerd:
             time.sleep(0.02)
 
     def kill(self) -> None:
-        """kill -9 of the daemon alone; shims and containers live on. `start` again takes them over."""
+        """Sends SIGKILL to the daemon only; shims and containers keep running. The next `start` adopts them."""
         self._end((signal.SIGKILL,))
 
     def stop(self, *, remove: bool = False) -> None:
-        """Ends the daemon, its shims and containers and unmounts everything; `remove` deletes the directory.
+        """Terminates the daemon, its shims and containers and unmounts everything; `remove` deletes the directory.
 
-        Repeatable. Raises ContainerdFailed if something refuses to end.
+        Idempotent. Raises ContainerdFailed if a process does not exit.
         """
         self._end((signal.SIGTERM, signal.SIGKILL))
         bundles = list(self.state.glob(f"{_TASKS}/*/*"))
@@ -224,7 +224,7 @@ class PrivateContainerd:
                 self.socket.parent.rmdir()
         known = [*self.state.glob(f"{_TASKS}/*"), *self.root.glob(f"{_TASKS}/*")]
         namespaces = {_RUNC_STATE / directory.name for directory in known}
-        # The shims' folders have fixed names, whatever the daemon: another one may be about to use an empty one.
+        # The shims' directories are shared by all daemons: another one may be about to use an empty one.
         shared = () if with_arguments(_is_containerd) else (_RUNC_STATE, _SHIM_SOCKETS, _SHIM_SOCKETS.parent)
         for directory in (*namespaces, *shared):
             with contextlib.suppress(OSError):  # not empty, or gone
@@ -261,7 +261,7 @@ class PrivateContainerd:
 
 
 def overlay_possible(directory: Path) -> bool:
-    """True: an overlay whose layers are in this directory's file system can be mounted."""
+    """Whether an overlay with layers on this directory's file system can be mounted."""
     libc = ctypes.CDLL(None, use_errno=True)
     with tempfile.TemporaryDirectory(dir=directory, prefix="overlay-") as scratch:
         for name in ("lower", "upper", "work", "merged"):
@@ -274,7 +274,7 @@ def overlay_possible(directory: Path) -> bool:
 
 
 def remove_cgroup(path: str) -> None:
-    """Removes an empty cgroup in every hierarchy. `path` is as /proc/PID/cgroup writes it. Repeatable."""
+    """Removes an empty cgroup in every hierarchy. `path` is as /proc/PID/cgroup writes it. Idempotent."""
     relative = path.lstrip("/")
     if not relative:
         return

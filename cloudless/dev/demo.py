@@ -34,7 +34,7 @@ DOWN = "make demo-down" if IS_CHECKOUT else "cloudlessctl dev down"
 TARGETS = DIRECTORY / "targets.json"  # for deployments/prometheus/prometheus.yml
 IMAGE = "cloudless.local/web:demo"
 WORKLOAD = "web"
-INTERRUPTED = 130  # exit code, as of a shell
+INTERRUPTED = 130  # a shell's exit status for SIGINT
 REPLICAS = 3
 _ENTRANCE_LABELS = {"storage.cloudless.io/gateway": "true", "ingress.cloudless.io/enabled": "true"}
 _AGENTS = tuple(
@@ -57,7 +57,7 @@ _PAGE = b"""<!doctype html>
 
 
 class Progress:
-    """Steps with their time: a line that is rewritten on a terminal, one line a step elsewhere."""
+    """Prints steps with their durations: one updating line on a terminal, otherwise one line per step."""
 
     def __init__(self) -> None:
         self._terminal = sys.stdout.isatty()
@@ -76,7 +76,7 @@ class Progress:
 
 
 def why_no_containers() -> str:
-    """Empty: they are possible."""
+    """Why containers cannot run here; empty if they can."""
     return containerd.missing() or ("" if BUSYBOX.exists() else "not installed: busybox-static, for the image")
 
 
@@ -98,7 +98,8 @@ def fabric() -> LocalFabric:
 def up(coordinators: int) -> int:
     progress = Progress()
     reason = why_no_containers()
-    if reason and (series := containerd.selected_series()):  # processes would pass for a run on that containerd
+    # a fallback to processes would look like a run on that containerd
+    if reason and (series := containerd.selected_series()):
         raise containerd.ContainerdFailed(f"cannot run on containerd {series}: {reason}")
     local = fabric()
     control = "a coordinator" if coordinators == 1 else f"{coordinators} coordinators"
@@ -153,8 +154,8 @@ def up(coordinators: int) -> int:
 
 
 def run_web(local: LocalFabric, manifest: Path, progress: Progress) -> None:
-    """Starts the workload and shows a page of each replica. One that is there already stays as it is, for somebody may
-    have changed it."""
+    """Starts the workload and shows a page from each replica. An existing workload is left unchanged, because the user
+    may have edited it."""
     if any(w["metadata"]["name"] == WORKLOAD and "deleting" not in w["metadata"] for w in local.get("workloads")):
         with progress.step(f"workload/{WORKLOAD}: exists, left unchanged"):
             waited = local.ctl("wait", f"workload/{WORKLOAD}", "--for", "available", "--timeout", "60s", check=False)
@@ -172,7 +173,8 @@ def run_web(local: LocalFabric, manifest: Path, progress: Progress) -> None:
 
 
 def import_image(local: LocalFabric, archive: Path) -> None:
-    """Brings an archive to every node. After a restart of its coordinator, one that is ready may be on its way back."""
+    """Imports an archive on every node. Retries, because after a coordinator restart a ready node may still be
+    reconnecting."""
     local.wait_for(
         lambda: local.ctl("image", "import", str(archive)),
         what="the image to be on every node",
@@ -182,7 +184,7 @@ def import_image(local: LocalFabric, archive: Path) -> None:
 
 
 def _short(path: Path) -> str:
-    """As it is written from here."""
+    """The path relative to the working directory, if it is inside it."""
     return str(path.relative_to(Path.cwd())) if path.is_relative_to(Path.cwd()) else str(path)
 
 
@@ -203,7 +205,7 @@ def _pages(local: LocalFabric) -> list[tuple[str, str, str, str]]:
 
 
 def _words(page: str) -> str:
-    """What a page says, without its markup."""
+    """The text of a page, without its markup."""
     body = re.sub(r"<title>.*?</title>|<[^>]*>", " ", page, flags=re.DOTALL)
     return " ".join(body.split())[:72]
 

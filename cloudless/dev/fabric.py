@@ -34,14 +34,14 @@ FIRST = "c1"
 _POLL_S = 0.02
 _POLL_S_MAX = 0.1
 _CALL_S = 20.0
-_PROBE_S = 5.0  # of a call that is repeated, and may go to a frozen coordinator
+_PROBE_S = 5.0  # timeout of a call that is retried, and may go to a frozen coordinator
 _LOOPBACK_INGRESS = {"ingress-listen": "127.0.0.1:0", "ingress-https-listen": "127.0.0.1:0"}
 _LOOPBACK_STORAGE = {"storage-listen": "127.0.0.1:0", "storage-s3-listen": "127.0.0.1:0", "storage-s3-local-port": "0"}
 
 
 @dataclass(frozen=True)
 class AgentPlan:
-    """One agent of the fabric. `index` (1..250) tells its bridge and subnet."""
+    """One agent of the fabric. `index` (1..250) determines its bridge and subnet."""
 
     name: str
     index: int
@@ -53,12 +53,12 @@ class AgentPlan:
 
 
 class Hosts(Protocol):
-    """Hosts of one machine with addresses of their own; `testing.underlay.Underlay` makes some."""
+    """Simulated hosts on one machine, each with its own address. `testing.underlay.Underlay` implements it."""
 
     def address(self, name: str) -> str: ...
 
     def enter(self, name: str) -> list[str]:
-        """What stands before the command line of a program that shall run there; it must replace itself by it."""
+        """The command prefix that runs a program on this host. It must exec the program."""
         ...
 
 
@@ -81,8 +81,8 @@ class LocalFabric:
         hosts: Hosts | None = None,
         agent_hosts: Hosts | None = None,
     ) -> None:
-        """`hosts`: where the coordinators run, by id; `agent_hosts`: where the agents run, by name. On the machine
-        itself unless given."""
+        """`hosts` are the coordinators' hosts by id, and `agent_hosts` the agents' by name. By default, they run on the
+        machine itself."""
         self.directory = directory
         self._hosts = hosts
         self._agent_hosts = agent_hosts
@@ -100,7 +100,7 @@ class LocalFabric:
     # processes
 
     def started(self) -> dict[str, ProcessId]:
-        """What was started and is not yet stopped, by name; it may have ended by itself."""
+        """The processes that were started and not yet stopped, by name. Some may have exited."""
         if not self._processes.exists():
             return {}
         return {name: ProcessId(**known) for name, known in json.loads(self._processes.read_text()).items()}
@@ -135,9 +135,9 @@ class LocalFabric:
         return child.pid
 
     def stop(self, name: str, *, number: int = signal.SIGTERM, timeout_s: float = 20.0) -> None:
-        """Ends a process by the id that was started, and waits until it is gone; killed after `timeout_s`.
+        """Signals a process that was started here and waits for it to exit, killing it after `timeout_s`.
 
-        Raises DeadlineExceeded when even that does not end it.
+        Raises DeadlineExceeded if it still does not exit.
         """
         process = self.started().get(name)
         if process is not None and not end(process, grace_ms=int(timeout_s * 1000), signals=(number, signal.SIGKILL)):
@@ -147,9 +147,9 @@ class LocalFabric:
         self._remember({k: v for k, v in self.started().items() if k != name})
 
     def stop_together(self, names: Sequence[str]) -> None:
-        """Ends several processes, each of which takes its time, at the price of the slowest."""
+        """Stops several processes in parallel."""
         with ThreadPoolExecutor(max_workers=8) as pool:
-            # processes.json is written once, behind them
+            # processes.json is updated only afterwards, from this thread
             processes = self.started()
             known = [processes[name] for name in names if name in processes]
             ended = list(pool.map(lambda process: end(process, grace_ms=20_000), known))
@@ -159,11 +159,11 @@ class LocalFabric:
             raise DeadlineExceeded("a process does not end")
 
     def kill(self, name: str) -> None:
-        """kill -9, as a power cut of this one process."""
+        """Sends SIGKILL, to simulate a power cut of this one process."""
         self.stop(name, number=signal.SIGKILL)
 
     def wait_ended(self, name: str, *, timeout_s: float = 60.0) -> int:
-        """The exit code of a process that ends by itself. Raises DeadlineExceeded when it does not."""
+        """Waits for a process to exit and returns its status. Raises DeadlineExceeded on timeout."""
         child = self._children[name]
         try:
             code = child.wait(timeout_s)
@@ -182,11 +182,11 @@ class LocalFabric:
 
     @staticmethod
     def coordinator_process(coordinator_id: str) -> str:
-        """The name of its process, and of its folder: `coordinator` for the first one."""
+        """The name of the coordinator's process and directory: `coordinator` for the first one."""
         return "coordinator" if coordinator_id == FIRST else f"coordinator-{coordinator_id}"
 
     def coordinators(self) -> list[str]:
-        """Ids of the coordinators that were started and not stopped, the first one first."""
+        """The sorted ids of the coordinators that were started and not stopped."""
         names = [name for name in self.started() if name == "coordinator" or name.startswith("coordinator-")]
         return sorted(FIRST if name == "coordinator" else name.removeprefix("coordinator-") for name in names)
 
@@ -196,9 +196,9 @@ class LocalFabric:
     def start_coordinator(
         self, coordinator_id: str = FIRST, *, settings: dict[str, str] | None = None, timeout_s: float = 60.0
     ) -> None:
-        """Starts it and waits until it listens; the first one serves by then, and its admin context becomes the current
-        one of `config.yaml`. Another one needs `add_coordinator` once. One that runs is left alone. `settings` go over
-        those of all coordinators."""
+        """Starts a coordinator, unless it is running, and waits until it listens. The first one is serving by then, and
+        its admin context becomes the current one in `config.yaml`. Any other needs `add_coordinator` once. `settings`
+        override the common coordinator settings."""
         name = self.coordinator_process(coordinator_id)
         if self.alive(name):
             return
@@ -210,7 +210,7 @@ class LocalFabric:
             self.ctl("config", "import", str(data / "admin.yaml"))
 
     def spawn_coordinator(self, coordinator_id: str = FIRST, *, settings: dict[str, str] | None = None) -> None:
-        """As `start_coordinator`, without waiting: for one that is expected to end by itself (`wait_ended`)."""
+        """As `start_coordinator`, without waiting: for one that is expected to exit (`wait_ended`)."""
         name = self.coordinator_process(coordinator_id)
         data = self.coordinator_data(coordinator_id)
         addresses = self._known_addresses(coordinator_id)
@@ -225,7 +225,7 @@ class LocalFabric:
             "listen-enroll": addresses.get("enroll") or f"{host}:{self._new_port()}",
             "listen-member": addresses.get("member") or f"{host}:{self._new_port()}",
             "metrics-listen": addresses.get("metrics", f"127.0.0.1:{self._new_port()}"),
-            "network-own-subnets": f"{self.subnet_prefix}.0.0/16",  # of the agents below
+            "network-own-subnets": f"{self.subnet_prefix}.0.0/16",  # covers the agents' subnets
             **self.coordinator_settings,
             **(settings or {}),
         }
@@ -241,8 +241,8 @@ class LocalFabric:
         return 0
 
     def start_coordinators(self, count: int, *, timeout_s: float = 60.0) -> list[str]:
-        """The coordinators c1 to cN as one fabric: returns their ids when all of them vote and are ready, and the
-        context names all of them."""
+        """Starts the coordinators c1 to cN as one fabric. Returns their ids once all are ready voters and the context
+        lists them all."""
         self.start_coordinator()
         ids = [f"c{number}" for number in range(1, count + 1)]
         for coordinator_id in ids[1:]:
@@ -254,8 +254,8 @@ class LocalFabric:
         return ids
 
     def add_coordinator(self, coordinator_id: str, *, token: str = "", settings: dict[str, str] | None = None) -> None:
-        """Admits a new coordinator and starts it. It becomes a voter by itself. `token`: one that `cloudlessctl cluster
-        add` made for it; unless given, one is made here."""
+        """Admits a new coordinator and starts it. It becomes a voter automatically. `token` is its token from
+        `cloudlessctl cluster add`; by default one is created."""
         token_file = self._token_file(coordinator_id)
         if token:
             _write_secret(token_file, token)
@@ -275,12 +275,12 @@ class LocalFabric:
         return self._known_addresses(coordinator_id)[listener]
 
     def status(self, coordinator_id: str = FIRST, *, timeout_s: float = _CALL_S) -> Any:
-        """What this coordinator says of itself and of the others (GetStatusResponse)."""
+        """The cluster status as this coordinator reports it (GetStatusResponse)."""
         request = control_pb2.GetStatusRequest()
         return self.call("ClusterService", "GetStatus", request, coordinator_id=coordinator_id, timeout_s=timeout_s)
 
     def leader(self, *, timeout_s: float = 60.0) -> str:
-        """The id of the coordinator that leads and says so itself."""
+        """The id of the leader, as confirmed by the leader itself."""
 
         def leading() -> str:
             for coordinator_id in self.coordinators():
@@ -303,7 +303,7 @@ class LocalFabric:
         self.wait_for(voters, what=f"{', '.join(ids)} to vote", timeout_s=timeout_s, retry=(CloudlessError,))
 
     def wait_coordinator(self, coordinator_id: str = FIRST, *, timeout_s: float = 60.0) -> None:
-        """Returns when it says that it serves: it has caught up and knows a leader."""
+        """Waits until the coordinator reports that it is ready: it has caught up and knows a leader."""
 
         def serving() -> bool:
             with open_sync_channel(self.address(coordinator_id), self._credentials()) as channel:
@@ -374,7 +374,7 @@ class LocalFabric:
             "runtime-cgroup-prefix": f"{self.tag}-{plan.name}",
             "runtime-bridge": f"{self.tag}{plan.index}",
             "runtime-subnet": f"{self.subnet_prefix}.{plan.index}.0/24",
-            # processes share the machine's ports; addresses of their own keep the agents' apart
+            # processes share the machine's ports, so each agent's get their own address
             "runtime-process-address": f"127.0.{self.subnet_prefix.rpartition('.')[2]}.{plan.index}",
             "metrics-listen": "127.0.0.1:0",
             **({"mesh-listen": "0.0.0.0:0"} if self._agent_hosts is None else {}),  # they share the machine's ports
@@ -411,10 +411,10 @@ class LocalFabric:
             "runtime-subnet": f"{self.subnet_prefix}.{plan.index}.0/24",
         }
 
-    # using it
+    # Clients
 
     def scrape_targets(self) -> list[dict[str, Any]]:
-        """Where every process that was started answers with its metrics, as Prometheus reads it (`file_sd_config`)."""
+        """The metrics addresses of all started processes, in Prometheus' `file_sd_config` format."""
         members = [("coordinator", name, self.coordinator_data(name)) for name in self.coordinators()]
         agents = sorted(name.removeprefix("agent-") for name in self.started() if name.startswith("agent-"))
         members += [("agent", name, self.directory / "agents" / name) for name in agents]
@@ -428,7 +428,7 @@ class LocalFabric:
         ]
 
     def ctl(self, *arguments: str, check: bool = True, stdin: str | None = None) -> subprocess.CompletedProcess[str]:
-        """Runs cloudlessctl. Raises FailedPrecondition with its own words when it fails and `check` is set."""
+        """Runs cloudlessctl. Raises FailedPrecondition with its error output if it fails and `check` is set."""
         done = subprocess.run(
             [str(self.programs / "cloudlessctl"), *arguments],
             env={**os.environ, "CLOUDLESS_CONFIG": str(self.context_file), "NO_COLOR": "1", "COLUMNS": "200"},
@@ -457,8 +457,8 @@ class LocalFabric:
         poll_s: float | None = None,
         retry: tuple[type[Exception], ...] = (),
     ) -> Any:
-        """The first true answer of `condition`; one that raises an error of `retry` gave none. Raises DeadlineExceeded,
-        or at once FailedPrecondition with the end of the log when `process` has ended meanwhile. Polling backs off
+        """Polls `condition` and returns its first truthy result, ignoring exceptions in `retry`. Raises
+        DeadlineExceeded, or FailedPrecondition with the end of the log as soon as `process` exits. Polling backs off
         unless `poll_s` is given: give it when the wait is measured."""
         began = time.monotonic()
         deadline = began + timeout_s

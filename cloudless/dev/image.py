@@ -22,8 +22,8 @@ _DIRECTORIES = ("bin", "dev", "etc", "proc", "root", "run", "sys", "tmp", "var",
 _USERS = "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/:/bin/false\nweb:x:10001:10001:web:/:/bin/sh\n"
 _GROUPS = "root:x:0:\nnogroup:x:65534:\nweb:x:10001:\nstaff:x:50:web\n"
 
-# The page is made at start because only then the replica knows its name; /dev/shm is writable in every replica,
-# also with a read-only root.
+# The page is generated at startup, when the replica's name is known. /dev/shm is writable in every replica, even with a
+# read-only root.
 _WEB_START = """\
 #!/bin/sh
 set -eu

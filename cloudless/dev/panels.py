@@ -18,8 +18,9 @@ _COLOURS: Final = ("green", "orange", "red")
 
 @dataclass(frozen=True, slots=True)
 class Panel:
-    """`queries` are PromQL by legend (`{{label}}` stands for a label's value); of a table by column, where `units` may
-    give each its own. Units are Grafana's. From the first of `limits` on a value is orange, from the second on red."""
+    """`queries` maps legends (where `{{label}}` is a label's value) to PromQL. For a table it maps columns, and `units`
+    may give each column its own unit. Units are Grafana's. A value is orange from the first of `limits`, and red from
+    the second."""
 
     title: str
     queries: Mapping[str, str]
@@ -34,8 +35,7 @@ class Panel:
 
 @dataclass(frozen=True, slots=True)
 class Dashboard:
-    """`rows` are panels by the heading above them; `variables` are labels to choose from, each with a metric that has
-    it."""
+    """`rows` maps headings to panels. `variables` maps each selectable label to a metric that has it."""
 
     name: str
     title: str
@@ -131,7 +131,7 @@ def _panel(panel: Panel) -> dict[str, Any]:
                 "legendFormat": legend,
                 "instant": not over_time,
                 "range": over_time,
-                "exemplar": over_time and "_bucket" in query,  # dots that lead to traces
+                "exemplar": over_time and "_bucket" in query,  # dots that link to traces
                 "format": "table" if panel.kind == "table" else "time_series",
             }
             for name, (legend, query) in zip(names, panel.queries.items(), strict=True)

@@ -20,7 +20,7 @@ class ProcessId:
 
     @classmethod
     def of(cls, pid: int) -> ProcessId | None:
-        """The process that has this pid now; None: there is none, or only its exit status is left."""
+        """The process that currently has this pid; None if there is none or it is a zombie."""
         try:
             fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
         except OSError:
@@ -47,7 +47,7 @@ def with_arguments(matches: Callable[[Sequence[str]], bool]) -> list[ProcessId]:
 
 
 def end(process: ProcessId, *, grace_ms: int, signals: Sequence[int] = (signal.SIGTERM, signal.SIGKILL)) -> bool:
-    """Sends the signals in turn, each with the grace, until the process is gone. True: it is gone."""
+    """Sends the signals in turn, waiting `grace_ms` after each, until the process exits. Returns whether it did."""
     for number in signals:
         try:
             handle = linux.open_process(process.pid)

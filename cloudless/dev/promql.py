@@ -14,7 +14,7 @@ def quantiles(metric: str, *by: str, where: str = "", shares: tuple[float, ...] 
 
 
 def rates(metric: str, *by: str, where: str = "") -> dict[str, str]:
-    """Events a second by legend."""
+    """Per-second rates of a counter, by legend."""
     return {_legend(*by): f"sum by ({', '.join(by)}) (rate({metric}{where}{RATE}))"}
 
 
