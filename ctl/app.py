@@ -29,7 +29,7 @@ ChannelFactory = Callable[[str], "grpc.Channel"]  # (address of a coordinator)
 
 
 class Settings:
-    """What flags and environment say. A flag wins over the environment, which wins over the contexts file."""
+    """Settings from flags and the environment. A flag overrides the environment, which overrides the contexts file."""
 
     def __init__(self, environment: Mapping[str, str]) -> None:
         self.environment = environment
@@ -51,7 +51,7 @@ class Settings:
         return bool(self.flags.get("debug") or self.environment.get("CLOUDLESS_DEBUG"))
 
     def check(self) -> None:
-        """Raises InvalidArgument for what no command could use, before anything is done."""
+        """Validates the global settings before any command runs. Raises InvalidArgument."""
         if self.text("request_timeout", "CLOUDLESS_REQUEST_TIMEOUT"):
             _ = self.request_timeout_ms
 
@@ -77,26 +77,26 @@ class App:
         self.clock: Clock = clock or SystemClock()
         self._open_channel = open_channel
         self.command = "cloudlessctl"  # with the names of the subcommands, once they are known
-        self.rotated: Credentials | None = None  # what the client obtained after a CA rotation
-        self.learnt: tuple[str, ...] = ()  # the coordinators' addresses, where they are others than the context's
+        self.rotated: Credentials | None = None  # new credentials obtained after a CA rotation
+        self.learnt: tuple[str, ...] = ()  # the coordinators' addresses, if they differ from the context's
 
     # output
 
     def print(self, text: str = "", *, end: str = "\n") -> None:
-        """Programs get the text as it is, a terminal what cannot steer it."""
+        """Writes to stdout. Control characters are escaped on a terminal, and passed unchanged otherwise."""
         shown = sys.stdout.isatty()
         sys.stdout.write((harmless(text) if shown else text) + end)
         if end != "\n" or shown:
             sys.stdout.flush()
 
     def flush_lines(self) -> None:
-        """From now on each line is written at once: for what goes on and on, into a pipe, too."""
+        """Makes stdout line-buffered even in a pipe, for commands that stream."""
         reconfigure = getattr(sys.stdout, "reconfigure", None)
         if reconfigure is not None:
             reconfigure(line_buffering=True)
 
     def note(self, text: str) -> None:
-        """For people, not for programs: stderr."""
+        """Writes a message for the user to stderr."""
         sys.stderr.write(harmless(text) + "\n")
         sys.stderr.flush()
 
@@ -108,7 +108,7 @@ class App:
         """Whether to colour: on a terminal, unless NO_COLOR is set (https://no-color.org)."""
         return stream.isatty() and not self.environment.get("NO_COLOR") and self.environment.get("TERM") != "dumb"
 
-    # where to
+    # context and client
 
     @property
     def config_path(self) -> Path:
@@ -144,7 +144,7 @@ class App:
 
     @property
     def explicit_namespace(self) -> str:
-        """The namespace of the flag, or "": only that contradicts a manifest's own."""
+        """The value of the namespace flag, or "". Only the flag can conflict with a manifest's namespace."""
         return str(self.settings.flags.get("namespace") or "")
 
     @cached_property
@@ -161,7 +161,7 @@ class App:
 
     @property
     def stale(self) -> bool:
-        """Whether what any coordinator has is good enough."""
+        """Whether stale reads from any coordinator are allowed."""
         return bool(self.settings.flags.get("stale"))
 
     def _learn(self, addresses: tuple[str, ...]) -> None:
@@ -200,7 +200,7 @@ class App:
 
     @cached_property
     def trace(self) -> Trace | None:
-        """Of this run; begins with its first call."""
+        """The trace of this invocation, started on first use."""
         from cloudless.ctl.client import tracing
 
         if self.completes:
@@ -212,12 +212,12 @@ class App:
 
     @property
     def has_called(self) -> bool:
-        """Whether the coordinator was asked for anything."""
+        """Whether this invocation has used its API client."""
         return "client" in self.__dict__
 
     @property
     def completes(self) -> bool:
-        """Whether the shell asks for completions: then nothing is done by the way."""
+        """Whether this is a shell completion request, which must have no side effects."""
         return bool(self.environment.get(COMPLETION_VARIABLE))
 
     def close(self, exit_code: int = 0) -> None:

@@ -29,8 +29,9 @@ from cloudless.host.deferred_imports import deferred
 from cloudless.host.file_errors import explained
 
 INTERRUPTED = 130
-_ALLOCATIONS = 100_000  # between collections; the default of 700 spends a tenth of a short command on its imports
-_SHOWN = 100  # characters of a text that is refused
+# allocations between garbage collections; with the default of 700, they take a tenth of a short command
+_ALLOCATIONS = 100_000
+_SHOWN = 100  # characters of invalid text shown in the error
 
 
 def run(arguments: Sequence[str] | None = None, app: App | None = None) -> int:
@@ -56,10 +57,10 @@ def run(arguments: Sequence[str] | None = None, app: App | None = None) -> int:
     except (KeyboardInterrupt, EOFError, typer.Abort) as ended:
         signals.keep(ended)
         code = INTERRUPTED if isinstance(ended, typer.Abort) else _interrupted()
-    except BrokenPipeError:  # the reader of our output has seen enough (`| head`): nothing is wrong
+    except BrokenPipeError:  # the reader closed the pipe (`| head`), which is not an error
         streams.drop()
         code = 0
-    except UnicodeEncodeError as error:  # what is written can be encoded (`streams`): it was given so
+    except UnicodeEncodeError as error:  # output never fails to encode (`streams`), so the input was invalid
         remedy = (
             "names and values must be UTF-8: check the terminal's locale, or the encoding of the file they come from"
         )
@@ -80,7 +81,7 @@ def _answer(arguments: list[str], app: App) -> Any:
         from cloudless.ctl.cli import completion
 
         return completion.answer(app)
-    # Not by `root.main`: that ends the program with 1 when the reader of its output leaves.
+    # Not `root.main`, which exits with status 1 on a broken pipe.
     with root.make_context(PROGRAM, arguments, obj=app) as context:
         return root.invoke(context)
 
@@ -92,7 +93,7 @@ def _interrupted() -> int:
 
 
 def report(error: CloudlessError) -> int:
-    """Says what went wrong and what to do next; returns the exit code."""
+    """Prints the error and its hint, and returns the exit status."""
     message = error.message or error.reason
     print(f"error: {harmless(message)}", file=sys.stderr)
     if error.remedy:
@@ -127,8 +128,8 @@ def _crash(error: Exception, app: App) -> int:
 
 
 def main() -> NoReturn:
-    # By `os._exit`: threads that wait for a terminal or a stream have nothing to say any more.
-    with suppress(KeyboardInterrupt):  # one that comes when `run` is through
+    # `os._exit` does not wait for threads that are blocked on a terminal or a stream.
+    with suppress(KeyboardInterrupt):  # an interrupt after `run` has returned
         signals.prepare()
         code = _run_whole()
         os._exit(signals.code(code))
@@ -137,14 +138,14 @@ def main() -> NoReturn:
 
 def _run_whole() -> int:
     gc.set_threshold(_ALLOCATIONS)
-    # Before gRPC is imported: what it would write about a broken handshake is said better by our own error.
+    # Set before gRPC is imported. Our own error describes a failed handshake better than its log lines.
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     streams.prepare()
     with deferred("google.protobuf.internal.python_message"):  # used only where protobuf has no C extension
         code = run()
     try:
         streams.flush()
-    except OSError:  # `run` has said so
+    except OSError:  # `run` has already reported it
         streams.drop()
     sys.stderr.flush()
     return code

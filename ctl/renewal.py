@@ -23,8 +23,8 @@ TIMEOUT_MS: Final = 2_000
 
 
 def renew_if_due(app: App) -> None:
-    """Renews the certificate of the context in use once two thirds of its life are over, and saves it. A contexts
-    file that belongs to somebody else, or cannot be written, is left alone."""
+    """Renews the certificate of the context in use after two thirds of its lifetime, and saves it. A contexts file that
+    belongs to somebody else, or cannot be written, is left alone."""
     if app.context.has_token or app.clock.now_ms() < app.context.renew_at_ms() or not _is_ours(app):
         return
     cause = _renew(app)
@@ -33,7 +33,7 @@ def renew_if_due(app: App) -> None:
 
 
 def renew_or_say_why(app: App) -> str:
-    """As `renew_if_due`, for who wants to know: why a certificate that is due was not renewed, else ""."""
+    """As `renew_if_due`, but returns why a due certificate was not renewed, or ""."""
     if app.context.has_token:
         return ""
     try:
@@ -46,7 +46,7 @@ def renew_or_say_why(app: App) -> str:
 
 
 def _renew(app: App) -> str:
-    """Returns what went wrong."""
+    """Renews and saves the certificate. Returns the error message, or ""."""
     used = app.context
     try:
         fresh = _renewed(app, app.clock.now_ms())
@@ -59,8 +59,8 @@ def _renew(app: App) -> str:
 
 
 def save_learnt(app: App) -> None:
-    """Keeps the coordinators' addresses that the fabric told meanwhile, in the context that was used. Under the same
-    conditions as a renewal; fails as silently."""
+    """Saves the coordinator addresses that the fabric reported in the context in use. Like a renewal, it skips a file
+    that is not ours and fails silently."""
     if not app.learnt or not _is_ours(app):
         return
     from cloudless import contexts
@@ -70,7 +70,7 @@ def save_learnt(app: App) -> None:
     def change(latest: Contexts) -> Contexts | None:
         present = latest.get(used.name)
         if present.coordinators != used.coordinators:
-            return None  # another command, or a person, was faster
+            return None  # another command or the user has changed them
         return latest.merge(replace(present, coordinators=learnt))
 
     try:
@@ -83,8 +83,8 @@ def save_learnt(app: App) -> None:
 
 
 def save_rotated(app: App) -> None:
-    """Keeps the trust bundle and the certificate that the client obtained after a CA rotation. Under the same
-    conditions as a renewal; fails as silently."""
+    """Saves the trust bundle and the certificate that the client obtained after a CA rotation. Like a renewal, it skips
+    a file that is not ours and fails silently."""
     if app.rotated is None:
         return
     from cloudless import contexts
@@ -125,7 +125,7 @@ def _is_ours(app: App) -> bool:
 
 
 def _learn_times(app: App) -> bool:
-    """Reads the certificate where nobody has yet; says whether it did."""
+    """Parses the certificate's validity period unless it is cached. Returns whether it did."""
     if app.context.expires_at_ms:
         return False
     from cloudless.identity import csr
@@ -136,8 +136,8 @@ def _learn_times(app: App) -> bool:
 
 
 def _renewed(app: App, now_ms: int) -> Context | None:
-    """The context with a new certificate, or with the times of the one that it has; None when it has them already and
-    is past its end: then nobody renews it."""
+    """The context with a new certificate, or with the newly parsed validity of one that is not due yet. None if the
+    certificate has expired and cannot be renewed."""
     from cloudless.identity import csr, keys
 
     learnt = _learn_times(app)
@@ -162,7 +162,7 @@ def _renewed(app: App, now_ms: int) -> Context | None:
 
 
 def _save(app: App, used: Context, fresh: Context) -> None:
-    """Into the file as it is now: another command may have changed it meanwhile."""
+    """Saves into the file's current contents, which another command may have changed."""
     from cloudless import contexts
 
     def change(latest: Contexts) -> Contexts | None:

@@ -8,7 +8,7 @@ from typing import Final
 
 from cloudless.errors import CloudlessError, InvalidArgument
 
-# Of `cloudlessctl`: commands that people rightly expect and this version has not, with another way.
+# Commands that users expect but this version lacks, each with an alternative.
 _LATER: Final[Mapping[str, Mapping[str, str]]] = {
     "": {
         "annotate": "change the manifest's annotations and apply it",
@@ -16,7 +16,7 @@ _LATER: Final[Mapping[str, Mapping[str, str]]] = {
         "patch": "`cloudlessctl edit workload/NAME` opens it in your editor; in scripts, use `apply -f FILE`",
     },
 }
-# By group and word: what other systems have and nobody needs here, with what there is instead.
+# By group and word: commands of other systems that are not needed here, each with its alternative.
 _INSTEAD: Final[Mapping[str, Mapping[str, str]]] = {
     "": {"expose": "apply a Service manifest: `cloudlessctl explain service` lists its fields"},
     "node": {
@@ -26,10 +26,10 @@ _INSTEAD: Final[Mapping[str, Mapping[str, str]]] = {
         "update": "`cloudlessctl drain NODE`, `cordon` and `uncordon` control scheduling; `node label` sets labels",
     },
 }
-# Words that are close in spelling to these may mean anything else, and hints are copied.
+# Destructive commands are never suggested by spelling alone, because users copy hints.
 _NEVER_GUESSED: Final = frozenset({"delete", "delete-context", "down", "prune", "remove", "restore", "revoke"})
-_CLOSE: Final = 0.65  # of 1: `gte` is close to `get`, `expose` is not to `exec`
-# What a word of other systems is here; of several the first that the group has.
+_CLOSE: Final = 0.65  # similarity threshold: `gte` is close to `get`, `expose` is not to `exec`
+# Equivalents of other systems' commands. The first one that the group has is suggested.
 _MEANT: Final[Mapping[str, tuple[str, ...]]] = {
     "add": ("create", "put", "import"),
     "abort": ("undo", "rollout undo"),
@@ -73,7 +73,7 @@ _MEANT: Final[Mapping[str, tuple[str, ...]]] = {
     "unpause": ("resume", "rollout resume"),
     "whoami": ("user whoami",),
 }
-# Commands of two words that Kubernetes, Nomad and Swarm have, each with what does that here.
+# Two-word commands of Kubernetes, Nomad and Swarm, each with its equivalent.
 _ELSEWHERE: Final[Mapping[str, Mapping[str, str]]] = {
     "alloc": {"exec": "exec", "fs": "exec", "logs": "logs", "restart": "rollout restart", "status": "describe replica"},
     "create": {
@@ -134,8 +134,8 @@ _ELSEWHERE: Final[Mapping[str, Mapping[str, str]]] = {
 
 
 def unknown_command(path: str, name: str, known: Sequence[str], *, followed_by: Sequence[str] = ()) -> CloudlessError:
-    """The refusal of a command that a group does not have. `path` is the group's, as in `cloudlessctl rollout`;
-    `known` are its commands; `followed_by` are the words after `name`."""
+    """The error for a command that a group does not have. `path` is the group's, as in `cloudlessctl rollout`; `known`
+    are its commands; `followed_by` are the words after `name`."""
     group = path.partition(" ")[2]
     second = next((word for word in followed_by if not word.startswith("-")), "")
     elsewhere = "" if group else _ELSEWHERE.get(name, {}).get(second, "")

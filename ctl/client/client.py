@@ -23,7 +23,7 @@ class Client(Transport):
 
 
 def gather(functions: Iterable[Callable[[], Any]], *, threads: int = 16) -> list[Any]:
-    """Runs calls side by side; each answer, or the CloudlessError that it raised, in order."""
+    """Runs the calls concurrently. Returns each result, or the CloudlessError that it raised, in order."""
     from concurrent.futures import ThreadPoolExecutor
 
     def run(function: Callable[[], Any]) -> Any:

@@ -15,11 +15,11 @@ if TYPE_CHECKING:
 
 _OURS: Final = "CLOUDLESS_TRACING_OTLP_ENDPOINT"
 _STANDARD: Final = ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT")
-_SEND_TIMEOUT_S: Final = 0.75  # nobody waits for a collector at the end of each command
+_SEND_TIMEOUT_S: Final = 0.75  # short, so that a slow collector does not delay each command
 
 
 class Trace:
-    """`traceparent` goes along with each call; it is empty where this run is not to be traced."""
+    """`traceparent` is sent with each call; it is empty if this invocation is not sampled."""
 
     def __init__(self, span: Span, traceparent: str, end: Callable[[], None]) -> None:
         self.traceparent = traceparent
@@ -28,19 +28,19 @@ class Trace:
 
     @property
     def id(self) -> str:
-        """What to look for in Jaeger."""
+        """The trace id, for searching in Jaeger."""
         return self.traceparent.split("-")[1] if self.traceparent else ""
 
     def end(self, exit_code: int) -> None:
-        """Sends the span, for a moment at most."""
+        """Ends the span and exports it, with a short timeout."""
         self._span.set_attribute("exit_code", exit_code)
         self._end()
 
 
 def begin(command: str, environment: Mapping[str, str], *, warn: Callable[[str], None], verbose: bool) -> Trace | None:
-    """None: there is no collector. `warn` is told when it takes nothing; where only a standard variable names it, which
-    may be meant for others, `verbose` has to ask for that. Raises FailedPrecondition (TracingUnavailable), and
-    InvalidArgument for a bad setting."""
+    """Starts the invocation's trace; returns None if no collector is configured. Export failures go to `warn`. If only
+    a standard variable names the collector, which may be meant for other programs, they do so only with `verbose`.
+    Raises FailedPrecondition (TracingUnavailable), and InvalidArgument for a bad setting."""
     if not any(environment.get(name) for name in (_OURS, *_STANDARD)):
         return None
     try:

@@ -23,12 +23,13 @@ def follow(
     lists_anew: Callable[[], None] = lambda: None,
     sleep: Callable[[float], None] = time.sleep,
 ) -> Iterator[Any]:
-    """Every message of a watch. When the stream breaks it is opened again after the last revision seen, with another
-    coordinator at once where there is one, so that a message can come twice. When that revision is too old, or the
-    present state was not told to its end, it is told anew (from revision 0): `lists_anew` is called before, to forget
-    what was seen, of which some may be gone.
+    """Yields the messages of a watch. A broken stream is reopened after the last revision seen, immediately if there is
+    another coordinator, so a message can arrive twice. If that revision is too old, or the initial list was incomplete,
+    the watch restarts from revision 0. `lists_anew` is called first, so that the caller can discard items that may have
+    been deleted.
 
-    `left_ms` bounds it all and raises DeadlineExceeded. Raises Unavailable when the coordinator stays away.
+    `left_ms` returns the time left, after which it raises DeadlineExceeded. Raises Unavailable if the coordinators stay
+    unreachable.
     """
     cursor = Cursor(from_revision, left_ms)
     while True:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 ASK_TIMEOUT_MS: Final = 5_000
 STDOUT: Final = "-"
-# What a coordinator says of people for whom no certificate opens anything.
+# Error reasons for users whom no certificate gives access.
 _SHUT_OUT: Final = ("UserRevoked", "UserUnknown")
 
 
@@ -109,8 +109,8 @@ def _check_free(path: Path, *, force: bool) -> None:
 
 
 def _checked(app: App, context: Context, *, keep: bool) -> Context:
-    """Tries the context where a coordinator runs, and takes over the addresses that it tells unless they are to `keep`.
-    Raises its refusal of this person; that none answers is no reason to make no context."""
+    """Tests the context against a running coordinator and, unless `keep` is set, adopts the addresses that it reports.
+    Raises if the user is revoked or unknown. If no coordinator answers, the context is still returned."""
     app.context = context
     app.settings.update({"stale": True})
     client = app.client_at(context.coordinators, timeout_ms=ASK_TIMEOUT_MS)

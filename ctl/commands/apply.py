@@ -172,7 +172,7 @@ def apply(
 
 
 def _refuse_erasure(app: App, workloads: Sequence[Document]) -> None:
-    """The coordinator refuses each such workload by itself, but by then the rest of its project would be applied."""
+    """The coordinator would refuse each such workload anyway, but only after the rest of its project was applied."""
     refused = [
         outcome
         for batch in workload_batches(workloads, dry_run=True)
@@ -185,7 +185,7 @@ def _refuse_erasure(app: App, workloads: Sequence[Document]) -> None:
 
 
 def _published(app: App, applied: Sequence[_Beside]) -> list[str]:
-    """Notes on each service where its node ports answer, and returns that as lines."""
+    """Records in each service's outcome where its node ports are reachable, and returns summary lines."""
     services = {(each.namespace, each.name): each for each in applied if each.kind == "Service"}
     if not services:
         return []
@@ -281,7 +281,7 @@ def _data(outcome: Any) -> dict[str, Any]:
 
 
 def _report(app: App, outcomes: Sequence[Any], format: str, suffix: str) -> int:
-    """Prints what became of each; the exit code of the first that was refused, or 0."""
+    """Prints each outcome. Returns the exit status of the first failure, or 0."""
     refused = [outcome for outcome in outcomes if outcome.error_code]
     if format == "json":
         app.print(formats.to_json({"items": [_data(outcome) for outcome in outcomes]}))

@@ -21,7 +21,7 @@ from cloudless.ctl.output.times import instant
 from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.machine import machine_id
 
-# Making it takes a while on a large fabric before the first byte comes.
+# On a large fabric, the first byte can take a long time.
 _BACKUP_TIMEOUT_MS = 10 * 60_000
 
 
@@ -84,10 +84,10 @@ def print_backup(app: App, path: Path, info: file.BackupInfo, format: str) -> No
 
 
 def _newest(app: App) -> Client:
-    """Of the coordinators that answer, the one that has most: without a leader, they differ."""
+    """A client of the reachable coordinator with the highest applied index; without a leader, they differ."""
     answered = [one for one in ask_all(app) if one.status is not None]
     if not answered:
-        return app.client  # its error says why
+        return app.client  # its error gives the cause
     return app.client_at((max(answered, key=lambda one: one.status.applied_index).address,))
 
 

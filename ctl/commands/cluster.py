@@ -84,7 +84,7 @@ def _heartbeats(answer: Any) -> str:
 
 
 def _of_leader(app: App, answer: Any) -> Any:
-    """What the leader says, or this answer where it says nothing."""
+    """Returns the leader's status, or `answer` if the leader is unreachable."""
     views = (view.coordinator for view in answer.coordinators if view.coordinator.id == answer.leader_id)
     addresses = [address for coordinator in views for address in coordinator.api_addresses]
     if not addresses:
@@ -198,7 +198,7 @@ def transfer_leader(
 
 
 def _show_role(app: App, format: str, id: str, *, role: str, text: str) -> None:
-    """What a coordinator is now."""
+    """Prints a coordinator's new role."""
     if format == "table":
         app.print(f"coordinator/{id} {text}")
     else:

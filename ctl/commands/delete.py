@@ -151,7 +151,7 @@ def run(
         spaces = found.namespaces
         named = sorted((each for each in found.every if each.kind in kinds.APPLIED), key=lambda each: -each.rank())
         things = [(resources.load(each.kind), *each.key) for each in named]
-        for each in found.nodes:  # nobody takes a device out of the fabric by tidying up after a test
+        for each in found.nodes:  # cleaning up after a test must not remove a device from the fabric
             app.note(f"node/{each.metadata.name} stays; to remove it: cloudlessctl node remove {each.metadata.name}")
     else:
         things = selected(app, what, selector, confirmed=yes) if many else _named(app, what)

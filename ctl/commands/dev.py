@@ -14,7 +14,7 @@ from cloudless.ctl.cli.tree import command, group
 from cloudless.errors import FailedPrecondition
 
 dev = group("dev", "Run a local fabric for development.")
-# One package of each program that nothing else here needs.
+# For each program, a package that only its extra installs.
 _NEEDED: Final = {"coordinator": "numpy", "agent": "psutil"}
 
 
@@ -49,8 +49,8 @@ def down(app: App) -> None:
 
 
 def _demo(*arguments: str) -> None:
-    """Becomes another program: this one talks to fabrics, and knows nothing of how they are made. Signals are then that
-    one's, too."""
+    """Replaces this process with the demo program, which then receives the signals. The CLI does not import the code
+    that starts fabrics."""
     missing = [name for name, package in _NEEDED.items() if find_spec(package) is None]
     if missing:
         raise FailedPrecondition(

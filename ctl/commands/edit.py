@@ -57,7 +57,7 @@ def edit(
 
 
 def _read(app: App, text: str, full_name: str) -> Any:
-    """The manifest in the text, which is of the same thing."""
+    """Parses the edited manifest, which must still describe the same resource."""
     from cloudless.manifest import Source, parse
 
     parsed = parse([Source("your changes", text)], namespace=app.namespace)

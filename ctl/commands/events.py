@@ -21,10 +21,10 @@ from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.errors import DeadlineExceeded, Unavailable
 
 LIMIT: Final = 100
-LIMIT_WATCHED: Final = 10  # before the new ones
+LIMIT_WATCHED: Final = 10  # past events shown before a watch
 LIMIT_MAX: Final = 5_000
-_WHOLE_ENTRY: Final = 2**31  # behind the sequence of any event
-# What is still to come is about as wide as this.
+_WHOLE_ENTRY: Final = 2**31  # greater than the sequence of any event
+# Minimum column widths, to fit events that arrive later.
 _WIDTHS_MIN: Final = {"SEVERITY": 8, "TYPE": 27, "RESOURCE": 26}
 
 
@@ -108,14 +108,14 @@ def _table(app: App, events: Sequence[Any], query: Query, format: str) -> tuple[
 
 
 def _widths(app: App, events: Sequence[Any], query: Query, format: str) -> list[int]:
-    """Those of the table that a watch begins with, and of its further lines."""
+    """The column widths for a watch's initial table and its later rows."""
     header, rows = _table(app, events, query, format)
     needed = table.columns(header, rows)
     return [max(width, _WIDTHS_MIN.get(name, 0)) for name, width in zip(header, needed, strict=True)]
 
 
 def _begin(app: App, events: Sequence[Any], query: Query, format: str, no_headers: bool) -> None:
-    """What a watch shows before anything new happens: the same table that it then goes on with."""
+    """Prints the past events that a watch starts with, in the same layout as later ones."""
     if format not in ("table", "wide"):
         for event in events:
             _show(app, event, query, format, [])
@@ -136,8 +136,8 @@ def watch_events(
     type_prefix: str = "",
     resource: str = "",
 ) -> None:
-    """Prints each event after `revision` as it happens, until interrupted: as further lines of the table of those
-    that are `shown` already. Says so where some are no longer kept."""
+    """Prints each event after `revision` until interrupted, continuing the table of the events already `shown`. Warns
+    if some may no longer be retained."""
     app.flush_lines()
     widths = _widths(app, shown, query, format)
 
@@ -147,21 +147,21 @@ def watch_events(
         "type_prefix": type_prefix,
         "resource": resource,
     }
-    place = (revision, _WHOLE_ENTRY)  # index and sequence up to which all was shown
+    place = (revision, _WHOLE_ENTRY)  # index and sequence of the last event shown
 
     def request(from_index: int) -> Any:
-        # To begin anew (0) would be from now on, without what happened since.
+        # Index 0 would start from now and skip the events in between.
         index = from_index or place[0]
         within = place[1] if index == place[0] and place[1] != _WHOLE_ENTRY else None
         return control_pb2.WatchEventsRequest(from_index=index, from_sequence=within, **asked)
 
     def catch_up() -> None:
-        """The watch cannot go on where it was: what is kept of the events since is listed instead."""
+        """Lists the retained events since the last one shown, because the watch cannot resume there."""
         nonlocal place
         try:
             answer = app.client.call("Event", "ListEvents", control_pb2.ListEventsRequest(limit=LIMIT_MAX, **asked))
         except (Unavailable, DeadlineExceeded):
-            return  # the watch is opened again in any case, and comes back here
+            return  # the reopened watch fails again and retries this
         missed = [event for event in answer.events if (event.index, event.sequence) > place]
         if missed and len(missed) == len(answer.events):
             app.note("the watch was interrupted for a long time: events may be missing here")

@@ -22,7 +22,7 @@ from cloudless.ctl.terminal import terminal
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
 _QUEUE_MAX: Final = 64
-# What shells end with when the program is not there, or is none: for scripts that look at the exit code alone.
+# A shell's exit statuses for a missing or non-executable program, for scripts that check only the status.
 _EXIT_CODES: Final = {"CommandNotFound": 127, "CommandNotExecutable": 126}
 
 
@@ -115,7 +115,7 @@ def _output(messages: Iterator[Any]) -> int:
 
 
 class _Session:
-    """What goes to the program, in order, bounded: a program that does not read holds back the reading of stdin."""
+    """A bounded, ordered queue of messages to the program. If the program does not read, reading of stdin pauses."""
 
     def __init__(self, start: Any) -> None:
         self._queue: queue.Queue[Any] = queue.Queue(_QUEUE_MAX)
@@ -143,13 +143,14 @@ class _Session:
         return None
 
     def resize(self, columns: int, rows: int) -> None:
-        """Called by a signal handler: never waits; a size that finds no room is overtaken by the next."""
+        """Called by a signal handler, so it never blocks. If the queue is full, the size is dropped until the next
+        resize."""
         request = control_pb2.ExecRequest(resize=session_pb2.TerminalSize(columns=columns, rows=rows))
         if not self._queue.full():
             self._queue.put_nowait(request)
 
     def signal(self, number: int) -> bool:
-        """Called by a signal handler. Returns whether the program will hear of it."""
+        """Called by a signal handler. Returns whether the program will receive the signal."""
         if self._queue.full():
             return False
         self._queue.put_nowait(control_pb2.ExecRequest(signal=number))

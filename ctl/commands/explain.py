@@ -52,7 +52,7 @@ _WRITERS: Final[Mapping[str, Callable[[int], str]]] = {
 
 
 def type_words(kind: Type) -> str:
-    """A type as people say it."""
+    """Describes a type for users."""
     if kind.kind == "list":
         assert kind.item is not None
         return "list of objects" if kind.item.kind == "object" else "list of texts"
@@ -182,8 +182,8 @@ def _inner(kind: Type) -> Any:
 
 
 def resolve(path: str) -> tuple[Any, Field | None]:
-    """The dataclass that holds a field, and the field; for `metadata` and `spec` the class itself and None.
-    Raises NotFound with what was probably meant."""
+    """The dataclass that holds a field, and the field; for `metadata` and `spec` the class itself and None. Raises
+    NotFound with a suggestion."""
     document, rest = _split(path)
     words, roots = rest.split("."), _roots(document)
     if words[0] not in roots:
@@ -218,7 +218,7 @@ def default_of(path: str, field: Field) -> str:
 
 
 def _defaults() -> dict[str, Any]:
-    """The default of each path, read off workloads in which everything that can be left out is."""
+    """The default of each path, taken from a workload in which all optional fields are omitted."""
     found: dict[str, Any] = {}
     probe = Probe(http=HttpProbe())
     container = Container(ports=(ContainerPort(),), startup_probe=probe, liveness_probe=probe, readiness_probe=probe)

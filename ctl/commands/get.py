@@ -168,7 +168,7 @@ def _with_full_names(resource: Resource) -> Resource:
 
 
 def lister(what: str) -> Command:
-    """`NOUN list` of things that live in namespaces."""
+    """Builds the command `NOUN list` for a namespaced kind."""
 
     @command("list", help=f"List {what}.\n\n\b\ncloudlessctl {resources.find(what).singular} list -A")
     def list_(
@@ -251,7 +251,7 @@ def _watch(app: App, resource: Resource, query: Query, items: list[Any], revisio
         return
 
     def table_of(found: list[Any]) -> tuple[list[str], list[list[str]]]:
-        # A replica that just changed was just heard of: its node is in reach.
+        # A replica that just changed has just been reported, so its node is reachable.
         moment = Moment(app.clock.now_ms())
         return resource.table(found, moment, wide=format == "wide", with_namespace=query.all_namespaces)
 

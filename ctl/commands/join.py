@@ -70,7 +70,7 @@ def join(
 
 
 def qr_code(text: str, *, columns: int) -> str:
-    """The text as a QR code of half blocks, or what a terminal with so few columns lacks for it."""
+    """The text as a QR code of half blocks, or a message if the terminal is too narrow."""
     import segno
 
     code = segno.make_qr(text, error="l", boost_error=False)

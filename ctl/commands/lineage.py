@@ -72,7 +72,7 @@ def _list(app: App, request: Any, format: str) -> None:
 
 
 def _status(dataset: Any | None, now_ms: int) -> tuple[str, str]:
-    """The age of the last write, and a word."""
+    """The age of the last write, and a status."""
     if dataset is None:
         return "-", "-"
     words = {

@@ -37,7 +37,7 @@ _EFFECTS: Final = {
 
 
 def update(app: App, name: str, **changes: Any) -> Any:
-    """The node afterwards. `changes`: fields of UpdateNodeRequest."""
+    """Updates a node and returns it. `changes` are fields of UpdateNodeRequest."""
     request = control_pb2.UpdateNodeRequest(id=_bare(name), **changes)
     return app.client.call("Node", "UpdateNode", request, write=True).node
 
@@ -287,7 +287,7 @@ class _Removal:
 def _remove(app: App, name: str, *, force: bool, abandon: bool, abandon_objects: bool) -> _Removal:
     volumes: list[HeldVolume] = []
     chunks = None
-    with suppress(NotFound):  # the removal says so, with what may have been meant
+    with suppress(NotFound):  # the removal reports this, with a suggestion
         found = exact_node(app, name).node
         volumes, chunks = volumes_on(app, found), held_chunks(app, found, current=True)
     request = control_pb2.RemoveNodeRequest(

@@ -49,7 +49,7 @@ def _named(words: tuple[str, ...]) -> tuple[str, str]:
 
 
 def lines(name: str, replica: str, answer: Any) -> Iterator[str]:
-    """The answer for people."""
+    """Formats the answer as text."""
     if answer.HasField("recorded"):
         yield from describe.block(f"Replica {replica}, as it was decided", placement(answer.recorded))
         yield ""

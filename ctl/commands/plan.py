@@ -27,7 +27,7 @@ from cloudless.ctl.resources.volume.resource import VOLUME
 from cloudless.ctl.resources.workload.deployed import DeployedResources
 from cloudless.errors import Conflict, InvalidArgument, PermissionDenied
 
-LINES_MAX: Final = 200  # of changes; above it the rest is counted
+LINES_MAX: Final = 200  # changes listed; the rest are only counted
 _VERBS: Final = {
     "start": "starts",
     "move": "moves",
@@ -65,7 +65,7 @@ def plan(
     request = control_pb2.PlanWorkloadsRequest()
     compose = ComposeSettings(profiles, env_files, project_name, project_directory)
     workloads, volumes = _read(app, files, compose, recursive=recursive)
-    if not workloads and not volumes:  # of anything else something was said
+    if not workloads and not volumes:  # `_read` has already reported any other kinds
         _print(app, control_pb2.PlanWorkloadsResponse(), format)
         return
     for item in workloads:

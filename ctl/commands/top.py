@@ -147,7 +147,7 @@ def _node(view: Any) -> dict[str, Any]:
 
 
 def _rows(used: Sequence[Any], found: dict[str, Any], *, by_container: bool) -> list[dict[str, Any]]:
-    """A row for each replica, or for each container. One that appeared a moment ago is left for the next look."""
+    """A row for each replica, or for each container. Replicas that appeared after the listing are skipped."""
     rows: defaultdict[tuple[str, ...], dict[str, Any]] = defaultdict(dict)
     for each in used:
         replica = found.get(each.replica_id)

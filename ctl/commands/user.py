@@ -141,8 +141,8 @@ def _put_with_key(app: App, name: str, request: Any, path: Path, *, pem: bool) -
 
 @contextmanager
 def _written_first(path: Path, key: bytes, *, pem: bool) -> Iterator[None]:
-    """The key is on the disk before anybody gets rights with it: where it cannot be written, nobody does. What does not
-    come to its end leaves no file, so that the same line can be run again."""
+    """Writes the key before it is granted any rights, so that a failed write grants none. Removes the files on failure,
+    so that the command can be rerun."""
     from cloudless.identity.files import make_private_directory, write_private
 
     folder = path if pem else path.parent
@@ -160,7 +160,7 @@ def _written_first(path: Path, key: bytes, *, pem: bool) -> Iterator[None]:
 
 
 def _home(namespaces: Sequence[str], preferred: str) -> str:
-    """The namespace to begin in: one where the person may do something."""
+    """The default namespace of the new context: one in which the user has a role."""
     return preferred if {"*", preferred} & set(namespaces) else namespaces[0]
 
 

@@ -101,9 +101,9 @@ def show_data(
     data: Callable[[Any], dict[str, Any]],
     name: Callable[[Any], str],
 ) -> None:
-    """Prints things as json, yaml, name or jsonpath. JSON is always `{"items": [...]}`, so that programs need one
-    shape; YAML is one document per thing, which `apply -f` reads back; a jsonpath sees the thing when one was named,
-    else the list."""
+    """Prints resources as json, yaml, name or jsonpath. JSON is always `{"items": [...]}`, so that programs need one
+    shape; YAML is one document per resource, which `apply -f` reads back; a jsonpath sees the resource when one was
+    named, else the list."""
     if format == "name":
         for item in items:
             app.print(name(item))

@@ -22,7 +22,7 @@ _CODES: Final = {"bold": 1, "red": 31, "green": 32, "yellow": 33}  # ECMA-48, SG
 
 
 def style(cell: str) -> str:
-    """The colour of a state's word, as rich names it, too; empty where a cell is no state."""
+    """The colour for a status word, by a name that rich also accepts; empty for any other cell."""
     return _STYLES.get(cell.split(",")[0].split(" ")[0], "")
 
 
@@ -34,7 +34,7 @@ def width(text: str) -> int:
 
 
 def safe(text: object) -> str:
-    """One line without control characters: what comes from elsewhere may not steer the terminal."""
+    """The text as one line without control characters, so that untrusted text cannot manipulate the terminal."""
     line = str(text)
     return line if line.isprintable() else "".join(c if c.isprintable() else " " for c in line)
 

@@ -13,12 +13,12 @@ def labels(pairs: Any) -> str:
 
 
 def rough_cpu(millis: int) -> str:
-    """CPUs to about three digits, for people: `250m`, `1.24`, `16`."""
+    """CPUs to about three digits, for display: `250m`, `1.24`, `16`."""
     return quantity.format_cpu(millis) if millis < 1000 else f"{millis / 1000:.2f}".rstrip("0").rstrip(".")
 
 
 def rough_bytes(count: int) -> str:
-    """A size to about three digits, for people: `1.5Gi`, `64Mi`."""
+    """A size to about three digits, for display: `1.5Gi`, `64Mi`."""
     value, unit = float(count), ""
     for unit in ("", "Ki", "Mi", "Gi", "Ti"):
         if value < 1024 or unit == "Ti":

@@ -26,8 +26,7 @@ _NAMED_MAX: Final = 5
 def read_all(
     app: App, files: Sequence[str], *, recursive: bool, consequence: str = "", compose: ComposeSettings | None = None
 ) -> Parsed:
-    """What all files hold. Prints every problem and raises InvalidArgument, which ends with the `consequence`, where
-    there is one."""
+    """Parses all files. If there are problems, prints them and raises InvalidArgument with `consequence` appended."""
     from cloudless.manifest import parse
     from cloudless.manifest.workstation import Workstation
 
@@ -37,7 +36,7 @@ def read_all(
         raise usage("no manifest was given", "give files or directories with -f, or - for stdin")
     sources = list(_sources(app, files, recursive))
     compose_directories.note_overrides(app, files)
-    # Where every manifest says its namespace, no context is needed to read them.
+    # If every manifest specifies its namespace, no context is needed to read them.
     namespace = app.settings.text("namespace", "CLOUDLESS_NAMESPACE") or _namespace(app)
     parsed = parse(sources, namespace=namespace, workstation=workstation)
     problems = list(parsed.problems)

@@ -9,7 +9,7 @@ from cloudless.ctl.resources import find
 
 
 def _bare(kind: str, name: str) -> str:
-    """`x` of `replica replica/x`: saying the type twice is no contradiction."""
+    """Strips a repeated type: `replica replica/x` means `x`."""
     again, slash, rest = name.partition("/")
     if not slash:
         return name
@@ -19,7 +19,7 @@ def _bare(kind: str, name: str) -> str:
 
 
 def targets(words: Sequence[str], *, default_type: str = "") -> list[tuple[str, str]]:
-    """(type, name) of each thing: `TYPE NAME...`, `TYPE/NAME...`, or `NAME...` where a type is implied."""
+    """(type, name) of each resource: `TYPE NAME...`, `TYPE/NAME...`, or `NAME...` where a type is implied."""
     if not words:
         raise usage("no resource was given", "name it as TYPE NAME or TYPE/NAME")
     if "/" not in words[0] and any("/" in word for word in words[1:]) and not default_type:

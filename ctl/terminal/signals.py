@@ -18,18 +18,19 @@ from typing import Final
 from cloudless.aio import interrupts
 
 GRACE_S: Final = 1.5
-# `timeout` sends its signal twice, to the program and to its group, and so do others: that is one.
+# `timeout` and other tools signal both the process and its group; signals within this time count as one.
 _SAME_WITHIN_S: Final = 0.1
 _AGAIN_S: Final = 0.1
 _SIGNALS: Final = ("SIGINT", "SIGTERM", "SIGHUP")  # not every system has them all
 
 _kept: list[object] = []
 _restores: list[Callable[[], None]] = []
-_first: tuple[int, float] | None = None  # (number, when by the monotonic clock)
+_first: tuple[int, float] | None = None  # (signal number, monotonic time)
 
 
 def prepare() -> None:
-    """To be called once, in the main thread. What the program was started to ignore (`nohup`) stays ignored."""
+    """Installs the handlers. Call once, in the main thread. Signals that were ignored at startup (`nohup`) stay
+    ignored."""
     for name in _SIGNALS:
         number = getattr(signal, name, None)
         if number is not None and signal.getsignal(number) in (signal.SIG_DFL, signal.default_int_handler):
@@ -37,38 +38,39 @@ def prepare() -> None:
 
 
 def has_begun() -> bool:
-    """Whether a signal came. What fails from then on may do so because of it: an interrupt within a library can surface
-    as quite another error."""
+    """Whether a signal has arrived. Any later error may be caused by it: an interrupt inside a library can surface as a
+    different exception."""
     return _first is not None
 
 
 def keep(held: object) -> None:
-    """Once a signal came, this is not let go before the program ends. An interrupt within gRPC can leave its locks held
-    for ever, and the finalizers of its calls wait for those: nothing is to be called there any more, either. Whoever
-    catches an interrupt calls this with it: it is heard then."""
+    """After a signal, keeps `held` alive until the program exits. An interrupt inside gRPC can leave its locks held
+    permanently, and the finalizers of its calls wait for them, so gRPC must not be called again either. Code that
+    catches an interrupt passes it here, which marks it as handled."""
     if has_begun():
         _kept.append(held)
 
 
 def is_told() -> bool:
-    """Whether somebody told the program to end, by another signal than an interrupt."""
+    """Whether the first signal was SIGTERM or SIGHUP rather than SIGINT."""
     return _first is not None and _first[0] != signal.SIGINT
 
 
 def code(own: int) -> int:
-    """The exit code, where the command came to `own`: as shells have it for a program that was told to end. For an
-    interrupt the command knows better: it may be how it always ends."""
+    """The exit status: 128 plus the signal number after SIGTERM or SIGHUP, as in a shell, else the command's `own`.
+    After SIGINT the command decides, because Ctrl-C may be its normal way to end."""
     return 128 + _first[0] if _first is not None and is_told() else own
 
 
 def is_same(first_s: float) -> bool:
-    """Whether a signal that comes now belongs to one that came at this time of the monotonic clock."""
+    """Whether a signal that arrives now duplicates the one at monotonic time `first_s`."""
     return time.monotonic() - first_s < _SAME_WITHIN_S
 
 
 @contextmanager
 def restoring(restore: Callable[[], None]) -> Iterator[None]:
-    """Within it, `restore` is called when the program is ended without coming to its `finally`. It must not wait."""
+    """Within the block, `restore` is called if the process is terminated without running `finally`. It must not
+    block."""
     _restores.append(restore)
     try:
         yield
@@ -85,7 +87,7 @@ def _handle(number: int, _frame: object) -> None:
     if _first is None:
         _first = number, time.monotonic()
         interrupts.hush()
-        with suppress(RuntimeError):  # no more threads
+        with suppress(RuntimeError):  # no new thread can be started
             _thread.start_new_thread(_end_late, (_thread.get_ident(),))
         raise KeyboardInterrupt
     if not is_same(_first[1]):
@@ -93,7 +95,7 @@ def _handle(number: int, _frame: object) -> None:
 
 
 def _is_under_way() -> bool:
-    """Whether the main thread, which asks, tidies up after the interrupt now."""
+    """Whether the main thread is already cleaning up after the interrupt. Call it from that thread."""
     error = sys.exc_info()[1]
     while error is not None and not isinstance(error, KeyboardInterrupt):
         error = error.__context__
@@ -101,7 +103,8 @@ def _is_under_way() -> bool:
 
 
 def _end_late(main_thread: int) -> None:
-    """Libraries may drop an interrupt, in an `except` for everything: it is repeated until somebody has heard it."""
+    """Repeats the interrupt until it is handled, because a library may swallow it in a bare `except`. Terminates the
+    process after `GRACE_S`."""
     until_s = time.monotonic() + GRACE_S
     while (left_s := until_s - time.monotonic()) > 0:
         time.sleep(min(left_s, _AGAIN_S))

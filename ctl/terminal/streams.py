@@ -10,10 +10,11 @@ from typing import Any, TextIO
 
 
 class _Patient(io.FileIO):
-    """Waits for a slow reader, also where a program that has the stream as well has made it not to block.
+    """Waits for a slow reader, even if another process that shares the stream has made it non-blocking.
 
-    An interrupt may come when the system has just taken the data. The buffer above does not hear of it then, and tries
-    again when the program ends: it is told now, so that nobody reads the same twice."""
+    An interrupt can arrive just after the kernel has accepted the data. The buffer above then misses the result and
+    retries at exit; that retry is acknowledged without writing, so that no output is duplicated.
+    """
 
     _untold = b""
 
@@ -24,7 +25,7 @@ class _Patient(io.FileIO):
         taken: list[int | None] = [None]
         try:
             while True:
-                taken[:] = map(super().write, (data,))  # Python looks for signals between calls: none gets in between
+                taken[:] = map(super().write, (data,))  # `map` stores the result before Python can run a signal handler
                 if taken[0] is not None:
                     return taken[0]
                 select.select((), (self,), ())
@@ -34,7 +35,7 @@ class _Patient(io.FileIO):
 
 
 class _Unheard(_Patient):
-    """stderr whose reader may leave, or whose disk be full: that changes neither the work nor the exit code."""
+    """A stderr that ignores a closed pipe or a full disk, so that neither affects the work or the exit status."""
 
     def write(self, data: Any) -> int:
         try:
@@ -44,16 +45,17 @@ class _Unheard(_Patient):
 
 
 def prepare() -> None:
-    """To be called once, before anything is read or written.
+    """Sets up the standard streams. Call once, before anything is read or written.
 
-    What goes into files and pipes is UTF-8, as manifests and JSON are, whatever the locale: it can be applied again. A
-    terminal gets its own encoding, with `?` for what that lacks. Streams that are closed (`>&-`) are empty ones.
+    Output to files and pipes is UTF-8 in every locale, like manifests and JSON, so that it can be applied again. A
+    terminal gets its own encoding, with `?` for missing characters. Closed streams (`>&-`) are redirected to the null
+    device.
     """
     for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
-        if getattr(sys, name) is None:  # in this order, so that each gets its own number
+        if getattr(sys, name) is None:  # in this order, so that each gets its usual descriptor
             nowhere = os.open(os.devnull, os.O_RDWR)
             setattr(sys, name, os.fdopen(nowhere, mode, closefd=False))
-    # Over the same descriptors; the buffers are empty yet.
+    # Reuse the descriptors; the buffers are still empty.
     sys.stdout = _text(sys.stdout, _Patient(sys.stdout.fileno(), "w", closefd=False))
     sys.stderr = _text(sys.stderr, _Unheard(sys.stderr.fileno(), "w", closefd=False))
 
@@ -66,7 +68,7 @@ def _text(before: TextIO, raw: io.FileIO) -> io.TextIOWrapper:
 
 
 def flush() -> None:
-    """Writes what is left for stdout. That its reader left (`| head`) is fine; raises OSError for a full disk."""
+    """Flushes stdout, ignoring a closed pipe (`| head`). Raises OSError for a full disk."""
     try:
         sys.stdout.flush()
     except BrokenPipeError:
@@ -74,7 +76,7 @@ def flush() -> None:
 
 
 def drop() -> None:
-    """From now on stdout goes nowhere, with what is left for it."""
+    """Redirects stdout to the null device, which also discards its buffered output."""
     nowhere = os.open(os.devnull, os.O_WRONLY)
     os.dup2(nowhere, sys.stdout.fileno())
     os.close(nowhere)

@@ -25,12 +25,13 @@ _COLOURED: Final = re.compile(r"(\x1b[^\n]*)\n")
 
 
 def harmless(text: str) -> str:
-    """Text that may be of others, without what could steer the terminal; lines and tabs stay."""
+    """Replaces control characters in untrusted text with spaces, keeping newlines and tabs."""
     return text if text.isprintable() else "".join(c if c.isprintable() or c in "\n\t" else " " for c in text)
 
 
 def harmless_lines(lines: bytes) -> bytes:
-    """Whole lines of several programs, so that none changes how another's are shown. Colours stay, each in its line."""
+    """Strips control sequences from interleaved lines of several programs, so that none affects the others' output.
+    Colours are kept, and reset at the end of each line."""
     text = _STEERING.sub("", lines.decode(errors="replace"))
     return _COLOURED.sub("\\1\x1b[0m\n", text).encode()
 
@@ -46,14 +47,14 @@ def size() -> tuple[int, int]:
 
 @contextmanager
 def raw(descriptor: int) -> Iterator[None]:
-    """Every key goes to the program, Ctrl-C too; the terminal is as before afterwards."""
+    """Puts the terminal in raw mode for the block, so that every key, including Ctrl-C, goes to the program."""
     import termios
     import tty
 
     before = termios.tcgetattr(descriptor)
     with signals.restoring(lambda: termios.tcsetattr(descriptor, termios.TCSANOW, before)):
         try:
-            tty.setraw(descriptor, termios.TCSADRAIN)  # what was typed already is for the program, too
+            tty.setraw(descriptor, termios.TCSADRAIN)  # keep input that was already typed
             yield
         finally:
             termios.tcsetattr(descriptor, termios.TCSADRAIN, before)
@@ -75,8 +76,8 @@ def on_resize(report: Callable[[int, int], None]) -> Iterator[None]:
 
 @contextmanager
 def on_signals(report: Callable[[int], bool]) -> Iterator[None]:
-    """Calls `report(number)` for the first interrupt or request to end, which then does nothing else where it returns
-    True; the next one, of either kind, does what it always does. Only in the main thread; elsewhere it does nothing."""
+    """Calls `report(number)` for the first SIGINT or SIGTERM, which has no other effect if `report` returns True. The
+    next signal of either kind is handled normally. Does nothing outside the main thread."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return
@@ -105,8 +106,8 @@ def on_signals(report: Callable[[int], bool]) -> Iterator[None]:
 
 @contextmanager
 def lent() -> Iterator[None]:
-    """Another program has the terminal, an editor for instance, and Ctrl-C is for that one alone, though both get it.
-    Only in the main thread; elsewhere it does nothing."""
+    """Ignores Ctrl-C while another program, such as an editor, has the terminal; both processes receive it. Does
+    nothing outside the main thread."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return
@@ -118,7 +119,7 @@ def lent() -> Iterator[None]:
 
 
 def chunks(descriptor: int, stopped: Callable[[], bool], *, poll_s: float = 0.2) -> Iterator[bytes]:
-    """What is read from a descriptor until its end, or until `stopped`."""
+    """Yields the data read from a descriptor until EOF, or until `stopped` returns True."""
     while not stopped():
         try:
             ready, _, _ = select.select([descriptor], [], [], poll_s)

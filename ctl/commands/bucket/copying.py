@@ -137,7 +137,7 @@ def _send(transfers: Transfers, place: Location, job: Job, *, only_files: bool) 
         flags = os.O_RDONLY | (os.O_NOFOLLOW if only_files else 0)
         body = job.resources.enter_context(open(os.open(job.name, flags), "rb"))  # noqa: SIM115
         job.size_bytes = os.fstat(body.fileno()).st_size
-        if not job.size_bytes:  # a pipe or a file of /proc has contents nevertheless
+        if not job.size_bytes:  # pipes and files in /proc report size 0 but have content
             body = SimpleNamespace(read=body.read)
     content_type, encoding = mimetypes.guess_type("/" + place.key)
     headers = {"ContentType": content_type} if content_type and not encoding else {}
@@ -145,7 +145,7 @@ def _send(transfers: Transfers, place: Location, job: Job, *, only_files: bool) 
 
 
 def _objects(client: Any, origin: Location, *, recursive: bool) -> Iterator[tuple[Job, Location, str]]:
-    """Each with its key relative to the source."""
+    """Yields the job, location and source-relative key of each object."""
     from cloudless.ctl.commands.bucket.transfers import Job
 
     if not recursive:

@@ -19,7 +19,7 @@ _DIRECTORY: Final = os.O_PATH | os.O_DIRECTORY if hasattr(os, "O_PATH") else os.
 
 class Target(NamedTuple):
     file: BinaryIO
-    commit: Callable[[], None]  # without it, nothing is left
+    commit: Callable[[], None]  # unless it is called, the file is discarded
 
 
 @contextlib.contextmanager

@@ -100,7 +100,7 @@ def rm(
 
 
 def _doomed(client: Any, place: Location, *, recursive: bool, all_versions: bool) -> Iterator[list[dict[str, str]]]:
-    """In batches of at most 1,000."""
+    """Yields the objects to delete, in batches of at most 1,000."""
     if all_versions:
         for page in pages(client, "list_object_versions", place.bucket, place.folder if recursive else place.key):
             found = (*page.get("Versions", ()), *page.get("DeleteMarkers", ()))

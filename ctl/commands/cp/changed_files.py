@@ -1,5 +1,5 @@
-"""Tells the user what becomes of the files that workloads copy into their volumes (`copyFrom`), which includes the
-small bind mounts of a Compose file. The volume's node compares them, by the rule that it copies them by."""
+"""Tells the user what will happen to the files that workloads copy into their volumes (`copyFrom`), which includes the
+small bind mounts of a Compose file. The volume's node compares them, using the same rule as for copying."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _NAMED_MAX: Final = 10
 
 
 def note_changes(app: App, parsed: Parsed) -> None:
-    """Changes nothing. A volume that cannot be asked gets a warning."""
+    """Changes nothing. Warns about a volume that cannot be queried."""
     lines: dict[str, None] = {}  # workloads that share a volume bring the same files
     for manifest in parsed.manifests:
         namespace, by_name = manifest.metadata.namespace, {each.name: each for each in manifest.spec.volumes}
@@ -81,7 +81,7 @@ def _listed(names: Sequence[str]) -> str:
 
 
 def _digests(parsed: Parsed, namespace: str, volume: Volume) -> Iterator[tuple[str, str]]:
-    """Of the files whose content is in the manifests, by path."""
+    """Yields the path and digest of each file whose content is in the manifests."""
     if volume.config is not None:
         for path, text in volume.config.files.items():
             yield path, upload_digest(text.encode(), volume.config.default_mode)

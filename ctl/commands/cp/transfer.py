@@ -29,17 +29,17 @@ from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument
 
 FRAME_BYTES: Final = 256 * 1024
 STREAM: Final = "-"
-_MODE: Final = 0o777  # of files that come from elsewhere: no set-user-id
+_MODE: Final = 0o777  # mask for downloaded files: no setuid
 _EXIT_INCOMPLETE: Final = 1
 _LAST_READ_S: Final = 2.0
 _CREATION_MS: Final = 60_000
 
-Place = tuple[str, str]  # what replica or volume, which path there
+Place = tuple[str, str]  # replica or volume, and the path in it
 
 
 def remote(text: str) -> Place | None:
-    """(replica, path) of `REPLICA:PATH`; None for a local name. What has a slash before the colon, and is no
-    `TYPE/NAME`, is local, so that `./a:b` is."""
+    """Parses `REPLICA:PATH` into (replica, path); None for a local path. A slash before the colon makes it local, as in
+    `./a:b`, except in `TYPE/NAME`."""
     word, colon, path = text.partition(":")
     if not colon or not word or word.startswith((".", "/", "~")) or word.count("/") > 1:
         return None
@@ -147,7 +147,7 @@ def is_empty(app: App, namespace: str, volume: str) -> bool:
 
 
 def _answers(app: App, start: Any) -> Generator[Any, None, None]:
-    """To a download that acknowledges nothing."""
+    """Yields the responses to a download, without acknowledging them."""
     outgoing: queue.SimpleQueue[Any] = queue.SimpleQueue()
     outgoing.put(control_pb2.CopyRequest(start=start))
     messages, cancel = app.client.stream("Workload", "Copy", iter(outgoing.get, None))
@@ -173,14 +173,15 @@ def _start(app: App, place: Place, container: str, namespace: str, *, upload: bo
 
 
 class _Call:
-    """One copy's call. What is packed waits here in at most a few pieces."""
+    """The RPC of one copy. Only a few packed chunks are buffered at a time."""
 
     def __init__(self, app: App, start: Any) -> None:
         self._app = app
         self._start = start
 
     def send(self, pieces: Iterator[bytes], told: Callable[[int], None]) -> Any:
-        """The node's report; `told` hears of bytes that it took. What packing raises is raised here."""
+        """Uploads the pieces and returns the node's report. `told` is called with each count of acknowledged bytes.
+        Errors from packing are raised here."""
         over, failure, reading = threading.Event(), queue.SimpleQueue[BaseException](), threading.Lock()
         frames, window = _framed(pieces), Window()
 
@@ -199,7 +200,7 @@ class _Call:
                     return
             except (OSError, BadArchive) as error:
                 failure.put(error)
-                return  # without `data_end`: what there is, is not the whole
+                return  # omit `data_end`, so that the node treats the upload as incomplete
             yield control_pb2.CopyRequest(data_end=True)
 
         report = None
@@ -219,12 +220,12 @@ class _Call:
             over.set()
             window.close()
             cancel()
-            if reading.acquire(timeout=_LAST_READ_S):  # the caller closes what is read
+            if reading.acquire(timeout=_LAST_READ_S):  # wait for the last read: the caller closes the source
                 reading.release()
         return self._said(report)
 
     def receive(self, sink: Callable[[bytes], Any], told: Callable[[int], None]) -> Any:
-        """The node's report, when `sink` had everything."""
+        """Passes all downloaded data to `sink`, then returns the node's report."""
         report = None
         whole = False
         outgoing: queue.SimpleQueue[Any] = queue.SimpleQueue()
@@ -287,7 +288,7 @@ def _told(app: App, files: int, left_out: list[str], count: int) -> int:
     if not count:
         return 0
     for line in left_out:
-        app.note(f"warning: not copied: {table.safe(line)}")  # names may hold ends of lines
+        app.note(f"warning: not copied: {table.safe(line)}")  # names may contain newlines
     if count > len(left_out):
         app.note(f"warning: and {count - len(left_out)} more")
     app.note(f"error: the copy is incomplete: {files} files were copied, {count} entries were not")
@@ -295,7 +296,7 @@ def _told(app: App, files: int, left_out: list[str], count: int) -> int:
 
 
 def _framed(pieces: Iterator[bytes]) -> Iterator[bytes]:
-    """Small pieces together, so that many small files are few messages."""
+    """Coalesces small pieces, so that many small files need few messages."""
     held = bytearray()
     for piece in pieces:
         held += piece
@@ -321,12 +322,12 @@ def _open(source: str) -> int:
 
 
 def _size(path: Path) -> int:
-    """Of a file; a folder's is not known before it was read."""
+    """The size of a file; 0 for a directory, whose size is unknown until it is read."""
     return path.stat().st_size if path.is_file() else 0
 
 
 def _destination(to: str, *, contents: bool) -> tuple[int, str | None]:
-    """The open folder that entries go below, and the name that the first component gets there."""
+    """Returns the open target directory, and the new name of the archive's top-level entry, if any."""
     path = Path(to)
     try:
         if path.is_dir():
@@ -340,7 +341,8 @@ def _destination(to: str, *, contents: bool) -> tuple[int, str | None]:
 
 
 def _refuse_home(app: App, path: str, to: str) -> None:
-    """Contents have the names that the node gives them, and a home folder has names that are executed (`.profile`)."""
+    """Refuses to unpack directly into the home directory: the node chooses the file names, and some are executed there
+    (`.profile`)."""
     home = app.environment.get("HOME")
     with contextlib.suppress(OSError):
         if home and os.path.samefile(home, to):

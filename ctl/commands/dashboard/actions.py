@@ -35,7 +35,7 @@ _FOR: Final = {
 
 
 class ActingScreen(Screen[None]):
-    """`target` is what the keys act on. The dashboard calls `tick` of the screen in front."""
+    """`target` is the resource that the keys act on. The dashboard calls `tick` on the frontmost screen."""
 
     app: Dashboard
     BINDINGS: ClassVar[list[BindingType]] = [
@@ -54,7 +54,7 @@ class ActingScreen(Screen[None]):
 
     @property
     def shows_nodes(self) -> bool:
-        """Whether what nodes use is on the screen."""
+        """Whether the screen shows the nodes' resource usage."""
         return False
 
     def tick(self) -> None:
@@ -74,14 +74,14 @@ class ActingScreen(Screen[None]):
             return True
         return self.target is not None and self.target[0] in _FOR[action]
 
-    # what the keys do
+    # key actions
 
     def action_logs(self) -> None:
         assert self.target is not None, "check_action allows no action without"
         self.open_logs(*self.target)
 
     def open_logs(self, resource: Resource, item: Any) -> None:
-        """Of a replica, or of all replicas of a workload."""
+        """Opens the logs of a replica, or of all replicas of a workload."""
         replicas = [item]
         if resource is WORKLOAD:
             key = (item.metadata.namespace, item.metadata.name)
@@ -147,7 +147,7 @@ class ActingScreen(Screen[None]):
         self.app.push_screen(Confirm(question, consequence, what), answered)
 
     def _write(self, what: str, service: str, method: str, request: Any) -> None:
-        """Does it, and says so; a refusal stays on the screen until it was read."""
+        """Makes a write call and reports the result. An error stays on the screen until it is dismissed."""
 
         def ask() -> CloudlessError | None:
             try:

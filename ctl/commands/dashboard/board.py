@@ -21,13 +21,13 @@ Key = tuple[str, str]  # namespace (empty where names are unique without it), na
 
 
 def key_of(resource: Resource, item: Any) -> Key:
-    """What a thing is kept under."""
+    """The key of an item on the board."""
     return resource.namespace(item) if resource is WORKLOAD else "", resource.name(item)
 
 
 @dataclass(frozen=True)
 class Outage:
-    """No coordinator answers. `heard_ms` is when one last did, on the monotonic clock; None: never."""
+    """No coordinator is reachable. `heard_ms` is the monotonic time of the last response, or None if there was none."""
 
     heard_ms: int | None
     error: CloudlessError
@@ -40,7 +40,7 @@ class Board:
         self._lock = threading.Lock()
         self._tables: defaultdict[str, dict[Key, Any]] = defaultdict(dict)
         self._versions: defaultdict[str, int] = defaultdict(int)
-        self._named: dict[str, set[Key]] = {}  # of a state that is being sent: what it has named so far
+        self._named: dict[str, set[Key]] = {}  # during a full listing: the keys received so far
         self._complete: set[str] = set()
         self.refusals: dict[str, CloudlessError] = {}  # by kind: why the caller may not see it
         self.outage: Outage | None = None
@@ -48,7 +48,7 @@ class Board:
     # for the feeds
 
     def begin(self, resource: Resource) -> None:
-        """The whole present state follows; what was known stays until it has come."""
+        """Starts a full listing. Known items stay until it is complete."""
         with self._lock:
             self._named[resource.plural] = set()
 
@@ -68,7 +68,7 @@ class Board:
             self._versions[resource.plural] += 1
 
     def complete(self, resource: Resource) -> None:
-        """The present state has been sent: what it did not name is gone."""
+        """Ends a full listing, and drops the items that it did not include."""
         with self._lock:
             named, table = self._named.pop(resource.plural, None), self._tables[resource.plural]
             if named is not None:
@@ -84,7 +84,7 @@ class Board:
             self._versions[resource.plural] += 1
 
     def measure(self, views: Sequence[Any]) -> None:
-        """Takes over what nodes use now. Whether there is a node, and how it is, the watch tells."""
+        """Updates the nodes' resource usage. Only the watch adds and removes nodes."""
         with self._lock:
             table = self._tables[NODE.plural]
             for view in views:
@@ -96,7 +96,7 @@ class Board:
     # for the screen
 
     def items(self, resource: Resource) -> list[Any]:
-        """In the order in which they came."""
+        """The items of a kind, in order of arrival."""
         with self._lock:
             return list(self._tables[resource.plural].values())
 
@@ -105,16 +105,16 @@ class Board:
             return self._tables[resource.plural].get(key)
 
     def version(self, *resources: Resource) -> tuple[int, ...]:
-        """Another one than before: something of these kinds changed."""
+        """A value that changes whenever an item of these kinds changes."""
         with self._lock:
             return tuple(self._versions[resource.plural] for resource in resources)
 
     def is_complete(self, resource: Resource) -> bool:
-        """Whether all that there was has come once."""
+        """Whether the first full listing has completed."""
         with self._lock:
             return resource.plural in self._complete
 
     def away(self) -> dict[str, str]:
-        """The nodes that are out of reach, each with its state: see `resources.away`."""
+        """The nodes that are not ready, each with its state: see `resources.away`."""
         states = {view.node.id: field_word(view.node, "state") for view in self.items(NODE)}
         return {name: state for name, state in states.items() if state != "Ready"}

@@ -10,13 +10,13 @@ from cloudless.ctl.output import table
 from cloudless.ctl.resources import Cell
 
 GAP: Final = 2
-NARROWEST: Final = 6  # of a column that has to be cut
+NARROWEST: Final = 6  # minimum width of a truncated column
 
 
 @dataclass(frozen=True)
 class Field:
-    """A column of the dashboard. `rank` 0 is always shown; of the others, the highest goes first where room is short.
-    One that may be cut to `least` columns is, before another is left out."""
+    """A dashboard column. Columns of `rank` 0 are always shown; if space is short, the highest rank is dropped first.
+    Before any is dropped, columns with `least` are truncated to that width."""
 
     header: str
     cell: Cell
@@ -36,7 +36,7 @@ def fit(fields: Sequence[Field], widths: Sequence[int], total: int) -> list[tupl
         shown.remove(max(shown, key=lambda at: fields[at].rank))
     given = list(widths)
     while (over := missing(given)) > 0:
-        # What may be cut gives way first, then whatever is widest.
+        # Shrink truncatable columns first, then the widest.
         most = max(shown, key=lambda at: (given[at] > least[at], given[at]))
         floor = least[most] if given[most] > least[most] else NARROWEST
         if given[most] <= floor:
@@ -46,7 +46,7 @@ def fit(fields: Sequence[Field], widths: Sequence[int], total: int) -> list[tupl
 
 
 def cut(text: str, width: int) -> str:
-    """The text in exactly so many columns of a terminal: padded, or with an ellipsis at its end."""
+    """Pads the text, or truncates it with an ellipsis, to exactly `width` terminal cells."""
     from rich.cells import set_cell_size
 
     return set_cell_size(text, width) if table.width(text) <= width else set_cell_size(text, max(width - 1, 0)) + "…"

@@ -21,12 +21,12 @@ from cloudless.ctl.resources.node.resource import NODE
 from cloudless.ctl.resources.replica.resource import REPLICA
 from cloudless.ctl.resources.workload.resource import WORKLOAD
 
-PAUSE_MS: Final = 2_000  # at least, between two looks at a thing that keeps changing
+PAUSE_MS: Final = 2_000  # minimum interval between refreshes of a resource that keeps changing
 
 
 class DetailScreen(ActingScreen):
-    """Stays current: the list at once, the text when the thing itself has changed. Keys act on the selected replica
-    where they can, else on the thing."""
+    """The list updates immediately, and the description when the resource itself changes. Keys act on the selected
+    replica if they apply to it, else on the resource."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("q,escape", "app.leave", "Back"),
@@ -43,8 +43,8 @@ class DetailScreen(ActingScreen):
         super().__init__()
         self._resource = resource
         self._key = key
-        self._thing = item  # as it is now, or was when it was last there
-        self._told: Any = None  # of which the text tells
+        self._thing = item  # the last known state of the resource
+        self._told: Any = None  # the state that the text describes
         self._text = ""
         self._asking = False
         self._ask_after_ms = 0
@@ -75,14 +75,14 @@ class DetailScreen(ActingScreen):
         return self._resource, self._thing
 
     def action_logs(self) -> None:
-        """Of the selected replica."""
+        """Opens the logs of the selected replica."""
         selected = self.query_one(Listing).selected if self._has_replicas else None
         if selected is None:
             super().action_logs()
         else:
             self.open_logs(REPLICA, selected)
 
-    # keeping it current
+    # refreshing
 
     def tick(self) -> None:
         super().tick()
@@ -138,9 +138,9 @@ class DetailScreen(ActingScreen):
             self._fill()
 
     def _fill(self) -> None:
-        """The text for the present width; who has scrolled stays where they are."""
+        """Rewraps the text for the current width, keeping the scroll position."""
         if self not in self.app.screen_stack:
-            return  # it was left before the answer came
+            return  # the screen was closed before the response arrived
         log = self.query_one(Log)
         place = log.scroll_offset
         log.clear()

@@ -20,8 +20,8 @@ from cloudless.errors import CloudlessError
 
 
 def text(app: App, resource: Resource, item: Any, replicas: Sequence[Any]) -> str:
-    """All about it. `replicas` are all that are known. Never raises for what the coordinator refuses: it is in the
-    text."""
+    """The full description of a resource. `replicas` are all known replicas. API errors are included in the text, not
+    raised."""
     return harmless("\n".join(_lines(app, resource, item, replicas)))
 
 
@@ -47,15 +47,15 @@ def _asked(lines: Any) -> Iterator[str]:
 
 
 def refusal(error: CloudlessError) -> Iterator[str]:
-    """Why not, and what to do, as `cloudlessctl` says it everywhere."""
+    """Formats an error and its hint as the other commands do."""
     yield harmless(f"error: {error.message or error.reason}")
     if error.remedy:
         yield harmless(f"hint: {error.remedy}")
 
 
 def more_work(view: Any, replicas: Sequence[Any]) -> Iterator[str]:
-    """Why a node runs no more than it does: whether it takes work, what room it has, and what waits for a place and
-    does not fit there."""
+    """Explains why a node runs no more replicas: whether it accepts work, its free capacity, and the pending replicas
+    that do not fit on it."""
     yield describe.pair("takes new work", "; ".join(_obstacles(view)) or "yes")
     capacity, reserved = view.node.device.capacity, view.reserved
     cpu, memory = (max(getattr(capacity, name) - getattr(reserved, name), 0) for name in ("cpu_millis", "memory_bytes"))
@@ -89,6 +89,6 @@ def _obstacles(view: Any) -> Iterator[str]:
 
 
 def _why_not(node: str, replica: Any) -> str:
-    """What ruled the node out when a place was looked for."""
+    """Why the scheduler rejected this node for the replica."""
     reasons = [rejection.reason for rejection in replica.placement.rejections if node in rejection.node_ids]
     return "; ".join(reasons) or replica.placement.summary or "no place was looked for yet"

@@ -23,7 +23,7 @@ _BOX = """
 
 
 class Confirm(ModalScreen[bool]):
-    """Asks before something is done that cannot be taken back. Only `y` means yes."""
+    """Confirms an irreversible action. Only `y` means yes."""
 
     BINDINGS: ClassVar[list[BindingType]] = [Binding("y", "dismiss(True)"), Binding("n,escape,q", "dismiss(False)")]
     DEFAULT_CSS = f"Confirm {{ {_BOX} }}"
@@ -43,7 +43,7 @@ class Confirm(ModalScreen[bool]):
 
 
 class AskCount(ModalScreen[int | None]):
-    """Asks how many; None when it is left."""
+    """Prompts for a count; the result is None if it is cancelled."""
 
     BINDINGS: ClassVar[list[BindingType]] = [Binding("escape", "dismiss(None)")]
     DEFAULT_CSS = f"AskCount {{ {_BOX} }}"
@@ -67,7 +67,7 @@ class AskCount(ModalScreen[int | None]):
 
 
 class Say(ModalScreen[None]):
-    """Says something until a key is pressed: keys of this dashboard, or why something was refused."""
+    """Shows the help or an error message until it is dismissed."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("escape,enter,q,question_mark,space", "dismiss(None)"),

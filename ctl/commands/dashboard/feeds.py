@@ -28,16 +28,15 @@ REFUSED_RETRY_MS: Final = 30_000  # roles may be granted meanwhile
 PULSE_MS: Final = 5_000
 PULSE_MS_MAX: Final = 30_000
 PULSE_TIMEOUT_MS: Final = 5_000
-PULSE_SHARE: Final = 20  # the pulse takes at most one part in so many of the time, with many nodes
+PULSE_SHARE: Final = 20  # with many nodes, the pulse takes at most 1/20 of the time
 EVENTS_FIRST: Final = 500
 JOIN_S: Final = 0.2
-EVERYTHING: Final = Query(all_namespaces=True)  # that the caller may see
+EVERYTHING: Final = Query(all_namespaces=True)  # everything that the caller may see
 
 
 class Feeds:
-    """Start it once; `stop` ends the threads, and waits for them a moment. `shows_nodes` is set by the screen.
-    `on_fault` is told what no thread of this kind should meet: without it, a list would stand still and nobody would
-    know."""
+    """Start it once; `stop` ends the threads and waits briefly for them. The screen sets `shows_nodes`. `on_fault`
+    receives unexpected exceptions from the threads, which would otherwise freeze a list silently."""
 
     def __init__(self, client: Client, board: Board, clock: Clock, *, on_fault: Callable[[Exception], None]) -> None:
         self.shows_nodes = False
@@ -61,15 +60,15 @@ class Feeds:
         self._stopped.set()
         self._hurry.set()
         self._reopen()
-        for thread in self._threads:  # one that is inside of gRPC when the interpreter ends can hold that up for ever
+        for thread in self._threads:  # a thread that is inside gRPC at exit can hang the interpreter
             thread.join(JOIN_S)
 
     def hurry(self) -> None:
-        """Asks at once: a stream broke, or nodes have come onto the screen."""
+        """Triggers a pulse now, because a stream broke or nodes are now shown."""
         self._hurry.set()
 
     def sleep(self, delay_ms: int) -> bool:
-        """Whether to go on afterwards."""
+        """Sleeps, and returns False if the feeds were stopped."""
         return not self._stopped.wait(delay_ms / 1000)
 
     @property
@@ -80,7 +79,7 @@ class Feeds:
         try:
             run()
         except Exception as error:
-            if not self.stopped:  # else it is gRPC's word for a call on a channel that was closed meanwhile
+            if not self.stopped:  # after a stop, this is gRPC's error for a call on a closed channel
                 self._on_fault(error)
 
     def _reopen(self) -> None:
@@ -96,7 +95,7 @@ class Feeds:
             try:
                 self._ask()
             except PermissionDenied:
-                pass  # that is an answer, too
+                pass  # a denial also proves that the coordinator is reachable
             except CloudlessError as error:
                 self._board.outage = Outage(heard_ms, error)
                 self.sleep(RETRY_MS_MAX // 2)
@@ -104,7 +103,7 @@ class Feeds:
             self._board.outage = None
             heard_ms = now_ms = self._clock.monotonic_ms()
             if answering and answering != self._client.answering:
-                self._reopen()  # the one before may be cut off from the leader, and its watches silent
+                self._reopen()  # the previous coordinator may be partitioned from the leader, with silent watches
             answering = self._client.answering
             self._hurry.wait(min(max(PULSE_MS, PULSE_SHARE * (now_ms - began_ms)), PULSE_MS_MAX) / 1000)
 
@@ -124,7 +123,7 @@ class _Watch:
         self._client = client
         self._board = board
         self._resource = resource
-        self._revision = 0  # newest that was seen; 0: the whole state is to come
+        self._revision = 0  # the newest revision seen; 0 requests a full listing
         self._failures = 0  # in a row
 
     def run(self) -> None:
@@ -139,7 +138,7 @@ class _Watch:
                 self._board.refuse(self._resource, error)
                 delay_ms = REFUSED_RETRY_MS
             except CloudlessError:
-                pass  # what it means, the pulse finds out
+                pass  # the pulse detects whether this is an outage
             self._feeds.hurry()
             if not self._feeds.sleep(delay_ms):
                 return
@@ -157,7 +156,7 @@ class _Watch:
 
 
 class _States(_Watch):
-    """Of things that are there and change: nodes, workloads, replicas."""
+    """A watch of nodes, workloads or replicas."""
 
     def _follow(self) -> None:
         resource, board = self._resource, self._board
@@ -165,7 +164,7 @@ class _States(_Watch):
         assert watch is not None
         if not self._revision:
             board.begin(resource)
-        whole = bool(self._revision)  # a state that was sent by half is no revision to go on from
+        whole = bool(self._revision)  # an incomplete listing gives no revision to resume from
         for message in self._messages(watch.service, watch.method, watch.request(EVERYTHING, self._revision)):
             if message.HasField(watch.item):
                 board.put(resource, getattr(message, watch.item))
@@ -179,9 +178,9 @@ class _States(_Watch):
 
 
 class _Events(_Watch):
-    """Of what happened: the newest ones first, then each as it happens."""
+    """A watch of events: lists the newest ones, then follows."""
 
-    _sequence: int | None = None  # the last one seen of the entry `_revision`; None: all of them
+    _sequence: int | None = None  # the last sequence seen in entry `_revision`; None: all of them
 
     def _follow(self) -> None:
         if not self._revision:

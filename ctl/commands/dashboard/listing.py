@@ -26,7 +26,7 @@ _CURSOR = Style(bold=True, reverse=True)
 
 
 class Listing(ScrollView, can_focus=True):
-    """The rows of one view. `show` gives it new ones; `repaint` looks whether time alone has changed what it says."""
+    """The rows of one view. `show` replaces them; `repaint` updates cells that depend on the time."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("up,k", "move(-1)", "Up", show=False),
@@ -40,12 +40,12 @@ class Listing(ScrollView, can_focus=True):
     DEFAULT_CSS = "Listing { overflow-x: hidden; scrollbar-size-vertical: 1; }"
 
     class Opened(Message):
-        """Somebody wants to know all about the selected thing."""
+        """The user opened the details of the selected item."""
 
     def __init__(self, view: View, *, id: str | None = None) -> None:
         super().__init__(id=id)
         self.view = view
-        self.rebuilt = 0  # how often rows were made, and how often painted: work that must not grow with the changes
+        self.rebuilt = 0  # counts of rebuilds and repaints, which must not grow with the number of changes
         self.repainted = 0
         self._items: list[Any] = []
         self._at = Moment(0)
@@ -62,13 +62,13 @@ class Listing(ScrollView, can_focus=True):
         """The item under the cursor."""
         return self._items[self._cursor] if self._items else None
 
-    # what it shows
+    # content
 
     def show(
         self, view: View, items: Sequence[Any], at: Moment, *, words: Sequence[str], scoped: bool, empty: str
     ) -> None:
-        """Takes the items in whose cells all `words` occur (of `!word`: does not). `scoped`: they are all of one
-        namespace. The selection stays with its thing. `empty` is said where there are none."""
+        """Shows the items whose cells contain all `words`; `!word` excludes. `scoped` means that all items are in one
+        namespace. The selection follows its item. `empty` is shown if there are no rows."""
         self.rebuilt += 1
         if view is not self.view:
             self.view, self._selected, self._cursor = view, None, 0
@@ -84,7 +84,7 @@ class Listing(ScrollView, can_focus=True):
             self._items.append(item)
             self._measure(cells)
         if view.newest_first and self._cursor == 0:
-            self._selected = None  # who looks at the newest goes on doing so
+            self._selected = None  # keep the cursor on the newest row
         before, keys = self._cursor, {key_of(view.resource, item): at for at, item in enumerate(self._items)}
         self._cursor = keys.get(self._selected or ("", ""), min(self._cursor, max(len(self._items) - 1, 0)))
         self._remember()
@@ -94,12 +94,12 @@ class Listing(ScrollView, can_focus=True):
             self._reveal()
 
     def repaint(self, at: Moment) -> None:
-        """Paints anew where a visible cell reads differently by now."""
+        """Repaints if the text of a visible cell has changed."""
         self._at = at
         visible = self._visible()
         if visible != self._painted:
             for cells in visible:
-                self._measure(cells)  # an age grows wider with the time
+                self._measure(cells)  # an age gets wider over time
             self._layout = self._fitting()
             self._painted = visible
             self.repainted += 1
@@ -129,7 +129,7 @@ class Listing(ScrollView, can_focus=True):
         self._arrange()
         self._reveal()
 
-    # how it looks
+    # rendering
 
     def render_line(self, y: int) -> Strip:
         width, base = self.size.width, self.rich_style
@@ -152,7 +152,7 @@ class Listing(ScrollView, can_focus=True):
             segments.append(Segment(" " * columns.GAP, line))
         return Strip(segments).adjust_cell_length(width, line)
 
-    # where the cursor is
+    # cursor
 
     def action_move(self, by: int) -> None:
         self._cursor = min(max(self._cursor + by, 0), max(len(self._items) - 1, 0))

@@ -20,19 +20,19 @@ if TYPE_CHECKING:
     from cloudless.ctl.commands.dashboard.program import Dashboard
 
 LINES_KEPT: Final = 5_000
-LINES_FIRST: Final = 500  # of each replica
+LINES_FIRST: Final = 500  # per replica
 REPLICAS_MOST: Final = 10
 _ESCAPE: Final = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(?:\x07|\x1b\\)?|.)?")
 
 
 def clean(line: bytes) -> str:
-    """A line without anything that could steer the terminal, colours included."""
+    """Strips all terminal control sequences from a line, including colours."""
     return table.safe(_ESCAPE.sub("", line.decode(errors="replace").expandtabs()))
 
 
 class LogScreen(Screen[None]):
-    """The logs of some replicas of one thing, followed until the screen is left. It stays at the end while it is
-    there; who scrolls up stays where they are."""
+    """Follows the logs of some replicas until the screen is closed. It scrolls automatically unless the user has
+    scrolled up."""
 
     app: Dashboard
     BINDINGS: ClassVar[list[BindingType]] = [
@@ -73,7 +73,7 @@ class LogScreen(Screen[None]):
             reader.stop()
 
     def tick(self) -> None:
-        """Shows what came since the last one, all at once."""
+        """Shows all lines that arrived since the last tick."""
         lines = [self._arrived.popleft() for _ in range(len(self._arrived))]
         if lines:
             self.query_one(".title", Static).update(self._title)

@@ -19,12 +19,12 @@ from cloudless.ctl.commands.dashboard.views import BY_KIND, NODES, VIEWS, View
 from cloudless.ctl.resources import Moment, Resource
 from cloudless.errors import CloudlessError
 
-WIDE: Final = 76  # columns from which on the lists have their whole names above
+WIDE: Final = 76  # minimum terminal width for full tab names
 QUIT: Final = ("q", "q!", "quit", "exit")
 
 
 class Overview(ActingScreen):
-    """The first screen. What is typed behind `/` stays in force, and in sight, until it is cleared."""
+    """The first screen. A filter entered with `/` stays active and visible until it is cleared."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("slash", "find", "Filter", key_display="/"),
@@ -48,7 +48,7 @@ class Overview(ActingScreen):
         super().__init__()
         self._view = BY_KIND[first.plural]
         self._namespace = namespace
-        self._shown: object = None  # what the list was made of
+        self._shown: object = None  # the inputs of the current list
         self._counted: tuple[Any, ...] = ()
 
     def compose(self) -> ComposeResult:
@@ -73,7 +73,7 @@ class Overview(ActingScreen):
     def shows_nodes(self) -> bool:
         return self._view is NODES
 
-    # keeping it current
+    # refreshing
 
     def tick(self) -> None:
         super().tick()
@@ -94,7 +94,7 @@ class Overview(ActingScreen):
         self._count(at)
 
     def _is_here(self, view: View, item: Any) -> bool:
-        """Whether it is of the chosen namespace, or of none."""
+        """Whether the item is in the selected namespace, or has none."""
         return not self._namespace or view.resource.namespace(item) in ("", self._namespace)
 
     def _when_empty(self, view: View, words: list[str]) -> str:
@@ -109,7 +109,7 @@ class Overview(ActingScreen):
         return view.when_empty
 
     def _count(self, at: Moment) -> None:
-        """The line above: each list with how many things are well, of how many."""
+        """Updates the tab bar, which shows the healthy and total count of each list."""
         board, wide = self.app.board, self.size.width >= WIDE
         state = (board.version(*(view.resource for view in VIEWS)), wide, self._namespace, self._view.resource.plural)
         if state == self._counted:
@@ -162,7 +162,7 @@ class Overview(ActingScreen):
         line.focus()
 
     def _close(self) -> None:
-        """Back to the list. A filter that is in force stays in sight."""
+        """Returns the focus to the list. An active filter stays visible."""
         for line in self.query(Input):
             line.set_class(bool(line.value), "-open")
         self.query_one(Listing).focus()

@@ -18,7 +18,7 @@ from cloudless.ctl.commands.dashboard.overview import Overview
 from cloudless.ctl.resources import Resource
 
 TICK_S: Final = 0.25
-TICK_SHARE: Final = 10  # ticks take at most one part in so many of the time, with much to show
+TICK_SHARE: Final = 10  # with much to show, ticks take at most about 1/10 of the time
 REST_MS_MAX: Final = 1_000
 
 T = TypeVar("T")
@@ -69,7 +69,7 @@ class Dashboard(Terminal[None]):
         self.board = Board()
         self.feeds = Feeds(ctl.client, self.board, ctl.clock, on_fault=self.fail)
         self.namespace = namespace
-        self.crash: Exception | None = None  # a fault of this program, for the caller to report
+        self.crash: Exception | None = None  # an unexpected exception, for the caller to report
         self._first = first
         self._done: queue.SimpleQueue[Callable[[], None]] = queue.SimpleQueue()
         self._rests_until_ms = 0
@@ -83,7 +83,7 @@ class Dashboard(Terminal[None]):
         self.feeds.stop()
 
     def tick(self) -> None:
-        """Everything that changes the screen, but keys, happens here."""
+        """Makes all screen updates, except those caused by keys."""
         if not self.is_running:
             return
         while not self._done.empty():
@@ -101,12 +101,12 @@ class Dashboard(Terminal[None]):
         self._rests_until_ms = ended_ms + min((ended_ms - began_ms) * TICK_SHARE, REST_MS_MAX)
 
     def background(self, work: Callable[[], T], then: Callable[[T], None]) -> None:
-        """Runs `work` in a thread of its own, which nobody waits for at the end, and `then` with its result here."""
+        """Runs `work` in a daemon thread, then calls `then` with its result on the UI thread."""
 
         def run() -> None:
             try:
                 result = work()
-            except Exception as error:  # what the fabric refuses is a result
+            except Exception as error:  # a bug: `work` returns API errors as results
                 self.fail(error)
                 return
             self._done.put(lambda: then(result))
@@ -114,7 +114,7 @@ class Dashboard(Terminal[None]):
         threading.Thread(target=run, daemon=True).start()
 
     def fail(self, error: Exception) -> None:
-        """Ends the program with a fault that another thread met."""
+        """Exits the program with an exception from another thread."""
         self._done.put(lambda: self._handle_exception(error))
 
     def action_help(self) -> None:
@@ -128,5 +128,5 @@ class Dashboard(Terminal[None]):
         super()._handle_exception(error)
 
     def _fatal_error(self) -> None:
-        """Ends without the traceback, and its variables, that textual would print."""
+        """Exits without the traceback and local variables that Textual would print."""
         self._close_messages_no_wait()

@@ -22,8 +22,8 @@ from cloudless.ctl.resources.workload.resource import WORKLOAD
 
 @dataclass(frozen=True)
 class View:
-    """`order` sorts the items; `is_well` says which of them are as they should be, where that is a question;
-    `depends` are the kinds whose changes may change what is shown."""
+    """`order` sorts the items. `is_well` tests an item's health, if the kind has any. `depends` are the kinds whose
+    changes can affect the view."""
 
     resource: Resource
     fields: tuple[Field, ...]
@@ -35,7 +35,7 @@ class View:
 
 
 def battery(view: Any) -> str:
-    """`84%`, `84%+` while it is charged or kept by mains; empty where there is none, or nobody says."""
+    """The battery level: `84%`, or `84%+` on mains power. Empty if there is no battery or no report."""
     if not view.HasField("usage") or view.usage.battery_percent < 0:
         return ""
     return f"{view.usage.battery_percent}%" + ("" if view.usage.power_source == "battery" else "+")

@@ -7,11 +7,11 @@ import textwrap
 from collections.abc import Iterator
 from typing import Final
 
-_CELLS: Final = re.compile(r"[^:\s] {3,}\S")  # a gap between two cells; one behind a label's colon is none
+_CELLS: Final = re.compile(r"[^:\s] {3,}\S")  # a gap between table cells; a gap after a label's colon does not count
 
 
 def fold(text: str, width: int) -> Iterator[str]:
-    """The lines of a text, those of prose at most so wide where that is possible."""
+    """Yields the lines of a text, with prose wrapped to `width` where possible."""
     for line in text.splitlines():
         if len(line) <= width or _CELLS.search(line):
             yield line

@@ -55,7 +55,7 @@ def doctor(app: App, *, format: options.DataOutput = "table") -> int:
     cloudlessctl doctor -o json
     """
     _check(format)
-    app.settings.update({"stale": True})  # nodes are told of without a leader, too
+    app.settings.update({"stale": True})  # so that nodes are reported even without a leader
     asked = ask_all(app)
     findings = [*_certificate(app), *_own_clock(asked), *_compare(asked), *_set_back(app, asked)]
     if statuses := _statuses(asked):
@@ -94,7 +94,8 @@ def _show(app: App, findings: list[Finding], format: str) -> int:
 
 
 def _certificate(app: App) -> list[Finding]:
-    """Of the chosen context. It is renewed by the way, while there is time: a failure is told here alone."""
+    """Checks the context's certificate. Other commands renew it silently before it expires; only this check reports a
+    failed renewal."""
     not_renewed = renewal.renew_or_say_why(app)
     expires_at_ms = app.context.expires_at_ms
     left_ms = expires_at_ms - app.clock.now_ms()
@@ -140,11 +141,11 @@ def _fabric(app: App, statuses: list[Any]) -> list[Finding]:
 
 
 def _compare(asked: list[Asked]) -> list[Finding]:
-    """How the coordinators are, in a fixed order."""
+    """The findings about the coordinators, in a fixed order."""
     answered = [one for one in asked if one.status is not None]
     findings = [*_reachable(asked)]
     if not answered:
-        # One that was started anew waits for a leader before it knows who may ask.
+        # A restarted coordinator waits for a leader before it can authorise calls.
         if any(isinstance(one.error, DeadlineExceeded) for one in asked):
             text = "a coordinator is running but has not seen a leader since it started"
             findings.append(Finding(PROBLEM, "quorum", text, _after_loss("it")))
@@ -160,7 +161,7 @@ def _compare(asked: list[Asked]) -> list[Finding]:
 
 
 def ask_all(app: App) -> list[Asked]:
-    """Every coordinator that the context or one of the others knows, each once."""
+    """Queries each coordinator that the context or another coordinator knows, once."""
     done: dict[str, Asked] = {}
     waiting = list(dict.fromkeys(app.context.coordinators))
     while waiting:
@@ -175,7 +176,7 @@ def ask_all(app: App) -> list[Asked]:
         ]
         waiting = [addresses[0] for addresses in known if addresses and not set(addresses) & set(done)]
         waiting = list(dict.fromkeys(waiting))
-    # Several addresses may lead to the same one.
+    # Several addresses may belong to one coordinator.
     found: dict[str, Asked] = {}
     for one in done.values():
         found.setdefault(one.status.coordinator_id if one.status is not None else one.address, one)
@@ -229,7 +230,7 @@ def _quorum(answered: list[Asked], views: Any) -> list[Finding]:
     needed = len(voters) // 2 + 1
     text = f"{alive} of {len(voters)} voters answer, {needed} are needed"
     if alive < needed:
-        # Nothing is newer than what a survivor has.
+        # Recover from the survivor with the newest state.
         newest = max(answered, key=lambda one: one.status.applied_index).status.coordinator_id
         return [Finding(PROBLEM, "quorum", text, _after_loss(newest))]
     if len(voters) == 1:
@@ -247,7 +248,7 @@ def _quorum(answered: list[Asked], views: Any) -> list[Finding]:
 
 
 def _after_loss(survivor: str) -> str:
-    """What to do without a majority."""
+    """The remedy for a loss of quorum."""
     return (
         f"bring voters back; if a majority is permanently lost: stop {survivor}, run `cloudlessctl cluster "
         "recover --data-dir DIR` on its machine, and start it as the only coordinator"
@@ -283,7 +284,7 @@ def _log(answered: list[Asked]) -> list[Finding]:
 
 
 def _set_back(app: App, asked: list[Asked]) -> list[Finding]:
-    """Whether nodes have told of work that is newer than the log: until that has got further, they ignore it."""
+    """Checks whether nodes have assignments newer than the log. They ignore the log until it passes that index."""
     led = [one.status for one in asked if one.status is not None and one.status.leader_id]
     if not led:
         return []
@@ -291,7 +292,7 @@ def _set_back(app: App, asked: list[Asked]) -> list[Finding]:
     try:
         events = app.client.call("Event", "ListEvents", request).events
     except CloudlessError:
-        return []  # of those who may not see it, and of a fabric that has other troubles
+        return []  # the user may not list events, or the fabric has other problems
     newest = max(status.applied_index for status in led)
     nodes = sorted({event.resource for event in events if int(event.metadata.get("known", 0)) > newest})
     if not nodes:

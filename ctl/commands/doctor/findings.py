@@ -15,7 +15,7 @@ from cloudless.problems.rules.coordinators import size
 from cloudless.problems.rules.nodes import is_ready
 from cloudless.wording import counted, span
 
-FINDINGS_MAX: Final = 20  # of one check about namespaced resources
+FINDINGS_MAX: Final = 20  # per check of namespaced resources
 # The `check` of a finding, by the problem's reason for coordinators and by its kind otherwise; by default the kind.
 _OF_COORDINATORS: Final = {
     "NoLeader": "leader",

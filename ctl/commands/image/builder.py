@@ -96,7 +96,7 @@ class Builder:
 
 
 def find(environment: Mapping[str, str]) -> Builder:
-    """The first builder that works. Raises FailedPrecondition (NoBuilder), which says what is wrong with each."""
+    """The first builder that works. Raises FailedPrecondition (NoBuilder), with the problem of each candidate."""
     chosen = environment.get(VARIABLE, "")
     if chosen and Path(chosen).name not in PROGRAMS:
         raise InvalidArgument(f"{VARIABLE} is {chosen[:80]!r}", remedy=f"set it to one of {', '.join(PROGRAMS)}")

@@ -20,7 +20,7 @@ from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.node.resource import NODE, exact_node
 from cloudless.errors import CloudlessError
 
-_MODULE: Final = b"\0asm"  # how a WebAssembly module begins
+_MODULE: Final = b"\0asm"  # the magic number of a WebAssembly module
 
 image = group("image", "Manage images on nodes.")
 
@@ -136,7 +136,8 @@ def list_(
 
 
 def _last_used(app: App, row: dict[str, Any]) -> str:
-    """How long ago, within a few minutes; and whether it is never removed to make room."""
+    """The time since the image's last use, accurate to a few minutes, and whether it is pinned against garbage
+    collection."""
     used = age(row["usedAtMs"], app.clock.now_ms())
     return f"{used} (pinned)" if row["pinned"] else used
 

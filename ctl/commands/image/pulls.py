@@ -160,7 +160,7 @@ def _tell_failure(app: App, node: str, error: CloudlessError, *, image: str = ""
 
 
 class _Board:
-    """What is shown of all pulls in one line."""
+    """The progress of all pulls, shown in one line."""
 
     def __init__(self, progress: Progress, *, total: int) -> None:
         self._progress, self._total, self._done = progress, total, 0

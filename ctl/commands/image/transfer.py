@@ -35,8 +35,7 @@ def send(app: App, source: ImageSource, nodes: Sequence[str], reference: str = "
 
 
 def ready_nodes(app: App, *, module: bool = False, architecture: str = "") -> list[str]:
-    """Those that are ready and have a runtime for images, or for modules. Raises FailedPrecondition when there are
-    none."""
+    """The ready nodes that have a runtime for images, or for modules. Raises FailedPrecondition if there are none."""
     views, _ = NODE.items(app, Query())
     found = [
         view.node

@@ -17,7 +17,7 @@ from cloudless.errors import DeadlineExceeded, FailedPrecondition, ResourceExhau
 from cloudless.identity.channel import error_from_rpc, explain_distrust, open_sync_channel
 
 _SLOW_DOWN_MS: Final = 5_000  # RFC 8628, section 3.5
-_FAILURES_MAX: Final = 5  # of polls in a row
+_FAILURES_MAX: Final = 5  # consecutive failed polls
 
 
 def by_device_code(app: App, context: Context) -> Any:

@@ -26,8 +26,8 @@ from cloudless.ctl.terminal import terminal
 from cloudless.errors import CloudlessError, NotFound
 
 REPLICAS_MAX: Final = 100  # logs that are followed or read at once
-_STOOD_MS: Final = 2_000  # a stream that lasted so long was opened, also where nothing was printed
-_OVERLAP_MS: Final = 10_000  # read again after a break: clocks differ
+_STOOD_MS: Final = 2_000  # a stream that lasted this long counts as opened, even without output
+_OVERLAP_MS: Final = 10_000  # overlap to reread after a reconnect, for clock skew
 
 
 @command("logs")
@@ -156,8 +156,8 @@ def request_of(replica: Any, *, container: str, follow: bool, tail: int) -> Any:
 
 
 def _replicas(app: App, what: str, selector: str, *, all_replicas: bool) -> tuple[list[Any], bool]:
-    """The replicas, and whether one was named by itself. A replica that is not known any more is taken by its id: its
-    node may have kept its log."""
+    """Returns the replicas, and whether a single one was named directly. An unknown replica is taken by its id, because
+    its node may still have its log."""
     try:
         found, single = lookup.of(app, what, verb="logs", selector=selector)
     except NotFound:
@@ -181,8 +181,8 @@ def _containers(app: App, replica: Any, container: str, all_containers: bool) ->
 
 
 class Reader:
-    """The log of one replica. `error` is set when it could not be read to its end. `note` is told what is to know
-    beside the log; without it, stderr is."""
+    """Reads the log of one replica. `error` is set if it could not be read to the end. Notices go to `note`, or by
+    default to stderr."""
 
     def __init__(
         self, app: App, replica: Any, request: Any, *, prefix: str = "", note: Callable[[str], None] | None = None
@@ -202,7 +202,7 @@ class Reader:
         self._cancel()
 
     def run(self) -> None:
-        """Writes it all, as it comes. Never raises for what happens to the call."""
+        """Writes the log as it arrives. Errors of the call are stored in `error`, not raised."""
         rest = b""
         for data in self.chunks():
             if not self.prefix:
@@ -214,8 +214,8 @@ class Reader:
             write(self.prefix + rest + b"\n")
 
     def chunks(self, *, stamped: bool = False) -> Iterator[bytes]:
-        """What the replica prints; with `stamped` each line has its time, asked for or not. Ends where the log ends or
-        cannot be read on: then `error` is set."""
+        """Yields the replica's output; `stamped` forces timestamps. Stops at the end of the log, or sets `error` if
+        reading fails."""
         if stamped:
             self._request.timestamps = True
         try:
@@ -224,9 +224,9 @@ class Reader:
             self.error = error
 
     def _data(self) -> Iterator[bytes]:
-        """What the replica prints. With --follow, a stream that breaks is opened again, with another coordinator where
-        there is one, from where it broke. Where the node does not tell where that is, from shortly before: a few lines
-        may come twice then, none is left out."""
+        """Yields the replica's output. With --follow, a broken stream resumes at its last position, through another
+        coordinator if there is one. If the node reports no positions, it resumes slightly earlier: a few lines may
+        repeat, but none is lost."""
         app, request = self._app, self._request
         if not request.follow:
             yield from (message.data for message in self._open(request))
@@ -263,7 +263,7 @@ class Reader:
             request = control_pb2.LogsRequest()
             request.CopyFrom(self._request)
             request.tail_lines = -1
-            if position:  # exactly from there
+            if position:  # resume at the exact position
                 request.since_ms, request.from_position = 0, position
                 continue
             request.since_ms = app.clock.monotonic_ms() - heard_ms + (_OVERLAP_MS if tail.begun else 1)
@@ -286,7 +286,7 @@ def _write_harmless(lines: bytes) -> None:
 
 
 def _failures(app: App, readers: list[Reader], *, single: bool, noun: str = "replicas") -> int:
-    """Names what could not be read, with its node; the exit code of the first failure, or 0."""
+    """Reports each unreadable log with its node. Returns the exit status of the first failure, or 0."""
     failed = [(reader.replica, reader.error) for reader in readers if reader.error is not None]
     if not failed:
         return 0

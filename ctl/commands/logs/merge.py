@@ -14,13 +14,13 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, Protocol
 
-LINES_HELD: Final = 500  # of each log that is read ahead
+LINES_HELD: Final = 500  # read-ahead per log
 _BATCH_LINES: Final = 5_000
 _MOMENT_S: Final = 0.2
 _WRITE_BYTES: Final = 64 * 1024
 _STAMP: Final = re.compile(rb"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z ")
 
-Line = tuple[bytes, bytes]  # when, and the line as it is shown
+Line = tuple[bytes, bytes]  # timestamp, and the line to print
 
 
 class Source(Protocol):
@@ -30,7 +30,7 @@ class Source(Protocol):
 
 
 def together(sources: Sequence[Source], write: Callable[[bytes], Any], *, follow: bool, timestamps: bool) -> None:
-    """Returns when all have ended. Raises BrokenPipeError when nobody reads any more."""
+    """Merges the logs until all have ended. Raises BrokenPipeError if the output is closed."""
     if follow:
         _follow(sources, write, timestamps)
     else:
@@ -84,7 +84,7 @@ def _merge(sources: Sequence[Source], write: Callable[[bytes], Any], timestamps:
         _, number, text = heapq.heappop(heads)
         held.append(text)
         size += len(text)
-        if size >= _WRITE_BYTES or queues[number].empty():  # shown before it is waited
+        if size >= _WRITE_BYTES or queues[number].empty():  # flush before blocking
             write(b"".join(held))
             held, size = [], 0
         take(number)

@@ -8,30 +8,33 @@ from datetime import UTC, datetime
 from typing import Final
 
 LINES_KEPT: Final = 5_000
-# The time of a line is that of the file's last change when it is read as it comes, and an index's later.
+# A line's timestamp can differ between reads: it is the file's modification time when streamed live, and comes from an
+# index later.
 _SAME_WITHIN_S: Final = 2.0
 _STAMP: Final = re.compile(rb"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3})Z ")
 
 
 class Tail:
-    """Takes lines with their times, and gives them out with or without. Knows the last ones that were shown: after
-    `resume` the log is read again from a moment before the break, and the lines that continue what was shown are
-    dropped. Lines are the same whose text is the same and whose times are close. Where that cannot be told, lines come
-    twice rather than not at all."""
+    """Takes timestamped lines and returns them with or without timestamps, removing duplicates after a reconnect.
+
+    After `resume`, the log is read again from shortly before the break, and lines that match the last ones shown are
+    dropped. Lines match if their text is equal and their times are close. If the overlap cannot be determined, lines
+    are repeated rather than lost.
+    """
 
     def __init__(self, *, timestamps: bool) -> None:
-        self.begun = False  # something came
-        self.repeats = False  # where the log went on could not be told: set once, for the caller to say and to clear
+        self.begun = False  # data has arrived
+        self.repeats = False  # set if no overlap was found; the caller reports and clears it
         self._timestamps = timestamps
         self._shown: deque[bytes] = deque(maxlen=LINES_KEPT)
-        self._rest = b""  # of a line whose end has not come yet
+        self._rest = b""  # an incomplete last line
         self._before: list[bytes] = []
-        self._places: list[int] = []  # where in `_before` the next line would have to stand
+        self._places: list[int] = []  # candidate positions of the next line in `_before`
         self._held: list[bytes] = []
         self._matching = False
 
     def resume(self) -> None:
-        """The log is read again."""
+        """Call before the log is read again, to start matching the overlap."""
         self._rest = b""
         self._held = []
         self._before = list(self._shown)
@@ -39,7 +42,7 @@ class Tail:
         self._matching = bool(self._before)
 
     def new(self, data: bytes) -> bytes:
-        """What of the data is to be shown: whole lines."""
+        """Returns the complete lines of the data that have not been shown yet."""
         self.begun = True
         *lines, self._rest = (self._rest + data).split(b"\n")
         if not self._matching:

@@ -31,7 +31,8 @@ class Source:
 
 
 class _Notes:
-    """Every job waits a moment before it starts, which is worth a note only if it lasts, or is the last word."""
+    """Delays notes: every job waits briefly before it starts, which is worth reporting only if the wait lasts or
+    nothing follows it."""
 
     def __init__(self, app: App, *, delay_s: float) -> None:
         self._app, self._delay_s = app, delay_s
@@ -153,7 +154,7 @@ class StepLogs:
             sys.stdout.buffer.flush()
 
     def _chunks(self, source: Source) -> Iterator[bytes]:
-        """After a break, it reads the same attempt again, and leaves out what it has had."""
+        """After a disconnect, rereads the same attempt and skips the bytes already received."""
         request = step_job_pb2.GetStepLogsRequest(
             namespace=self._app.namespace,
             run=self._id,

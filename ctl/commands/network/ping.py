@@ -14,13 +14,13 @@ _WORDS: Final = {"direct": "directly at", "punched": "through an opened NAT at",
 
 
 def way(path: Any) -> str:
-    """How a node is reached, in words."""
+    """Describes the path to a node."""
     return f"{_WORDS.get(path.kind, 'at')} {path.relay or path.endpoint}"
 
 
 def target_of(request: Any, text: str, *, namespace: str) -> None:
-    """Fills in whom a PingRequest is for: `n2`, `node/n2`, `service/web`, `service/default/web`, `default/web`. Raises
-    InvalidArgument for anything else."""
+    """Sets the target of a PingRequest from: `n2`, `node/n2`, `service/web`, `service/default/web`, `default/web`.
+    Raises InvalidArgument for anything else."""
     from cloudless.ctl.resources.kinds import TYPES, WORKLOAD
 
     kinds = {word: each.singular for each in TYPES for word in each.names}
@@ -37,7 +37,7 @@ def target_of(request: Any, text: str, *, namespace: str) -> None:
 
 @dataclass
 class Summary:
-    """`trips_us`: of what came back."""
+    """`trips_us` has the round-trip times of the answered probes."""
 
     source: str = ""
     target: str = ""
@@ -68,7 +68,7 @@ class Summary:
 
 
 def pinged(app: App, request: Any, *, quiet: bool) -> Summary:
-    """Asks, and prints each answer unless `quiet`. Ctrl-C ends it early."""
+    """Runs the ping, printing each reply unless `quiet`. Ctrl-C ends it early."""
     answers, cancel = app.client.stream("Node", "Ping", request)
     summary = Summary()
     app.flush_lines()

@@ -24,20 +24,21 @@ from cloudless.ctl.resources.replica import lookup
 from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound, Unavailable
 
-CONNECTIONS_MAX: Final = 120  # at once; a node serves 128 channels
-RETRY_MS: Final = 10_000  # for a coordinator to take over
+CONNECTIONS_MAX: Final = 120  # concurrent connections; a node serves 128 channels
+RETRY_MS: Final = 10_000  # long enough for a coordinator failover
 _RETRY_DELAY_S: Final = 0.2
 _CHUNK_BYTES: Final = 64 * 1024
 _BACKLOG: Final = 128
 _ABORT: Final = struct.pack("ii", 1, 0)  # SO_LINGER: close with a reset
-# What another replica of the workload may not suffer from.
+# Error reasons specific to one replica; another replica of the workload may work.
 _OF_THIS_REPLICA: Final = frozenset(
     {"ReplicaNotFound", "ReplicaNotPlaced", "ReplicaNotRunning", "NodeNotConnected", "PortUnreachable"}
 )
 
 
 def listen(host: str, port: int) -> socket.socket:
-    """A listening socket. Raises InvalidArgument for an address that is none here, FailedPrecondition (`PortInUse`)."""
+    """A listening socket. Raises InvalidArgument for an address that cannot be resolved, FailedPrecondition
+    (`PortInUse`)."""
     try:
         (family, kind, protocol, _, address), *_ = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except OSError as error:
@@ -58,7 +59,7 @@ def listen(host: str, port: int) -> socket.socket:
 
 
 class Target:
-    """Where connections lead: a replica, or whichever one of a workload. Safe to use from several threads."""
+    """The destination of connections: one replica, or any replica of a workload. Thread-safe."""
 
     def __init__(self, app: App, word: str) -> None:
         """Raises NotFound, FailedPrecondition (`ReplicaNotRunning`)."""
@@ -89,7 +90,7 @@ class Target:
             return self._replica
 
     def left(self, replica: Any) -> None:
-        """This replica does not serve: the next connection takes another one, where a workload was named."""
+        """Marks this replica as failed. If the target is a workload, the next connection selects a replica again."""
         with self._lock:
             if not self.single and self._replica is replica:
                 self._replica = None
@@ -132,7 +133,7 @@ class Forwarder:
                 accepted, address = listener.accept()
             except OSError:
                 self._room.release()
-                if self._stopped.wait(0.1):  # else out of file descriptors: others will end
+                if self._stopped.wait(0.1):  # if not stopped, file descriptors ran out; wait for connections to close
                     return
                 continue
             threading.Thread(target=self._serve, args=(accepted, address, port), daemon=True).start()
@@ -155,7 +156,7 @@ class Forwarder:
 
 
 class Connection:
-    """One accepted connection, whose socket it closes: with a reset where it did not end in good order."""
+    """One accepted connection. It closes the socket, with a reset unless the connection ended gracefully."""
 
     def __init__(self, app: App, target: Target, accepted: socket.socket, port: int) -> None:
         self._app = app
@@ -164,7 +165,8 @@ class Connection:
         self._port = port
 
     def run(self) -> None:
-        """Returns when both sides have ended. Raises what kept it from being connected, and Unavailable (`Cut`)."""
+        """Returns when both sides have ended. Raises the error of a failed connection attempt, or Unavailable
+        (`Cut`)."""
         whole = False
         try:
             self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -181,7 +183,7 @@ class Connection:
 
 
 class _Call:
-    """The call behind one connection, tried again for as long as nothing was sent over it."""
+    """The RPC for one connection. It is retried as long as no data has been sent."""
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
@@ -242,12 +244,13 @@ class _Call:
         raise Unavailable("the coordinator ended the call before the connection was established", reason="Cut")
 
     def _read(self, over: threading.Event) -> None:
-        """From the program here, on a thread of its own; no more than a window ahead of what the replica took."""
+        """Reads from the local client, on its own thread, at most one window ahead of the replica's
+        acknowledgements."""
         while not over.is_set():
             try:
                 data = self._socket.recv(_CHUNK_BYTES)
             except OSError:
-                if not over.is_set():  # the program here went away: nobody is left to answer to
+                if not over.is_set():  # the local client has disconnected
                     self._client_left = True
                     self._end()
                 return
@@ -259,8 +262,8 @@ class _Call:
         self._outgoing.put(control_pb2.PortForwardRequest(data_end=True))
 
     def _write(self, incoming: queue.SimpleQueue[bytes | None]) -> None:
-        """To the program here, on a thread of its own, so that acknowledgements are never held up. Ends with
-        nothing (the replica's end) or None (the call's, in whatever order)."""
+        """Writes to the local client, on its own thread so that acknowledgements are never blocked. Stops at b"" (the
+        replica closed its side) or None (the call ended, gracefully or not)."""
         receipts = Receipts()
         try:
             while data := incoming.get():
@@ -269,13 +272,13 @@ class _Call:
                     self._outgoing.put(control_pb2.PortForwardRequest(received_bytes=total))
             if data is not None:
                 self._socket.shutdown(socket.SHUT_WR)
-        except OSError:  # the program here has closed it
+        except OSError:  # the local client has closed the connection
             if not self._over.is_set():
                 self._client_left = True
                 self._end()
 
     def move(self) -> bool:
-        """Both ways, to the end. Returns whether both sides ended in good order."""
+        """Relays data in both directions until the end. Returns whether both sides closed gracefully."""
         incoming: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         reader = threading.Thread(target=self._read, args=(self._over,), daemon=True)
         writer = threading.Thread(target=self._write, args=(incoming,), daemon=True)
@@ -293,7 +296,7 @@ class _Call:
                     ended = True
                     incoming.put(b"")
             if ended:
-                writer.join()  # what came is still to be written
+                writer.join()  # finish writing the received data
         except CloudlessError as error:
             if self._client_left:
                 return False

@@ -221,7 +221,7 @@ def _put(
 
 
 def _lines(file: str) -> Iterator[tuple[str, bytes]]:
-    """Those of a file as `docker run --env-file` reads it."""
+    """Yields the keys and values of a file in the format of `docker run --env-file`."""
     for number, line in enumerate(_read(file).splitlines(), 1):
         if line.strip() and not line.lstrip().startswith(b"#"):
             key, equals, value = line.partition(b"=")
@@ -232,7 +232,7 @@ def _lines(file: str) -> Iterator[tuple[str, bytes]]:
 
 def _password(*, from_stdin: bool) -> bytes:
     if from_stdin:
-        # As `docker login` reads it: what echo and editors put behind it is not part of it.
+        # As in `docker login`, strip the trailing newline that echo and editors add.
         password = sys.stdin.buffer.read().removesuffix(b"\n").removesuffix(b"\r")
     elif sys.stdin.isatty():
         password = str(typer.prompt("Password", hide_input=True, err=True)).encode()

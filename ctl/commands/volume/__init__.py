@@ -85,7 +85,7 @@ def resize(
             reason="VolumeCannotShrink",
             remedy="create a smaller volume, and copy the data with `cloudlessctl cp`",
         )
-    # No expected revision: every report of its use changes that.
+    # No expected revision: every usage report changes it.
     request = volume_pb2.PutVolumeRequest(metadata=record.metadata, spec=record.spec)
     request.spec.size_bytes = size_bytes
     app.client.call("Volume", "PutVolume", request, write=True)

@@ -1,4 +1,4 @@
-"""Puts the health of a bucket's data into words."""
+"""Describes the health of a bucket's data."""
 
 from __future__ import annotations
 

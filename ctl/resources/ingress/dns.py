@@ -22,7 +22,8 @@ def addresses_of(name: str) -> set[str]:
 
 
 def misdirected(hosts: Iterable[str], addresses: Collection[str]) -> dict[str, str]:
-    """What is wrong with each of the first hosts. `addresses` are host:port. A slow answer counts as a right one."""
+    """Returns the problem of each misdirected host among the first `HOSTS_MAX`. `addresses` are host:port. A lookup
+    that times out counts as correct."""
     # RFC 6761 lets clients resolve .localhost without asking.
     names = [host for host in hosts if "*" not in host and not host.endswith(".localhost")][:HOSTS_MAX]
     if not names or not addresses:
@@ -34,7 +35,8 @@ def misdirected(hosts: Iterable[str], addresses: Collection[str]) -> dict[str, s
     ours = {each for node in nodes for each in answers[node]}
     wrong = {}
     for name in filter(answers.__contains__, names):
-        # One stray record breaks some clients. A node reports one family, so the other says nothing.
+        # One stray record breaks some clients. A node reports one address family, so records of the other cannot be
+        # judged.
         stray = {each for each in answers[name] - ours if any(_family(each) == _family(own) for own in ours)}
         if not answers[name]:
             wrong[name] = f"{name} does not resolve on this machine"

@@ -24,7 +24,8 @@ if TYPE_CHECKING:
 
 STUB: Final = Stub(registered("Ingress"), "Ingress", ingress_pb2)
 _LISTED_MAX: Final = 3
-_IN_ORDER_MAX: Final = 32  # so few are written in order, so that one may take the route that an earlier one gives up
+# up to this many are written in order, so that one can take over a route that an earlier one releases
+_IN_ORDER_MAX: Final = 32
 
 
 def some(names: Sequence[str]) -> str:
@@ -116,7 +117,7 @@ def _describe(_app: App, ingress: Any) -> Iterator[str]:
 
 
 def _put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[Any]:
-    """Many are written side by side, so that they share the log's syncs; but one rank after the other."""
+    """Writes one rank after another. Many ingresses of one rank are written concurrently, to share the log's syncs."""
     from cloudless.ctl.client.client import gather
 
     answers = []

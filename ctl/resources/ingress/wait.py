@@ -20,8 +20,8 @@ def ready(app: App, namespace: str, name: str, *, timeout_ms: int) -> None:
 
 
 def settled(app: App, keys: Iterable[tuple[str, str]], *, timeout_ms: int) -> Iterator[Any]:
-    """Each ingress, once it has no problem that passes by itself. The others are only reported, because manifests with
-    an Ingress are also applied to fabrics without an ingress node. Raises DeadlineExceeded, NotFound."""
+    """Each ingress, once it has no problem that resolves automatically. The others are only reported, because manifests
+    with an Ingress are also applied to fabrics without an ingress node. Raises DeadlineExceeded, NotFound."""
     end_ms = app.clock.monotonic_ms() + timeout_ms
 
     def passes(problem: Any) -> bool:

@@ -19,7 +19,7 @@ _NAMED: Final = 10
 
 
 def told(app: App, manifests: Iterable[NamespaceManifest]) -> None:
-    """Says that there is nothing to do for them, and what of them is not kept."""
+    """Notes that Namespace manifests need no action, and that their labels and annotations are not stored."""
     lost: dict[str, bool] = {}
     for each in manifests:
         metadata = each.metadata
@@ -30,9 +30,9 @@ def told(app: App, manifests: Iterable[NamespaceManifest]) -> None:
 
 
 def ended(app: App, manifests: Sequence[NamespaceManifest], *, kept: Collection[tuple[str, str]] = ()) -> int:
-    """Says of each whether it is gone, after what the same files name was deleted. Kubernetes would delete all that is
-    in it as well: here that stays, and is named. The exit code: 0 where nothing is left but what was `kept` on
-    purpose, as (namespace, TYPE/NAME)."""
+    """Reports whether each namespace is empty after the resources in the same files were deleted. Unlike in Kubernetes,
+    other resources in it are kept, and listed. Returns the exit status: 0 if only the deliberately `kept` resources
+    remain, given as (namespace, TYPE/NAME)."""
     code = 0
     for name in dict.fromkeys(each.metadata.name for each in manifests):
         left = _left(app, name)
@@ -51,7 +51,7 @@ def ended(app: App, manifests: Sequence[NamespaceManifest], *, kept: Collection[
 
 
 def _left(app: App, namespace: str) -> list[str]:
-    """What is in the namespace, as `TYPE/NAME`, but for what is being deleted."""
+    """The resources in the namespace as `TYPE/NAME`, except those being deleted."""
     query = Query(namespace)
     held = [resources.load(kind) for kind in kinds.APPLIED if kind.namespaced]
     found = []

@@ -64,7 +64,8 @@ def stake(health: Any) -> str:
 
 
 def refuse_last_copy(name: str, health: Any) -> None:
-    """Raises FailedPrecondition if objects would be lost with the node. Coordinators before log schema 17 do not."""
+    """Raises FailedPrecondition if objects would be lost with the node. Coordinators before log schema 17 do not check
+    this."""
     if health is not None and health.sole:
         raise FailedPrecondition(
             f"it holds {stake(health)}",

@@ -25,7 +25,7 @@ class HeldVolume:
     size_bytes: int
     used_bytes: int
     workloads: tuple[str, ...]  # that cannot run without it
-    stays: bool = False  # its spec says so
+    stays: bool = False  # its spec has `onDrain: stay`
 
     def __str__(self) -> str:
         used_by = f", used by {', '.join(self.workloads)}" if self.workloads else ""

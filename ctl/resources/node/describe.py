@@ -81,7 +81,7 @@ def _lines(
 
 
 def network(place: Any) -> Iterator[str]:
-    """A node's place in the overlay network."""
+    """Describes a node's overlay subnets and endpoints."""
     yield pair("subnets", ", ".join(place.subnets) or "none")
     if place.relays:
         yield pair("relays", "between nodes that have no direct way")

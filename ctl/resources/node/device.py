@@ -12,13 +12,13 @@ from cloudless.ctl.output.times import age
 DAY_HOURS: Final = 24
 WEEK_HOURS: Final = len(DAYS) * DAY_HOURS
 USUALLY_PERMILLE: Final = 500
-SPANS_MAX: Final = 6  # of days alike; what is more irregular is no habit
+SPANS_MAX: Final = 6  # groups of days with equal hours; more than this is shown as irregular
 
 Pairs = Iterator[tuple[str, str]]
 
 
 def accepts(device: Any) -> bool:
-    """Whether its owner admits work now. An agent that tells no terms admits all."""
+    """Whether the node's owner accepts work now. True if the agent reports no terms."""
     return not device.HasField("owner") or bool(device.owner.accepting)
 
 
@@ -108,7 +108,7 @@ def _spans(hours: Sequence[int]) -> str:
 
 
 def _days_alike(days: Sequence[str]) -> Iterator[str]:
-    """Days in a row with the same words as one: `Mon-Fri 08-23`."""
+    """Merges consecutive days with the same hours: `Mon-Fri 08-23`."""
     first = 0
     for day in range(1, len(days) + 1):
         if day < len(days) and days[day] == days[first]:

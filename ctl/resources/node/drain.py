@@ -13,13 +13,14 @@ from cloudless.ctl.resources.node.data import budget_holds, volumes_on
 from cloudless.ctl.resources.node.moves import Moves
 from cloudless.errors import DeadlineExceeded
 
-_BUDGETS_EVERY_MS: Final = 15_000  # longer than a drain waits for room elsewhere, so that a budget is then the cause
+# longer than a drain waits for capacity elsewhere, so that a budget is then the cause
+_BUDGETS_EVERY_MS: Final = 15_000
 _NAMED_MAX: Final = 10
 
 
 class Drain:
-    """Of a node that is draining. `erased` is the `DataAtStake` of its replicas. `quiet` leaves standard output to
-    the caller."""
+    """The drain of one node. `erased` is the `DataAtStake` of its replicas. `quiet` leaves standard output to the
+    caller."""
 
     def __init__(self, app: App, node: Any, erased: Sequence[Any], *, quiet: bool) -> None:
         self._app = app

@@ -19,9 +19,9 @@ _EVERYWHERE: Final = "*"
 
 
 class Change:
-    """What a manifest asks of a node, as the node is now. It is put in two steps, with the workloads between them: what
-    keeps new replicas away holds for the workloads beside it, and their tolerations are there before a taint drives
-    replicas out."""
+    """The difference between a manifest and its node. It is applied in two steps, before and after the workloads:
+    taints that block new replicas already apply to those workloads, and their tolerations exist before a taint evicts
+    replicas."""
 
     def __init__(self, app: App, manifest: NodeManifest, node: Any) -> None:
         from cloudless.api.v1.convert import fill, from_proto
@@ -29,7 +29,7 @@ class Change:
         from cloudless.core.spec import TaintEffect
 
         self.manifest = manifest
-        self.changed = "unchanged"  # or "updated", as soon as something was put
+        self.changed = "unchanged"  # "updated" after the first write
         self.error: CloudlessError | None = None  # of the second step
         self.revision: int = node.revision
         self._app = app
@@ -50,12 +50,12 @@ class Change:
         return any(request.set_labels or request.set_taints for request in (self._first, self._last))
 
     def put_before_workloads(self, *, dry_run: bool) -> None:
-        """Labels, and taints that keep new replicas away. Raises CloudlessError."""
+        """Applies the labels, and the taints that block new replicas. Raises CloudlessError."""
         self._put(self._first, dry_run=dry_run)
 
     def put_after_workloads(self, *, accepted: bool, dry_run: bool) -> None:
-        """Taints that drive replicas out: unless a workload was refused, which may be one that was to tolerate them. An
-        error is kept: by now there is more to tell."""
+        """Applies the taints that evict replicas, unless a workload was refused, which may be one meant to tolerate
+        them. An error is stored, not raised, so that the other outcomes are still reported."""
         if not accepted and self._last.set_taints:
             taints = ", ".join(f"{taint.key}:NoExecute" for taint in self._last.set_taints)
             name = self.manifest.metadata.name
@@ -74,7 +74,7 @@ class Change:
         self.changed = "updated"
 
     def before(self) -> tuple[Metadata, NodeSpec]:
-        """Of the node, as much as the manifest is about, in the manifest's order."""
+        """The node's current values of the labels and taints that the manifest names, in the manifest's order."""
         from cloudless.core.node_spec import NodeSpec
         from cloudless.core.spec import Metadata
 
@@ -86,8 +86,8 @@ class Change:
 
 
 def changes(app: App, manifests: Sequence[NodeManifest], *, consequence: str = "") -> list[Change]:
-    """For each manifest, in order. Raises NotFound, which ends with the `consequence`, for the first whose node is no
-    member: a manifest makes none."""
+    """The change for each manifest, in order. Raises NotFound, with `consequence` appended, for the first node that is
+    not a member: a manifest cannot create a node."""
 
     def job(manifest: NodeManifest) -> Callable[[], Any]:
         request = control_pb2.GetNodeRequest(id=manifest.metadata.name)
@@ -95,7 +95,7 @@ def changes(app: App, manifests: Sequence[NodeManifest], *, consequence: str = "
 
     found = []
     for manifest, answer in zip(manifests, gather(list(map(job, manifests))), strict=True):
-        # A coordinator also finds nodes by the beginning of their names; a manifest names one exactly.
+        # A coordinator also matches name prefixes, but a manifest must name its node exactly.
         missing = isinstance(answer, CloudlessError) and (
             isinstance(answer, NotFound) or answer.reason == "AmbiguousPrefix"
         )
@@ -112,7 +112,7 @@ def changes(app: App, manifests: Sequence[NodeManifest], *, consequence: str = "
 
 
 def check_role(app: App) -> None:
-    """Raises PermissionDenied where the coordinator would refuse to change a node: it has no dry run of that."""
+    """Raises PermissionDenied if the user may not change nodes. Node updates have no server-side dry run."""
     answer = app.client.call("User", "WhoAmI", control_pb2.WhoAmIRequest())
     if not any(b.role == types_pb2.ROLE_ADMIN and b.namespace == _EVERYWHERE for b in answer.bindings):
         raise PermissionDenied(

@@ -20,13 +20,13 @@ from cloudless.errors import DeadlineExceeded
 from cloudless.resources.volume.transfer import FAILURES_MAX
 
 _POLL_S: Final = 0.5
-_BEGIN_MS: Final = 60_000  # without any move, after which the coordinators are taken to be too old for one
+_BEGIN_MS: Final = 60_000  # if no move starts in this time, the coordinators are assumed to be too old to move volumes
 
 Key = tuple[str, str]
 
 
 class Moves:
-    """Of a node that is draining, and the volumes that it held when the drain began."""
+    """Tracks the volumes that a draining node held when the drain began."""
 
     def __init__(self, app: App, node: Any, held: Sequence[HeldVolume]) -> None:
         self._app = app

@@ -34,8 +34,8 @@ def _remove_node(app: App, _namespace: str, name: str, force: bool) -> None:
 
 
 def exact_node(app: App, name: str) -> Any:
-    """The node of exactly this name, for what acts on it or relies on it: a coordinator finds nodes by the beginning of
-    their names, too. Raises NotFound."""
+    """The node with exactly this name, for commands that change it or depend on it; a coordinator also matches name
+    prefixes. Raises NotFound."""
     view = _get_node(app, name)
     if view.node.id != name:
         raise NotFound(

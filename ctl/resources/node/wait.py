@@ -24,8 +24,8 @@ EXPLAINED_MAX: Final = 5
 
 
 def node_drained(app: App, name: str, *, timeout_ms: int) -> None:
-    """Until a node that takes no new work runs no replica, and its volumes have moved or cannot. Raises NotFound for
-    what is no node, FailedPrecondition where it is schedulable, DeadlineExceeded as `node_empty`."""
+    """Waits until an unschedulable node runs no replica, and its volumes have moved or cannot. Raises NotFound for an
+    unknown node, FailedPrecondition if it is schedulable, DeadlineExceeded as `node_empty`."""
     node = exact_node(app, name).node
     if not (node.cordoned or node.draining):
         raise FailedPrecondition(
@@ -40,8 +40,8 @@ def node_drained(app: App, name: str, *, timeout_ms: int) -> None:
 
 
 def node_empty(app: App, node: str, *, timeout_ms: int, left: dict[str, Key] | None = None) -> dict[str, Key]:
-    """Until no replica runs on a node; returns those that did, each with its workload, added to `left`. Raises
-    DeadlineExceeded that names those that stay."""
+    """Waits until no replica runs on a node. Returns `left` with the replicas that ran there added, each with its
+    workload. Raises DeadlineExceeded, naming the remaining replicas."""
     there = WatchedReplicas()
     left = {} if left is None else left
     app.client.consistency = LINEARIZABLE  # a coordinator that lags behind may not know yet what was placed there
@@ -82,7 +82,7 @@ def node_empty(app: App, node: str, *, timeout_ms: int, left: dict[str, Key] | N
 
 
 def nowhere(app: App, replicas: Mapping[str, Key]) -> dict[Key, int]:
-    """Of the workloads whose replicas left a node: how many have found no other node, at most as many as left."""
+    """For each workload whose replicas left a node, the number of unplaced replicas, capped at the number that left."""
     wanted = Counter(replicas.values())
     options = control_pb2.ListOptions(all_namespaces=True)
     request = control_pb2.ListReplicasRequest(options=options)
@@ -96,7 +96,8 @@ def _ended(replica: Any) -> bool:
 
 
 def node_ready(app: App, name: str, *, timeout_ms: int) -> None:
-    """Until a node is connected and ready; it may have to join yet. Raises DeadlineExceeded with its state."""
+    """Waits until a node is connected and ready; it need not have joined yet. Raises DeadlineExceeded with its
+    state."""
     state = "not known"
 
     def request(revision: int) -> Any:

@@ -16,8 +16,8 @@ from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument
 
 
 def of(app: App, word: str, *, verb: str, selector: str = "") -> tuple[list[Any], bool]:
-    """The replicas that `ID`, `replica/ID` or `workload/NAME` means, and whether one was named by itself. `verb` is
-    the command that asks, for the hint.
+    """The replicas that `ID`, `replica/ID` or `workload/NAME` means, and whether one was named directly. `verb` is the
+    command that asks, for the hint.
 
     Raises NotFound where there are none, InvalidArgument for a prefix of several.
     """
@@ -47,8 +47,8 @@ def of(app: App, word: str, *, verb: str, selector: str = "") -> tuple[list[Any]
 
 
 def one(app: App, word: str, *, verb: str) -> Any:
-    """The replica to work in: the named one, else the first ready one of a workload. Where the beginning of an id was
-    given, it says which. Raises FailedPrecondition."""
+    """The replica to work in: the named one, else the first ready one of a workload. For an id prefix, it prints the
+    full id. Raises FailedPrecondition."""
     found, single = of(app, word, verb=verb)
     if single:
         numbered = found[0].HasField("ordinal") and ordinal_name(found[0].workload, found[0].ordinal)
@@ -77,7 +77,7 @@ def _runs(status: Any) -> bool:
 def _is_workload(app: App, name: str) -> bool:
     try:
         get_workload(app, app.namespace, name)
-    except CloudlessError:  # not there, or not to be seen: either way no hint to give
+    except CloudlessError:  # missing or forbidden: no hint either way
         return False
     return True
 

@@ -14,8 +14,8 @@ _ENDED: Final = ("Succeeded", "Failed", "Lost")
 
 
 def away(app: App, replicas: Sequence[Any]) -> dict[str, str]:
-    """The nodes of these replicas that are out of reach, each with its state. What a replica there does is not known:
-    its status is the last that was heard. Empty where nodes may not be seen or cannot be asked for."""
+    """The state of each node of these replicas that is not ready. The status of a replica there is only the last one
+    reported. Empty if the nodes cannot be listed."""
     used = {r.node_id for r in replicas if r.node_id and field_word(r.status, "phase") not in _ENDED}
     if not used:
         return {}
@@ -28,8 +28,8 @@ def away(app: App, replicas: Sequence[Any]) -> dict[str, str]:
 
 
 def replica_status(replica: Any, away: Mapping[str, str] | None = None) -> str:
-    """The phase, and in brackets what explains it, as in `Starting (ImageMissing)`. Of a replica whose node is out
-    of reach (`away`, by `away()`) it is `Unknown (node unreachable)`."""
+    """The phase, and in brackets what explains it, as in `Starting (ImageMissing)`. If the replica's node is in `away`
+    (see `away()`), it is `Unknown (node unreachable)`."""
     phase = field_word(replica.status, "phase")
     if away and replica.node_id in away and phase not in _ENDED:
         return f"Unknown (node {away[replica.node_id].lower()})"

@@ -18,7 +18,7 @@ _CAUSE_CHARS: Final = 300
 
 
 def of(app: App, run: Any) -> list[str]:
-    """Without what cannot be read: it only adds to what the run says."""
+    """Describes what holds up the run. API errors are ignored, because this only supplements the run's status."""
     found: list[str] = []
     with contextlib.suppress(CloudlessError):
         found += _of_jobs(app, run)

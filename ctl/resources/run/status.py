@@ -1,4 +1,4 @@
-"""Puts the state of a run and its steps into words, and names the command that lets a waiting run continue."""
+"""Describes the state of a run and its steps, and names the command that lets a waiting run continue."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def _is_not_reached(run: Any, step: Any) -> bool:
 
 
 def took(item: Any, now_ms: int) -> str:
-    """Of a run or a step; so far, if it has not ended."""
+    """The duration of a run or step; the time so far if it has not ended."""
     if not item.started_ms:
         return ""
     ms = max((item.ended_ms or now_ms) - item.started_ms, 0)

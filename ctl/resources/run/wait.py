@@ -1,4 +1,4 @@
-"""Follows a run until it has finished, or until it needs somebody."""
+"""Follows a run until it has finished, or until it needs a user's action."""
 
 from __future__ import annotations
 

@@ -74,7 +74,7 @@ def _ports(service: Any) -> str:
 
 
 def selects(service: Any) -> str:
-    """Whose replicas serve: `workload/web`, `app=web`, `workload/v1 (90), workload/v2 (10)`."""
+    """The service's backends, such as `workload/web`, `app=web` or `workload/v1 (90), workload/v2 (10)`."""
     if service.spec.external_name:
         return str(service.spec.external_name)
     if service.spec.backends:

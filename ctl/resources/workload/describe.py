@@ -28,8 +28,8 @@ def describe(app: App, item: Any) -> Iterator[str]:
 
 
 def events_of(app: App, namespace: str, name: str) -> list[Any]:
-    """Its own, and of its replicas where they were placed and what went wrong, those that are gone included: the
-    newest, oldest first."""
+    """The newest events of a workload, oldest first: its own, and the scheduling events, warnings and errors of its
+    replicas, including deleted ones."""
     found = recent_events(app, namespace, f"workload/{namespace}/{name}")
     for event in recent_events(app, namespace, "replica/", REPLICA_EVENTS_READ):
         replica = event.resource.removeprefix("replica/")
@@ -56,7 +56,7 @@ def _lines(
 
 
 def workload_itself(item: Any, now_ms: int) -> Iterator[str]:
-    """What is wanted and how far it is, without its replicas."""
+    """Describes the workload's spec and status, without its replicas."""
     spec, status = item.spec, item.status
     yield pair("Name", item.metadata.name)
     yield pair("Namespace", item.metadata.namespace)
@@ -105,7 +105,7 @@ def _dependency(each: Any) -> str:
 
 
 def workload_events(events: Sequence[Any], now_ms: int) -> Iterator[str]:
-    """With what each is about: the workload, or a replica."""
+    """Lists the events, each with its subject: the workload or a replica."""
     cells = [[age(e.time_ms, now_ms), e.type, e.resource.rpartition("/")[2], e.description] for e in events]
     yield from block("Events", rows(["AGE", "TYPE", "OF", "DESCRIPTION"], cells))
 

@@ -1,4 +1,5 @@
-"""Reports the `VOLUME`s of Compose services that got no persistent volume. Only a node's start of the image tells."""
+"""Reports the `VOLUME`s of Compose services that got no persistent volume. They are known only once a node starts the
+image."""
 
 from __future__ import annotations
 

@@ -31,7 +31,7 @@ def hold(before: Hold | None, replicas: Sequence[Any], *, stable_ms: int, now_ms
     if any(replica.status.phase not in _UP for replica in present):
         return Hold(frozenset(), now_ms + _RECHECK_MS, disturbed=True)
     if before is not None and before.runs == runs:
-        return before  # also where a node's clock is ahead, and its containers stay young
+        return before  # also if a node's clock is ahead, which makes its containers look new
     starts_ms = [each.started_at_ms for r in present for each in r.status.containers if each.state == "running"]
     age_ms = max(0, wall_ms - max(starts_ms, default=0))
     return Hold(runs, now_ms + stable_ms - age_ms, disturbed=before is not None)

@@ -1,4 +1,4 @@
-"""Puts a workload's status into words."""
+"""Describes a workload's status."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ RUN_TYPES: Final = ("job", "cron")
 
 
 def next_word(workload: Any) -> str:
-    """The command of `cloudlessctl` without which its rollout does not go on; empty where none is needed."""
+    """The `cloudlessctl` command that the rollout is waiting for; empty if there is none."""
     name, progress = workload.metadata.name, workload.rollout
     if progress.generation != workload.generation or has_runs(workload):
         return ""
@@ -57,8 +57,7 @@ def status(workload: Any) -> str:
 
 
 def ready(workload: Any) -> str:
-    """`2/3`: replicas that are ready, of a job or cron those of its newest run that succeeded, and how many there
-    shall be."""
+    """`2/3`: ready and desired replicas. For a job or cron, the newest run's successes and required completions."""
     if not has_runs(workload):
         return f"{workload.status.ready}/{workload.status.desired}"
     run = newest_run(workload)

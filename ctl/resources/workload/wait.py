@@ -22,22 +22,22 @@ from cloudless.wording import counted
 
 Key = tuple[str, str]  # namespace, name
 EXPLAINED_MAX: Final = 5
-_LAST_LOOK_MS: Final = 2_000  # for the look that ends a hold, even past the timeout
+_LAST_LOOK_MS: Final = 2_000  # for the check that ends a hold, even past the timeout
 
 
 def available(app: App, keys: Collection[Key], *, timeout_ms: int, done: Callable[[Any], None]) -> None:
-    """Until each workload is available (`verdicts.is_available`) and its containers have stayed up (`stability`);
-    `done` is called for each as it becomes so.
+    """Waits until each workload is available (`verdicts.is_available`) and its containers have stayed up (`stability`),
+    calling `done` for each.
 
-    Raises FailedPrecondition (RolloutFailed, RolledBack, RunFailed) as soon as one will not get there by itself,
-    Unplaceable when the time is over and a replica fits nowhere, DeadlineExceeded when it is over otherwise; all say
-    what is wrong. Raises NotFound for a workload that is deleted meanwhile.
+    Raises FailedPrecondition (RolloutFailed, RolledBack, RunFailed) as soon as one cannot become available without
+    intervention. On timeout, raises Unplaceable if a replica fits nowhere, else DeadlineExceeded. Each names the cause.
+    Raises NotFound if a workload is deleted meanwhile.
     """
     _until_stable(app, keys, verdicts.is_available, timeout_ms=timeout_ms, done=done)
 
 
 def rolled_out(app: App, key: Key, *, timeout_ms: int) -> None:
-    """Until the workload is available, or its rollout goes on only when somebody says so. Raises as `available`."""
+    """Waits until the workload is available or its rollout needs manual action. Raises as `available`."""
 
     def settled(workload: Any) -> bool:
         return verdicts.is_available(workload) or bool(verdicts.next_word(workload))

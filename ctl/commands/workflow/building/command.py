@@ -118,7 +118,7 @@ def build(
 
 
 def _save(image: Path, target: Path) -> dict[str, CloudlessError]:
-    """Whole or not at all."""
+    """Moves the image to `target` atomically."""
     partial = target.with_name(f".{target.name}.{os.getpid()}")
     try:
         shutil.move(image, partial)
