@@ -37,7 +37,7 @@ spec:
       image: {BOX}
       command: [/bin/sh, -c, touch /tmp/ready; exec sleep 100000]
       ports: [{{name: web, containerPort: 8080}}, {{name: dns, containerPort: 5353, protocol: UDP}}]
-      readinessProbe: {{exec: {{command: [test, -e, /tmp/ready]}}, period: 1s, failureThreshold: 1}}
+      readinessProbe: {{exec: {{command: [test, -e, /tmp/ready]}}, period: 1s, timeout: 30s, failureThreshold: 1}}
       resources: {{requests: {{cpu: 20m, memory: 16Mi}}, limits: {{memory: 64Mi}}}}
   placement: {{antiAffinity: [{{workload: echo, topologyKey: node, required: true}}]}}
   termination: {{gracePeriod: 1s}}
