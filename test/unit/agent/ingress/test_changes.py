@@ -112,7 +112,7 @@ async def test_an_idle_connection_gets_the_new_routes(ingress: LocalIngress, cli
     await ingress.apply(route("x.test"))
     async with client.post(ingress.url, headers=HOST) as answer:
         assert (await answer.json())["name"] == "a"
-    await ingress.apply(route("x.test", service="b"))
+    await ingress.apply(route("x.test", service="b", id="other"))  # the same id would need no reload
     async with client.post(ingress.url, headers=HOST) as answer:
         echo = await answer.json()
     assert (echo["name"], echo["headers"]["x-forwarded-for"]) == ("b", "127.0.0.1")
