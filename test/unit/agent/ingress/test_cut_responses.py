@@ -10,9 +10,9 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import grpc
-import pytest
 
 from cloudless.api.v1.ingress_table_pb2 import IngressCertificate
+from cloudless.testing.missing import missing
 from cloudless.testing.network.certificates import self_signed
 from cloudless.testing.network.echo_server import grpc_echo
 from cloudless.testing.network.ingress_node import LocalIngress, local_ingress, output, require_haproxy, route
@@ -77,7 +77,7 @@ async def test_only_a_complete_response_is_a_success(ingress: LocalIngress) -> N
 
 async def test_http2_resets_only_the_stream_that_was_cut(ingress: LocalIngress) -> None:
     if require_haproxy().version < (2, 6):
-        pytest.skip("this HAProxy offers HTTP/2 only for gRPC")
+        missing("HAProxy 2.6; older ones offer HTTP/2 only for gRPC")
     async with replica() as port:
         ingress.serve("files", port)
         await ingress.apply(route("x.test", service="files"))
