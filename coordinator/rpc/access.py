@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, Protocol, TypeAlias
 
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.rpc.call import ANONYMOUS
@@ -17,6 +17,13 @@ WORKER: Final = "worker"  # the caller kind of the built-in worker's replicas
 API: Final = "/cloudless.api.v1."
 
 Namespaces: TypeAlias = Callable[[Any], Iterable[str] | None]
+
+
+class Named(Protocol):
+    """A request for one resource."""
+
+    namespace: str
+    name: str
 
 
 class Scope(enum.Enum):

@@ -88,6 +88,10 @@ class Backend:
             raise from_code(result.code, result.message, reason=result.reason, remedy=result.remedy)
         return result, applied.state
 
+    async def write_or_dry_run(self, command: Command, *, dry_run: bool) -> tuple[ApplyResult, State]:
+        """The command's result, and a state that includes its effect."""
+        return self.dry_run(command) if dry_run else (await self.write(command), self.state)
+
     def remembers(self) -> bool:
         """Whether the current call is a retry whose write already has a cached result."""
         return write_id(current()) in self.state.results

@@ -18,7 +18,7 @@ Key = str | tuple[str, str]
 Derived = Callable[[State, State, Iterable[Change]], Iterable[Key]]
 
 
-def _no_keys(before: State, after: State, changes: Iterable[Change]) -> Iterable[Key]:
+def no_keys(before: State, after: State, changes: Iterable[Change]) -> Iterable[Key]:
     return ()
 
 
@@ -35,12 +35,12 @@ class Collection(Generic[T]):
     labels: Callable[[State, T], Mapping[str, str]]
     touched: Callable[[Change], Iterable[Key]]
     # Like `touched`, for keys that depend on more than one change. Gets the states before and after, and all changes.
-    derived: Derived = _no_keys
+    derived: Derived = no_keys
     # Resolves an alias in a namespace to its items, best match first; None if the text is not an alias.
     named: Callable[[State, str, str], Sequence[T] | None] = lambda state, namespace, text: None
 
     @staticmethod
-    def of(table: Table[T], *, derived: Derived = _no_keys) -> Collection[T]:
+    def of(table: Table[T], *, derived: Derived = no_keys) -> Collection[T]:
         """The collection of a registered kind."""
         return Collection(
             name=table.kind,

@@ -9,14 +9,17 @@ import heapq
 import json
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final, Generic, Protocol, TypeVar
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.rpc.access import namespace_or_default
+from cloudless.coordinator.rpc.access import Named, namespace_or_default
+from cloudless.coordinator.rpc.backend import required
 from cloudless.coordinator.rpc.call import Call
 from cloudless.coordinator.rpc.collection import Collection, Key
+from cloudless.coordinator.store.store import Snapshot
 from cloudless.core.model import Role
 from cloudless.core.syntax import selectors
+from cloudless.core.syntax.labels import NAME_LENGTH_MAX, is_dns_label
 from cloudless.core.syntax.selectors import Selector
 from cloudless.errors import InvalidArgument, NotFound
 
@@ -57,6 +60,13 @@ class Page:
     revision: int
 
 
+class Paging(Protocol):
+    """`ListOptions`, or a list request with these fields of its own."""
+
+    page_size: int
+    page_token: str
+
+
 def everything(_item: Any) -> bool:
     return True
 
@@ -80,20 +90,13 @@ def query(call: Call, options: Any, *, where: Callable[[Any], bool] = everything
     )
 
 
-def unfiltered() -> Query[Any]:
-    """The query for all items of a cluster-wide kind that has no labels."""
-    return Query(selectors.EVERYTHING, lambda namespace: True, everything, "")
+def cluster_wide(where: Callable[[Any], bool] = everything) -> Query[Any]:
+    """The query for a cluster-wide kind that has no labels."""
+    return Query(selectors.EVERYTHING, lambda namespace: True, where, "")
 
 
 def page(
-    collection: Collection[T],
-    state: State,
-    *,
-    index: int,
-    query: Query[T],
-    page_size: int,
-    page_token: str,
-    render: Callable[[T], Any],
+    collection: Collection[T], snapshot: Snapshot[State], query: Query[T], paging: Paging, render: Callable[[T], Any]
 ) -> Page:
     """One page of rendered items, ordered by key. It has fewer than requested if the items are large.
 
@@ -102,11 +105,11 @@ def page(
 
     Raises InvalidArgument (BadPageToken, BadPageSize).
     """
-    if page_size < 0 or page_size > PAGE_SIZE_MAX:
+    if not 0 <= paging.page_size <= PAGE_SIZE_MAX:
         raise InvalidArgument(f"page_size must be 0 to {PAGE_SIZE_MAX}", reason="BadPageSize")
-    size = page_size or PAGE_SIZE_DEFAULT
-    revision, last = decode_token(page_token, collection, query.digest) if page_token else (index, None)
-    candidates = _matching(collection, state, query, last)
+    size, token = paging.page_size or PAGE_SIZE_DEFAULT, paging.page_token
+    revision, last = decode_token(token, collection, query.digest) if token else (snapshot.index, None)
+    candidates = _matching(collection, snapshot.state, query, last)
     # nsmallest is stable, bounded by the page, and sorts no more than it returns.
     chosen = heapq.nsmallest(size + 1, candidates, key=lambda pair: pair[0])
     messages: list[Any] = []
@@ -117,10 +120,10 @@ def page(
         if messages and size_bytes > PAGE_BYTES_MAX:
             break
         messages.append(message)
-    token = ""
+    next_token = ""
     if len(chosen) > len(messages):
-        token = encode_token(collection, query.digest, revision, chosen[len(messages) - 1][0])
-    return Page(tuple(messages), token, revision)
+        next_token = encode_token(collection, query.digest, revision, chosen[len(messages) - 1][0])
+    return Page(tuple(messages), next_token, revision)
 
 
 def _matching(collection: Collection[T], state: State, query: Query[T], last: Key | None) -> Iterator[tuple[Any, T]]:
@@ -167,9 +170,10 @@ def exact(collection: Collection[T], state: State, text: str, *, namespace: str 
         return found
     if named := collection.named(state, namespace, text):
         return named[0]
-    names = sorted(str(collection.key(item)) for item in _beginning(collection, state, text, namespace))
+    names = sorted(str(collection.key(item)) for item in _with_prefix(collection, state, text, namespace))
     shown = ", ".join(map(repr, names[:_NAMED_MAX])) + (" or another one" if len(names) > _NAMED_MAX else "")
-    raise _not_found(collection, text, namespace, f"did you mean {shown}? Give its whole name" if names else "")
+    remedy = f"did you mean {shown}? Give its whole name" if names else ""
+    raise not_found(collection.name, text, namespace, remedy=remedy)
 
 
 def by_prefix(collection: Collection[T], state: State, text: str, *, namespace: str = "") -> T:
@@ -179,7 +183,7 @@ def by_prefix(collection: Collection[T], state: State, text: str, *, namespace: 
     if whole is not None and collection.namespace(whole) == namespace:
         return whole
     named = collection.named(state, namespace, text)
-    found = _beginning(collection, state, text, namespace) if named is None else named[:1]
+    found = _with_prefix(collection, state, text, namespace) if named is None else named[:1]
     if len(found) == 1:
         return found[0]
     if found:
@@ -190,15 +194,26 @@ def by_prefix(collection: Collection[T], state: State, text: str, *, namespace: 
             reason="AmbiguousPrefix",
             remedy="give more of the id",
         )
-    raise _not_found(collection, text, namespace)
+    raise not_found(collection.name, text, namespace)
 
 
-def _beginning(collection: Collection[T], state: State, text: str, namespace: str) -> list[T]:
+def _with_prefix(collection: Collection[T], state: State, text: str, namespace: str) -> list[T]:
     table = collection.table(state).items() if text else ()
     return [item for key, item in table if key.startswith(text) and collection.namespace(item) == namespace]
 
 
-def _not_found(collection: Collection[Any], text: str, namespace: str, remedy: str = "") -> NotFound:
+def not_found(noun: str, name: str, namespace: str, *, reason: str = "", remedy: str = "") -> NotFound:
+    """`reason` follows from the noun by default."""
     where = f" in namespace {namespace}" if namespace else ""
-    reason = f"{collection.name.capitalize()}NotFound"
-    return NotFound(f"{collection.name} {text!r} was not found{where}", reason=reason, remedy=remedy)
+    return NotFound(
+        f"{noun} {name!r} was not found{where}", reason=reason or f"{noun.capitalize()}NotFound", remedy=remedy
+    )
+
+
+def checked_key(noun: str, request: Named) -> tuple[str, str]:
+    """The request's namespace and name. Raises NotFound unless both are DNS labels, so that arbitrarily long text
+    reaches neither the log nor the deduplication cache."""
+    namespace, name = namespace_or_default(request.namespace), required(request.name, "name")
+    if not is_dns_label(namespace) or not is_dns_label(name):
+        raise not_found(noun, name[:NAME_LENGTH_MAX], namespace[:NAME_LENGTH_MAX])
+    return namespace, name

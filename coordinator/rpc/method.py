@@ -49,6 +49,7 @@ class Method:
     consistency: Mode
     http: str | None  # "GET /v1/nodes/{id}", with request fields in braces; None: gRPC only
     _: KW_ONLY
+    handler: str = ""  # the name of the handler; by default that of the RPC
     audit: Audit | None = None  # by default CALLS for a WRITE, and DENIALS for other methods
     own_barrier: bool = False  # a READ whose handler waits for the leader itself, also if stale reads are asked for
     # If set, HTTP sends the `data` of each streamed message with this content type, instead of JSON.
@@ -68,8 +69,7 @@ class Method:
 
 @dataclass(frozen=True, slots=True)
 class Servicer:
-    """RPCs of one gRPC service, and the class that has a handler of the same name for each. Several servicers may
-    share a service."""
+    """RPCs of one gRPC service, and the class that has their handlers. Several servicers may share a service."""
 
     service: ServiceDescriptor
     create: Callable[[Backend], object]
@@ -87,7 +87,7 @@ class Servicer:
         for method in self.methods:
             rpc = self.service.methods_by_name[method.name]
             handlers[method.name] = HANDLER_OF[rpc.client_streaming, rpc.server_streaming](
-                getattr(instance, method.name),
+                getattr(instance, method.handler or method.name),
                 method.decode or GetMessageClass(rpc.input_type).FromString,
                 method.encode or GetMessageClass(rpc.output_type).SerializeToString,
             )

@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import Any, Final, TypeVar
 
 from google.protobuf.message import Message
 
 from cloudless.aio import work_pool
-from cloudless.api.v1.convert import from_proto
-from cloudless.coordinator.rpc.backend import refuse_violations
 from cloudless.coordinator.rpc.call import current
-from cloudless.core.rules import defaults
-from cloudless.core.spec import Metadata
-from cloudless.core.violations import Violation
 from cloudless.errors import ResourceExhausted
 from cloudless.transcoding.statuses import TOO_LARGE
 
@@ -35,18 +30,8 @@ async def read(request: Message, function: Callable[..., T], *args: Any) -> T:
     return await work_pool.run(current().caller.share, counted, size_bytes=size_bytes)
 
 
-async def read_manifest(
-    request: Any, spec_type: type[T], validate: Callable[[Metadata, T], Iterable[Violation]]
-) -> tuple[Metadata, T]:
-    """The request's metadata, with its defaults, and spec. Raises as `read`, and InvalidArgument (InvalidSpec)."""
-
-    def valid(message: Any) -> tuple[Metadata, T]:
-        metadata = defaults.metadata_of(from_proto(message.metadata, Metadata))
-        spec = from_proto(message.spec, spec_type)
-        refuse_violations(validate(metadata, spec))
-        return metadata, spec
-
-    return await read(request, valid)
+def expected_revision(request: Message) -> int | None:
+    return request.expected_revision if request.HasField("expected_revision") else None
 
 
 def check_parts(request: Message, parts_max: int = PARTS_MAX) -> None:

@@ -36,12 +36,21 @@ class Gone:
     key: Key
     revision: int
 
+    def fields(self) -> dict[str, Any]:
+        """Of the watch response."""
+        if isinstance(self.key, str):
+            return {"revision": self.revision, "deleted_id": self.key}
+        return {"revision": self.revision, "deleted_namespace": self.key[0], "deleted_name": self.key[1]}
+
 
 @dataclass(frozen=True, slots=True)
 class Synced:
     """All items that existed at `revision` have been sent."""
 
     revision: int
+
+    def fields(self) -> dict[str, Any]:
+        return {"revision": self.revision, "synced": True}
 
 
 async def watch(

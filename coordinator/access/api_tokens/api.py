@@ -4,7 +4,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Iterator
 from typing import Any, Final
 
@@ -48,18 +47,8 @@ class ApiTokens:
 
     async def ListApiTokens(self, request: Any, context: Any) -> Any:
         snapshot, caller, now_ms = self._backend.store.snapshot, current().caller, self._backend.clock.now_ms()
-        page = listing.page(
-            _TOKENS,
-            snapshot.state,
-            index=snapshot.index,
-            query=dataclasses.replace(
-                listing.unfiltered(),
-                where=lambda token: _manages(caller, token) and is_usable(snapshot.state, token, now_ms),
-            ),
-            page_size=request.page_size,
-            page_token=request.page_token,
-            render=_to_proto,
-        )
+        query = listing.cluster_wide(lambda token: _manages(caller, token) and is_usable(snapshot.state, token, now_ms))
+        page = listing.page(_TOKENS, snapshot, query, request, _to_proto)
         return auth_pb2.ListApiTokensResponse(tokens=page.items, next_page_token=page.next_page_token)
 
     async def RevokeApiToken(self, request: Any, context: Any) -> Any:

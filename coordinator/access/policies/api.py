@@ -34,7 +34,7 @@ from cloudless.coordinator.rpc.backend import Backend, refuse_violations, requir
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
-from cloudless.coordinator.rpc.request_reading import check_parts, read
+from cloudless.coordinator.rpc.request_reading import check_parts, expected_revision, read
 from cloudless.coordinator.rpc.services.admission import role_in
 from cloudless.core.model import Role
 from cloudless.core.policy import Policy, PolicySpec
@@ -58,7 +58,7 @@ class Policies:
     async def PutPolicy(self, request: Any, context: Any) -> Any:
         metadata, spec = await read(request, _policy)
         key = (metadata.namespace, metadata.name)
-        expected = request.expected_revision if request.HasField("expected_revision") else None
+        expected = expected_revision(request)
         if request.dry_run:
             before = self._backend.state.table(Policy).get(key)
             same = before is not None and (before.metadata, before.spec) == (metadata, spec)
@@ -86,15 +86,7 @@ class Policies:
             where=listing.everything,
             digest=f"{every or namespace}/{request.label_selector}"[:200],
         )
-        page = listing.page(
-            _POLICIES,
-            snapshot.state,
-            index=snapshot.index,
-            query=query,
-            page_size=request.page_size,
-            page_token=request.page_token,
-            render=_to_proto,
-        )
+        page = listing.page(_POLICIES, snapshot, query, request, _to_proto)
         return policy_pb2.ListPoliciesResponse(
             policies=page.items, next_page_token=page.next_page_token, revision=page.revision
         )
@@ -102,7 +94,7 @@ class Policies:
     async def DeletePolicy(self, request: Any, context: Any) -> Any:
         if not self._backend.remembers():  # on a retry, the first attempt has already deleted it
             _find(self._backend.state, request.namespace, required(request.name, "name"))
-        expected = request.expected_revision if request.HasField("expected_revision") else None
+        expected = expected_revision(request)
         await self._backend.write(DeletePolicy(request.namespace, request.name, expected))
         return policy_pb2.DeletePolicyResponse()
 

@@ -30,7 +30,7 @@ from cloudless.coordinator.rpc.backend import Backend, refuse_violations, requir
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
-from cloudless.coordinator.rpc.request_reading import check_parts
+from cloudless.coordinator.rpc.request_reading import check_parts, expected_revision
 from cloudless.core.model import Role
 from cloudless.core.replacing import replace
 from cloudless.core.rules.secret import EXPIRY_MS_MAX, audience_violations, validate_secret
@@ -85,7 +85,7 @@ class Secrets:
     async def UpdateSecret(self, request: Any, context: Any) -> Any:
         check_parts(request, _PARTS_MAX)
         name, data = required(request.name, "name"), dict(request.data)
-        expected = request.expected_revision if request.HasField("expected_revision") else None
+        expected = expected_revision(request)
 
         def update(state: State, envelope: Envelope) -> PutSecret:
             before = self._find(request.namespace, name)
@@ -129,15 +129,7 @@ class Secrets:
             where=listing.everything,
             digest=f"{every or namespace}/{request.label_selector}"[:200],
         )
-        page = listing.page(
-            _SECRETS,
-            snapshot.state,
-            index=snapshot.index,
-            query=query,
-            page_size=request.page_size,
-            page_token=request.page_token,
-            render=lambda record: _to_proto(record.secret),
-        )
+        page = listing.page(_SECRETS, snapshot, query, request, lambda record: _to_proto(record.secret))
         return secret_pb2.ListSecretsResponse(
             secrets=page.items, next_page_token=page.next_page_token, revision=page.revision
         )

@@ -36,34 +36,20 @@ class Nodes(BetweenNodes):
         return control_pb2.GetNodeResponse(node=self._view(state, find_node(state, request.id)))
 
     async def ListNodes(self, request: Any, context: Any) -> Any:
-        snapshot = self._backend.store.snapshot
-        page = listing.page(
-            NODES,
-            snapshot.state,
-            index=snapshot.index,
-            query=listing.query(current(), request.options),
-            page_size=request.options.page_size,
-            page_token=request.options.page_token,
-            render=lambda node: self._view(snapshot.state, node),
-        )
+        snapshot, query = self._backend.store.snapshot, listing.query(current(), request.options)
+        page = listing.page(NODES, snapshot, query, request.options, lambda node: self._view(snapshot.state, node))
         return control_pb2.ListNodesResponse(
-            nodes=page.items,
-            next_page_token=page.next_page_token,
-            revision=page.revision,
+            nodes=page.items, next_page_token=page.next_page_token, revision=page.revision
         )
 
     async def WatchNodes(self, request: Any, context: Any) -> AsyncIterator[Any]:
         query = listing.query(current(), request.options)
-        messages = watching.watch(self._backend.store, NODES, query, from_revision=request.from_revision)
-        async for message in messages:
-            answer = control_pb2.WatchNodesResponse(revision=message.revision)
-            if isinstance(message, watching.Present):
-                answer.node.CopyFrom(self._view(message.state, message.item))
-            elif isinstance(message, watching.Gone):
-                answer.deleted_id = str(message.key)
+        events = watching.watch(self._backend.store, NODES, query, from_revision=request.from_revision)
+        async for event in events:
+            if isinstance(event, watching.Present):
+                yield control_pb2.WatchNodesResponse(node=self._view(event.state, event.item), revision=event.revision)
             else:
-                answer.synced = True
-            yield answer
+                yield control_pb2.WatchNodesResponse(**event.fields())
 
     async def UpdateNode(self, request: Any, context: Any) -> Any:
         self._check_known(request.id)

@@ -29,7 +29,7 @@ _PAGE_SIZE: Final = 50  # small, because building a page blocks the event loop
 class Problems:
     def __init__(self, backend: Backend, servicers: Sequence[Servicer]) -> None:
         self._backend = backend
-        self._servicers = {method.name: servicer for servicer in servicers for method in servicer.methods}
+        self._servicers = {method.name: (servicer, method) for servicer in servicers for method in servicer.methods}
         self._handlers: dict[str, Any] = {}
         # Each call walks through the state. One lock for all would let a share that waits for the pool stall the rest.
         self._gathering = work_pool.Turns()
@@ -58,9 +58,8 @@ class Problems:
         return [own, *await self._backend.peer_statuses()]
 
     async def _read(self, source: Source, namespace: str | None, context: Any) -> Any:
-        request_class = GetMessageClass(
-            self._servicers[source.method].service.methods_by_name[source.method].input_type
-        )
+        servicer, _ = self._servicers[source.method]
+        request_class = GetMessageClass(servicer.service.methods_by_name[source.method].input_type)
         items: list[Any] = []
         token, pages = "", 0
         while True:
@@ -74,10 +73,11 @@ class Problems:
             if not token or pages == source.pages_max:
                 return items
 
-    def _handler(self, method: str) -> Any:
-        if method not in self._handlers:
-            self._handlers[method] = getattr(self._servicers[method].create(self._backend), method)
-        return self._handlers[method]
+    def _handler(self, name: str) -> Any:
+        if name not in self._handlers:
+            servicer, method = self._servicers[name]
+            self._handlers[name] = getattr(servicer.create(self._backend), method.handler or name)
+        return self._handlers[name]
 
 
 def servicer(servicers: Callable[[], Sequence[Servicer]]) -> Servicer:

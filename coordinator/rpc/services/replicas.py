@@ -35,32 +35,20 @@ class Replicas:
     async def ListReplicas(self, request: Any, context: Any) -> Any:
         snapshot = self._backend.store.snapshot
         page = listing.page(
-            REPLICAS,
-            snapshot.state,
-            index=snapshot.index,
-            query=_query(request),
-            page_size=request.options.page_size,
-            page_token=request.options.page_token,
-            render=_without_scores if request.omit_scores else _to_proto,
+            REPLICAS, snapshot, _query(request), request.options, _without_scores if request.omit_scores else _to_proto
         )
         return control_pb2.ListReplicasResponse(
-            replicas=page.items,
-            next_page_token=page.next_page_token,
-            revision=page.revision,
+            replicas=page.items, next_page_token=page.next_page_token, revision=page.revision
         )
 
     async def WatchReplicas(self, request: Any, context: Any) -> AsyncIterator[Any]:
-        messages = watching.watch(self._backend.store, REPLICAS, _query(request), from_revision=request.from_revision)
+        events = watching.watch(self._backend.store, REPLICAS, _query(request), from_revision=request.from_revision)
         render = _without_scores if request.omit_scores else _to_proto
-        async for message in messages:
-            answer = control_pb2.WatchReplicasResponse(revision=message.revision)
-            if isinstance(message, watching.Present):
-                answer.replica.CopyFrom(render(message.item))
-            elif isinstance(message, watching.Gone):
-                answer.deleted_id = str(message.key)
+        async for event in events:
+            if isinstance(event, watching.Present):
+                yield control_pb2.WatchReplicasResponse(replica=render(event.item), revision=event.revision)
             else:
-                answer.synced = True
-            yield answer
+                yield control_pb2.WatchReplicasResponse(**event.fields())
 
     def _replica(self, namespace: str, text: str) -> Replica:
         """By id or unique prefix, within a namespace. Raises NotFound, InvalidArgument."""

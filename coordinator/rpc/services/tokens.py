@@ -58,13 +58,7 @@ class Tokens:
     async def ListTokens(self, request: Any, context: Any) -> Any:
         snapshot = self._backend.store.snapshot
         page = listing.page(
-            TOKENS,
-            snapshot.state,
-            index=snapshot.index,
-            query=listing.unfiltered(),
-            page_size=request.page_size,
-            page_token=request.page_token,
-            render=lambda token: to_proto(token, types_pb2.JoinToken),
+            TOKENS, snapshot, listing.cluster_wide(), request, lambda token: to_proto(token, types_pb2.JoinToken)
         )
         return control_pb2.ListTokensResponse(tokens=page.items, next_page_token=page.next_page_token)
 

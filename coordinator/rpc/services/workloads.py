@@ -174,35 +174,25 @@ class Workloads:
         return answer
 
     async def ListWorkloads(self, request: Any, context: Any) -> Any:
-        snapshot = self._backend.store.snapshot
+        snapshot, query = self._backend.store.snapshot, listing.query(current(), request.options)
         page = listing.page(
-            WORKLOADS,
-            snapshot.state,
-            index=snapshot.index,
-            query=listing.query(current(), request.options),
-            page_size=request.options.page_size,
-            page_token=request.options.page_token,
-            render=lambda record: _to_proto(snapshot.state, record),
+            WORKLOADS, snapshot, query, request.options, lambda record: _to_proto(snapshot.state, record)
         )
         return control_pb2.ListWorkloadsResponse(
-            workloads=page.items,
-            next_page_token=page.next_page_token,
-            revision=page.revision,
+            workloads=page.items, next_page_token=page.next_page_token, revision=page.revision
         )
 
     async def WatchWorkloads(self, request: Any, context: Any) -> AsyncIterator[Any]:
         name = request.name
         query = listing.query(current(), request.options, where=lambda r: not name or r.metadata.name == name)
-        messages = watching.watch(self._backend.store, WORKLOADS, query, from_revision=request.from_revision)
-        async for message in messages:
-            answer = control_pb2.WatchWorkloadsResponse(revision=message.revision)
-            if isinstance(message, watching.Present):
-                answer.workload.CopyFrom(_to_proto(message.state, message.item))
-            elif isinstance(message, watching.Gone):
-                answer.deleted_namespace, answer.deleted_name = message.key  # type: ignore[str-unpack]
+        events = watching.watch(self._backend.store, WORKLOADS, query, from_revision=request.from_revision)
+        async for event in events:
+            if isinstance(event, watching.Present):
+                yield control_pb2.WatchWorkloadsResponse(
+                    workload=_to_proto(event.state, event.item), revision=event.revision
+                )
             else:
-                answer.synced = True
-            yield answer
+                yield control_pb2.WatchWorkloadsResponse(**event.fields())
 
     async def _apply(self, put: PutWorkload, *, suffix: str, erase_data: bool) -> Any:
         """Returns the outcome of one put. Raises Unavailable, after which the client retries the whole call and gets

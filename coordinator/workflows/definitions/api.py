@@ -4,101 +4,61 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import Callable
 from typing import Any, Final
+
+from google.protobuf.message import Message
 
 from cloudless.api.v1 import workflow_pb2
 from cloudless.api.v1.convert import encode
-from cloudless.coordinator.rpc import listing, watching
+from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import (
-    in_metadata,
     in_namespace,
-    in_options,
     namespace_or_default,
-    operate,
     view,
-    view_visible,
 )
-from cloudless.coordinator.rpc.backend import Backend, refuse_violations
-from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.collection import Collection
-from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
+from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest
+from cloudless.coordinator.rpc.method import READ, Method
 from cloudless.coordinator.workflows.api.views import outline
 from cloudless.coordinator.workflows.core.records import WorkflowVersion, current_version, find_version
 from cloudless.coordinator.workflows.definitions.preparation import Preparation
 from cloudless.coordinator.workflows.definitions.state import TABLE, DeleteWorkflow, StoredWorkflow
 from cloudless.coordinator.workflows.runs.decoding import graph_of
-from cloudless.core.rules.validation import validate_metadata
-from cloudless.core.spec import Metadata
 from cloudless.errors import InvalidArgument, NotFound
 
-_WORKFLOWS: Final = Collection.of(TABLE)
 _VERSIONS_PER_PAGE: Final = 500
 _NEWEST: Final = 2**63 - 1
-_ALSO_PUT: Final = (
-    "POST /v1/workflows?expected_revision=0",
-    "POST /v1/workflows/validate?dry_run=true",
-    "POST /v1/workflows/{name}/validate?dry_run=true",
-)
 
 
-class Workflows:
+class Workflows(KindHandlers[StoredWorkflow, bytes]):
+    service = workflow_pb2.DESCRIPTOR.services_by_name["WorkflowService"]
+    table = TABLE
+    noun = "workflow"
+    delete_command = DeleteWorkflow
+    more_put_routes = (
+        "POST /v1/workflows?expected_revision=0",
+        "POST /v1/workflows/validate?dry_run=true",
+        "POST /v1/workflows/{name}/validate?dry_run=true",
+    )
+
     def __init__(self, backend: Backend) -> None:
-        self._backend = backend
+        super().__init__(backend)
         self._preparation = Preparation(backend)
 
-    async def PutWorkflow(self, request: Any, context: Any) -> Any:
+    async def put(self, request: PutRequest, context: Any) -> Message:
         put, warnings = await self._preparation.command(request)
-        if request.dry_run:
-            result, state = self._backend.dry_run(put)
-        else:
-            result, state = await self._backend.write(put), self._backend.state
-        # Another call may have deleted it already.
-        workflow = state.table(StoredWorkflow).get((put.metadata.namespace, put.metadata.name))
-        workflow = workflow or StoredWorkflow(put.metadata, put.spec, result.revision)
-        return workflow_pb2.PutWorkflowResponse(workflow=_to_proto(workflow), changed=result.changed, warnings=warnings)
+        result, state = await self._backend.write_or_dry_run(put, dry_run=request.dry_run)
+        response = await self.put_response(put.metadata, put.spec, result, state)
+        response.warnings.extend(warnings)
+        return response
 
-    async def GetWorkflow(self, request: Any, context: Any) -> Any:
-        namespace, name = key = _key(request)
-        workflow = self._backend.state.table(StoredWorkflow).get(key)
-        if workflow is None:
-            raise NotFound(f"workflow {name!r} was not found in namespace {namespace}", reason="WorkflowNotFound")
-        return workflow_pb2.GetWorkflowResponse(workflow=_to_proto(workflow))
-
-    async def ListWorkflows(self, request: Any, context: Any) -> Any:
-        snapshot, options = self._backend.store.snapshot, request.options
-        page = listing.page(
-            _WORKFLOWS,
-            snapshot.state,
-            index=snapshot.index,
-            query=listing.query(current(), options),
-            page_size=options.page_size,
-            page_token=options.page_token,
-            render=_to_proto,
-        )
-        return workflow_pb2.ListWorkflowsResponse(
-            workflows=page.items, next_page_token=page.next_page_token, revision=page.revision
-        )
-
-    async def WatchWorkflows(self, request: Any, context: Any) -> AsyncIterator[Any]:
-        query = listing.query(current(), request.options)
-        async for event in watching.watch(self._backend.store, _WORKFLOWS, query, from_revision=request.from_revision):
-            response = workflow_pb2.WatchWorkflowsResponse(revision=event.revision)
-            if isinstance(event, watching.Present):
-                response.workflow.CopyFrom(_to_proto(event.item))
-            elif isinstance(event, watching.Gone):
-                response.deleted_namespace, response.deleted_name = event.key[0], event.key[1]
-            else:
-                response.synced = True
-            yield response
-
-    async def DeleteWorkflow(self, request: Any, context: Any) -> Any:
-        # The apply function decides whether the workflow exists, so a retry gets the result of the first attempt.
-        await self._backend.write(DeleteWorkflow(*_key(request)))
-        return workflow_pb2.DeleteWorkflowResponse()
+    def renderer(self, state: State) -> Callable[[StoredWorkflow], Message]:
+        """The two messages have the same wire format."""
+        return lambda workflow: workflow_pb2.Workflow.FromString(encode(workflow, workflow_pb2.StoredWorkflow))
 
     async def ListWorkflowVersions(self, request: Any, context: Any) -> Any:
-        namespace, name = _key(request)
+        namespace, name = self.key(request)
         token = request.page_token or str(_NEWEST)
         if not (token.isascii() and token.isdigit() and len(token) <= 19 and int(token) <= _NEWEST):
             raise InvalidArgument(
@@ -113,7 +73,7 @@ class Workflows:
             )
         )
         if not rows and not request.page_token:
-            raise NotFound(f"workflow {name!r} was not found in namespace {namespace}", reason="WorkflowNotFound")
+            raise self.not_found(namespace, name)
         return workflow_pb2.ListWorkflowVersionsResponse(
             versions=[self._view(WorkflowVersion(*row)) for row in rows[:size]],
             next_page_token=str(rows[size - 1][2]) if len(rows) > size else "",
@@ -122,7 +82,9 @@ class Workflows:
     async def GetWorkflowVersion(self, request: Any, context: Any) -> Any:
         generation, uid = request.generation, request.version
         # A uid is unique, so it needs no name.
-        namespace, name = (namespace_or_default(request.namespace), "") if uid and not request.name else _key(request)
+        namespace, name = (
+            (namespace_or_default(request.namespace), "") if uid and not request.name else self.key(request)
+        )
         version = current_version(self._backend.state, namespace, name)
         if generation or uid:
             # A workflow that was deleted and applied again counts its generations from 1, so the newest one is meant.
@@ -160,29 +122,9 @@ class Workflows:
         )
 
 
-def _key(request: Any) -> tuple[str, str]:
-    metadata = Metadata(request.name, namespace_or_default(request.namespace))
-    refuse_violations(validate_metadata(metadata))
-    return metadata.namespace, metadata.name
-
-
-def _to_proto(workflow: StoredWorkflow) -> Any:
-    """The two messages have the same wire format."""
-    return workflow_pb2.Workflow.FromString(encode(workflow, workflow_pb2.StoredWorkflow))
-
-
 SERVICERS: Final = (
-    Servicer(
-        workflow_pb2.DESCRIPTOR.services_by_name["WorkflowService"],
-        Workflows,
-        (
-            Method("PutWorkflow", operate(in_metadata), WRITE, "PUT /v1/workflows/{name}", http_also=_ALSO_PUT),
-            Method("GetWorkflow", view(in_namespace), READ, "GET /v1/workflows/{name}"),
-            Method("ListWorkflows", view_visible(in_options), READ, "GET /v1/workflows"),
-            Method("WatchWorkflows", view_visible(in_options), READ, "GET /v1/workflows:watch"),
-            Method("DeleteWorkflow", operate(in_namespace), WRITE, "DELETE /v1/workflows/{name}"),
-            Method("ListWorkflowVersions", view(in_namespace), READ, "GET /v1/workflows/{name}/versions"),
-            Method("GetWorkflowVersion", view(in_namespace), READ, "GET /v1/workflows/{name}/versions/{generation}"),
-        ),
+    Workflows.servicer(
+        Method("ListWorkflowVersions", view(in_namespace), READ, "GET /v1/workflows/{name}/versions"),
+        Method("GetWorkflowVersion", view(in_namespace), READ, "GET /v1/workflows/{name}/versions/{generation}"),
     ),
 )

@@ -14,7 +14,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.backend import Backend, refuse_violations
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.request_reading import check_parts
+from cloudless.coordinator.rpc.request_reading import check_parts, expected_revision
 from cloudless.coordinator.rpc.services.admission import Admissions, role_in
 from cloudless.coordinator.workflows.definitions.state import PutWorkflow, StoredWorkflow
 from cloudless.coordinator.workflows.jobs.jobs import WORKFLOW_LABEL
@@ -73,7 +73,7 @@ def _compiled(request: Any) -> tuple[PutWorkflow, WorkflowSpec, tuple[str, ...]]
     compiled = compile_workflow(metadata, spec)
     refuse_violations(compiled.violations)
     assert compiled.definition is not None
-    expected = request.expected_revision if request.HasField("expected_revision") else None
+    expected = expected_revision(request)
     put = PutWorkflow(
         metadata, convert.encode(spec, workflow_pb2.WorkflowSpec), expected, graph.encode(compiled.definition)
     )

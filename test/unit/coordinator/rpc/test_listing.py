@@ -28,7 +28,7 @@ from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.call import Call, Principal
 from cloudless.coordinator.rpc.collection import REPLICAS, TOKENS, WORKLOADS
-from cloudless.coordinator.rpc.listing import unfiltered
+from cloudless.coordinator.rpc.listing import cluster_wide
 from cloudless.coordinator.store.watch import Batch
 from cloudless.core.model import JoinToken, Role, RoleBinding
 from cloudless.core.rules import defaults
@@ -107,20 +107,16 @@ def _render(record: Any) -> Any:
     return to_proto(record.metadata, spec_pb2.Metadata)
 
 
+def _page(history: History, query: listing.Query[Any], size: int, token: str) -> listing.Page:
+    return listing.page(WORKLOADS, history.snapshot, query, ListOptions(page_size=size, page_token=token), _render)
+
+
 def _keys(history: History, options: ListOptions, call: Call = VIEWER) -> list[str]:
     """All pages, one after the other."""
     found: list[str] = []
     token = ""
     while True:
-        page = listing.page(
-            WORKLOADS,
-            history.state,
-            index=history.index,
-            query=listing.query(call, options),
-            page_size=options.page_size,
-            page_token=token,
-            render=_render,
-        )
+        page = _page(history, listing.query(call, options), options.page_size, token)
         found += [f"{item.namespace}/{item.name}" for item in page.items]
         token = page.next_page_token
         if not token:
@@ -142,12 +138,11 @@ def test_a_page_goes_on_after_the_last_key_whatever_changed_meanwhile() -> None:
     for name in ("a", "c", "e", "g"):
         history.put("default", name)
     query = listing.query(VIEWER, ListOptions())
-    arguments: dict[str, Any] = {"query": query, "page_size": 2, "render": _render}
-    first = listing.page(WORKLOADS, history.state, index=history.index, page_token="", **arguments)
+    first = _page(history, query, 2, "")
     history.do(DeleteWorkload("default", "c"))  # the key that the token stands on
     history.put("default", "b")
     history.put("default", "f")
-    second = listing.page(WORKLOADS, history.state, index=history.index, page_token=first.next_page_token, **arguments)
+    second = _page(history, query, 2, first.next_page_token)
     assert [item.name for item in second.items] == ["e", "f"]
     assert second.revision == first.revision == 4, "a watch from it sees all that changed between the pages"
 
@@ -156,19 +151,11 @@ def test_page_token_is_valid_only_for_its_query() -> None:
     history = History()
     for number in range(4):
         history.put("default", f"w{number}")
-    page = listing.page(
-        WORKLOADS,
-        history.state,
-        index=4,
-        query=listing.query(VIEWER, ListOptions()),
-        page_size=2,
-        page_token="",
-        render=_render,
-    )
+    page = _page(history, listing.query(VIEWER, ListOptions()), 2, "")
     other = listing.query(VIEWER, ListOptions(label_selector="app=web"))
     for query, token in [(other, page.next_page_token), (listing.query(VIEWER, ListOptions()), "AAAA"), (other, "é")]:
         with pytest.raises(InvalidArgument) as caught:
-            listing.page(WORKLOADS, history.state, index=4, query=query, page_size=2, page_token=token, render=_render)
+            _page(history, query, 2, token)
         assert caught.value.reason == "BadPageToken"
 
 
@@ -217,15 +204,7 @@ def test_large_objects_make_short_pages() -> None:
     query = listing.query(VIEWER, ListOptions())
     token, sizes, names = "", [], []
     while True:
-        page = listing.page(
-            WORKLOADS,
-            history.state,
-            index=history.index,
-            query=query,
-            page_size=500,
-            page_token=token,
-            render=_render,
-        )
+        page = _page(history, query, 500, token)
         sizes.append(sum(item.ByteSize() for item in page.items))
         names += [item.name for item in page.items]
         token = page.next_page_token
@@ -239,15 +218,7 @@ def test_large_objects_make_short_pages() -> None:
 @pytest.mark.parametrize("size", [-1, 1001])
 def test_page_sizes_have_bounds(size: int) -> None:
     with pytest.raises(InvalidArgument) as caught:
-        listing.page(
-            TOKENS,
-            State.empty("f"),
-            index=0,
-            query=listing.unfiltered(),
-            page_size=size,
-            page_token="",
-            render=_render,
-        )
+        listing.page(TOKENS, History().snapshot, cluster_wide(), ListOptions(page_size=size), _render)
     assert caught.value.reason == "BadPageSize"
 
 
@@ -383,7 +354,7 @@ async def test_interrupted_watch_resumes_without_missing_items() -> None:
 
     async def told(from_revision: int, most: int) -> tuple[set[str], int]:
         seen, revision = set(), from_revision
-        async with aclosing(watching.watch(history, REPLICAS, unfiltered(), from_revision=from_revision)) as messages:
+        async with aclosing(watching.watch(history, REPLICAS, cluster_wide(), from_revision=from_revision)) as messages:
             async for message in messages:
                 revision = message.revision
                 if isinstance(message, watching.Present):
