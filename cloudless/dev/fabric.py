@@ -115,13 +115,27 @@ class LocalFabric:
     def log_file(self, name: str) -> Path:
         return self._logs / f"{name}.log"
 
+    def popen(self, argv: Sequence[str], **options: Any) -> subprocess.Popen[Any]:
+        """Starts every process of the fabric. Tests override it with a faster way."""
+        return subprocess.Popen(argv, **options)
+
+    def _run(self, argv: Sequence[str], stdin: str | None = None, **options: Any) -> subprocess.CompletedProcess[str]:
+        given, pipe = subprocess.DEVNULL if stdin is None else subprocess.PIPE, subprocess.PIPE
+        with self.popen(argv, stdin=given, stdout=pipe, stderr=pipe, text=True, **options) as process:
+            try:
+                out, err = process.communicate(stdin)
+            except BaseException:
+                process.kill()
+                raise
+        return subprocess.CompletedProcess(argv, process.returncode, out, err)
+
     def spawn(self, name: str, argv: Sequence[str], *, environment: dict[str, str] | None = None) -> int:
         """Starts a process in its own session, with its output in `logs/NAME.log`; idempotent while it lives."""
         if self.alive(name):
             return self.pid(name)
         self._logs.mkdir(parents=True, exist_ok=True)
         with self.log_file(name).open("ab") as log:
-            child = subprocess.Popen(
+            child = self.popen(
                 list(argv),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
@@ -391,12 +405,7 @@ class LocalFabric:
         data = self.directory / "agents" / plan.name
         enter = [] if self._agent_hosts is None else self._agent_hosts.enter(plan.name)
         flags = ["--yes", "--delete-volumes", *_flags(self.purge_flags(plan, data))]
-        done = subprocess.run(
-            [*enter, sys.executable, "-m", "cloudless.agent.purge", *flags],
-            check=False,
-            capture_output=True,
-            text=True,
-        )
+        done = self._run([*enter, sys.executable, "-m", "cloudless.agent.purge", *flags])
         if done.returncode != 0:
             raise FailedPrecondition(f"{plan.name} was not removed wholly: {done.stderr.strip()}")
 
@@ -429,15 +438,8 @@ class LocalFabric:
 
     def ctl(self, *arguments: str, check: bool = True, stdin: str | None = None) -> subprocess.CompletedProcess[str]:
         """Runs cloudlessctl. Raises FailedPrecondition with its error output if it fails and `check` is set."""
-        done = subprocess.run(
-            [str(self.programs / "cloudlessctl"), *arguments],
-            env={**os.environ, "CLOUDLESS_CONFIG": str(self.context_file), "NO_COLOR": "1", "COLUMNS": "200"},
-            input=stdin,
-            stdin=subprocess.DEVNULL if stdin is None else None,
-            capture_output=True,
-            text=True,
-            check=False,
-        )
+        environment = {**os.environ, "CLOUDLESS_CONFIG": str(self.context_file), "NO_COLOR": "1", "COLUMNS": "200"}
+        done = self._run([str(self.programs / "cloudlessctl"), *arguments], stdin, env=environment)
         if check and done.returncode != 0:
             command = " ".join(arguments[:3])
             raise FailedPrecondition(f"cloudlessctl {command} ended with {done.returncode}: {done.stderr.strip()}")

@@ -9,11 +9,13 @@ import threading
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from typing import Any
 from unittest import mock
 
 from cloudless.dev import containerd
 from cloudless.dev.fabric import AgentPlan, Hosts, LocalFabric
 from cloudless.dev.image import build_image, build_web_image
+from cloudless.testing import fork_server
 from cloudless.testing.addresses import free_port
 from cloudless.testing.ctl import here
 from cloudless.testing.missing import missing
@@ -33,6 +35,9 @@ class InProcessCtlFabric(LocalFabric):
     within milliseconds: a test must wait explicitly for anything asynchronous."""
 
     in_process = True  # False: start the program
+
+    def popen(self, argv: Sequence[str], **options: Any) -> subprocess.Popen[Any]:
+        return fork_server.popen(argv, **options)
 
     def _new_port(self) -> int:
         return free_port()
