@@ -15,7 +15,7 @@ from cloudless.testing.sim_raft.profile import EVERY_WRITE
 from cloudless.testing.sim_raft.scenario import run_seed
 from cloudless.testing.soak import repetitions
 
-SEEDS = int(os.environ.get("SIM_RAFT_SEEDS", repetitions(100, at_least=50)))
+SEEDS = int(os.environ.get("SIM_RAFT_SEEDS", 100))
 CHUNK = 50  # of seeds in one test, so that workers share them
 
 # Seeds that found something once: a write whose repetition was refused although its first attempt was accepted (258);
@@ -35,7 +35,6 @@ def test_nothing_acknowledged_is_lost_under_any_fault(first: int) -> None:
     hold(range(first, min(first + CHUNK, SEEDS)))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("first", range(1, 241, 60))
 def test_the_power_may_go_in_every_write(first: int) -> None:
     """Each operation of one member's disk is the last one once: entries, votes, segments, snapshots, compaction.

@@ -16,9 +16,8 @@ from cloudless.testing.sim import checks
 from cloudless.testing.sim.mutants import FAILOVERS, RESTORES
 from cloudless.testing.sim.profile import Profile
 from cloudless.testing.sim.scenario import SimulationFailed, run_seed
-from cloudless.testing.soak import repetitions
 
-SEEDS = int(os.environ.get("SIM_SEEDS", repetitions(20, at_least=10)))
+SEEDS = int(os.environ.get("SIM_SEEDS", 20))
 CHUNK = min(SEEDS, 20)  # of seeds in one test, so that workers share them
 
 # What has to have happened in the seeds of each chunk together, or they prove nothing.
@@ -119,7 +118,6 @@ def test_plans_that_do_not_name_their_term_are_found(monkeypatch):
     assert "without a term" in _found(range(3))
 
 
-@pytest.mark.slow
 def test_assignments_of_a_coordinator_that_lags_behind_are_found(monkeypatch):
     async def at_once(session):
         session._current.set()
@@ -129,7 +127,6 @@ def test_assignments_of_a_coordinator_that_lags_behind_are_found(monkeypatch):
     assert "went back from revision" in _found(range(6, 40), LAGGING)
 
 
-@pytest.mark.slow
 def test_nodes_that_are_given_up_at_the_first_break_are_found(monkeypatch):
     terms = failure_detector.Leases._terms
 

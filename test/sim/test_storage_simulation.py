@@ -11,12 +11,11 @@ from cloudless.testing.sim_storage.mutants import MUTANTS, hunt
 from cloudless.testing.sim_storage.oracle import Oracle
 from cloudless.testing.sim_storage.profile import Profile
 from cloudless.testing.sim_storage.scenario import run_seed
-from cloudless.testing.soak import repetitions
 
 REPAIR_TRAFFIC = "repair requests to other holders"
 
 
-@pytest.mark.parametrize("seed", range(repetitions(8, at_least=3)))
+@pytest.mark.parametrize("seed", range(8))
 def test_no_acknowledged_object_is_lost_and_histories_are_linearizable(seed):
     outcome = run_seed(seed)
     assert outcome.violation == ""
