@@ -8,6 +8,7 @@ TABLE_SEEDS ?= 200
 SEED ?=
 ONLY ?=
 ALL ?=
+COVERAGE ?=
 FUZZ_SECONDS ?= 60
 SOAK_FUZZ_SECONDS ?= 600
 SOAK_RAFT_SEEDS ?= 20000
@@ -39,8 +40,9 @@ demo-down: ## Remove everything that `make demo` made
 	@scripts/setup
 	@$(PY) -m cloudless.dev.demo down
 
-test: setup-dev ## Lint, then the tests, the containerd ones included (root) [ALL=1: also the slow ones, as CI does] [CONTAINERD=1.6|1.7|2]
-	@ALL=$(ALL) scripts/test
+test: ## Lint, the fast tests and one real fabric (root) [ALL=1: every test, as CI does] [COVERAGE=1] [CONTAINERD=1.6|1.7|2]
+	@scripts/setup --dev --system $(if $(ALL)$(CI),,--quick)
+	@ALL=$(ALL) COVERAGE=$(COVERAGE) scripts/test
 
 test-hosts: setup-dev ## A node on Debian's kernel under QEMU, and the unit tests on the newest Python (root) [ONLY="kernel no-memory python"]
 	@scripts/test-hosts $(ONLY)

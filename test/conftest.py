@@ -1,4 +1,4 @@
-"""Suite-wide hooks, and the list of slow tests, which run only in CI and with `make test ALL=1`."""
+"""Fixtures and hooks of the whole suite."""
 
 from __future__ import annotations
 
@@ -18,70 +18,12 @@ import pytest
 import structlog
 
 from cloudless.dev.fabric import LocalFabric
+from cloudless.testing import fork_server, scheduling
 from cloudless.testing.addresses import free_port
 from cloudless.testing.soak import repetitions
 
+# Unit and property tests that take seconds each. `make test` leaves them to the gate.
 SLOW = {
-    "integration/test_airflow_api.py",
-    "integration/test_builtin_worker.py",
-    "integration/test_go_worker.py",
-    "browser/*.py",
-    "chaos/*.py",
-    "integration/test_agent_adoption.py",
-    "integration/test_application_control.py",
-    "integration/test_application_network.py",
-    "integration/test_applications.py",
-    "integration/test_volume_moves.py",
-    "integration/test_bounded_input.py",
-    "integration/test_buckets.py",
-    "integration/test_storage_repair.py",
-    "integration/test_ca_rotation.py",
-    "integration/test_compose.py",
-    "integration/test_compose_project.py",
-    "integration/test_configuration.py",
-    "integration/test_container_environment.py",
-    "integration/test_container_lifecycle.py",
-    "integration/test_containerd_isolation.py",
-    "integration/test_containerd_probes.py",
-    "integration/test_containerd_recovery.py",
-    "integration/test_containerd_storage.py",
-    "integration/test_copy.py",
-    "integration/test_docker_parity.py",
-    "integration/test_docs.py",
-    "integration/test_etcd_engine.py",
-    "integration/test_etcd_fabric.py",
-    "integration/test_etcd_faults.py",
-    "integration/test_fabric_coordinators.py",
-    "integration/test_foreign_manifests.py",
-    "integration/test_kubernetes_manifests.py",
-    "integration/test_host_firewalls.py",
-    "integration/test_image_fabric.py",
-    "integration/test_image_pulls.py",
-    "integration/test_inside_containers.py",
-    "integration/test_install.py",
-    "integration/test_release_upgrade.py",
-    "integration/test_s3.py",
-    "integration/test_service_accounts.py",
-    "integration/test_isolation.py",
-    "integration/test_logs_many.py",
-    "integration/test_monitoring.py",
-    "integration/test_offline_node.py",
-    "integration/test_overlay.py",
-    "integration/test_owner_consent.py",
-    "integration/test_persistent_volumes.py",
-    "integration/test_planning.py",
-    "integration/test_proot.py",
-    "integration/test_python_client.py",
-    "integration/test_secret_canary.py",
-    "integration/test_secret_processes.py",
-    "integration/test_service_fabric.py",
-    "integration/test_service_proxy.py",
-    "integration/test_step_jobs.py",
-    "integration/test_storage_nodes.py",
-    "integration/test_traces.py",
-    "integration/test_traversal.py",
-    "integration/test_wasm_fabric.py",
-    "sim/test_*mutants.py",
     "unit/shared/api/test_codec_memory.py",
     "unit/agent/overlay/test_fastpath_memory.py",
     "unit/coordinator/rpc/http2/test_memory.py",
@@ -191,6 +133,13 @@ def waits_without_hold() -> Iterator[None]:
         yield
 
 
+@pytest.fixture(scope="session", autouse=True)
+def forked_programs() -> Iterator[None]:
+    """The long runs execute each program instead, as a user does."""
+    with fork_server.enabled(not os.environ.get("SOAK")):
+        yield
+
+
 @pytest.fixture(autouse=True)
 def plain_tracebacks() -> None:
     """Unconfigured, structlog draws each logged exception with Rich, which stalls the event loop for 0.2 s or more."""
@@ -212,7 +161,7 @@ def pytest_collection() -> Generator[None, object, object]:
 
 
 @pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     here = Path(__file__).parent
     slow = {path for pattern in SLOW for path in here.glob(pattern)}
     for item in items:
@@ -221,9 +170,16 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         if item.path.parent == here / "browser":
             item.add_marker(pytest.mark.xdist_group("browser"))
             item.add_marker(pytest.mark.timeout(900))  # whichever comes first also starts and seeds the fabric
+    if hasattr(config, "workerinput"):
+        items.sort(key=scheduling.rank)
     functions = {item.function for item in items if isinstance(item, pytest.Function)}
     for test in filter(hypothesis.is_hypothesis_test, functions):
         _scale_examples(test)
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> scheduling.FileScheduling | None:
+    return scheduling.FileScheduling(config, log) if config.getoption("dist") == "loadgroup" else None
 
 
 def _scale_examples(test: Any) -> None:
