@@ -51,6 +51,7 @@ from cloudless.agent.supervisor.node_limits import NodeLimits
 from cloudless.agent.supervisor.probes import NetworkProber
 from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.aio.clock import SystemClock
+from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import session_pb2
 from cloudless.build import version
 from cloudless.config import AgentConfig
@@ -58,8 +59,8 @@ from cloudless.core.model import NodeUsage
 from cloudless.core.spec import all_containers
 from cloudless.core.syntax.registry_credentials import Credential
 from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition, Unavailable
+from cloudless.host.files import write_private
 from cloudless.identity.credentials import Credentials
-from cloudless.identity.files import write_private
 from cloudless.observe import metrics as metrics_server
 from cloudless.observe import tracing
 
@@ -151,9 +152,7 @@ class Agent:
                 raise asyncio.CancelledError
             return working.result()
         finally:
-            for task in (working, stopping):
-                task.cancel()
-            await asyncio.gather(working, stopping, return_exceptions=True)
+            await cancel_all([working, stopping])
 
     async def _serve(
         self,
@@ -444,9 +443,7 @@ class Agent:
             log.info("agent.stopping")
             await session.goodbye("the agent is shutting down")
             await channels.close()
-            for task in (*tasks, stopping):
-                task.cancel()
-            await asyncio.gather(*tasks, stopping, return_exceptions=True)
+            await cancel_all([*tasks, stopping])
             log.info("agent.stopped")
 
     def _overlay_changed(self, network: NodeNetwork) -> None:

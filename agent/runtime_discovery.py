@@ -28,7 +28,7 @@ from cloudless.config import AgentConfig
 from cloudless.core.downward import NodeFacts
 from cloudless.core.model import DeviceInfo, Feature, RuntimeInfo
 from cloudless.errors import CloudlessError, InvalidArgument, Unavailable
-from cloudless.identity.files import write_private
+from cloudless.host.files import write_private
 
 if TYPE_CHECKING:
     from cloudless.agent.network.isolation import Isolation

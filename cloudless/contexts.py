@@ -35,9 +35,9 @@ from typing import Any
 import yaml
 
 from cloudless.errors import AlreadyExists, InvalidArgument, NotFound
+from cloudless.host.files import make_private_directory, write_private
 from cloudless.identity import bearer
 from cloudless.identity.credentials import Credentials, renew_at_ms
-from cloudless.identity.files import make_private_directory, write_private
 from cloudless.identity.spiffe import USER, SpiffeId
 from cloudless.yamlfile import loader
 from cloudless.yamlfile.document import decimal, load_document

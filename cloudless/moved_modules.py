@@ -73,6 +73,7 @@ MOVED: dict[str, str] = {
     "extras": "host.extras",
     "file_errors": "host.file_errors",
     "flow": "aio.flow",
+    "identity.files": "host.files",
     "interrupts": "aio.interrupts",
     "join_line": "identity.join_line",
     "kinds": "config.kinds",

@@ -14,6 +14,7 @@ from typing import Any, Final
 import structlog
 
 from cloudless.aio.clock import Clock
+from cloudless.aio.tasks import cancel_all
 from cloudless.backups.file_format import BackupInfo
 from cloudless.config import CoordinatorConfig, MetricsConfig
 from cloudless.coordinator import bootstrap, engine_factory
@@ -57,7 +58,7 @@ from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.coordinator.workflows import loops as workflow_loops
 from cloudless.coordinator.workloads.autoscalers.controller import AutoscalerLoop
 from cloudless.errors import CloudlessError, FailedPrecondition, Internal
-from cloudless.identity.files import write_private
+from cloudless.host.files import write_private
 from cloudless.identity.signing import Signer
 from cloudless.observe import lateness, metrics
 
@@ -446,6 +447,4 @@ class Coordinator:
         await self.rpc.stop(grace_s=self._grace_s)
 
     async def _stop_tasks(self) -> None:
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_all(self._tasks)

@@ -41,11 +41,11 @@ from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.files import DirectoryLock, OsFilesystem
 from cloudless.core.model import Role, RoleBinding, User
 from cloudless.errors import Conflict, Corrupt, FailedPrecondition, InvalidArgument
+from cloudless.host.files import PRIVATE_DIRECTORY, write_private
 from cloudless.identity.ca import CertificateAuthority
 from cloudless.identity.channel import ServerCertificate
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.csr import make_csr
-from cloudless.identity.files import PRIVATE_DIRECTORY, write_private
 from cloudless.identity.keys import key_pem, new_private_key
 from cloudless.identity.renewal import Renewer
 from cloudless.identity.spiffe import COORDINATOR, SpiffeId, server_name

@@ -24,6 +24,7 @@ from cloudless.agent.copier import Plan
 from cloudless.agent.runtime_api import FileAccess, Runtime
 from cloudless.agent.volumes import copy_from
 from cloudless.aio.flow import Receipts
+from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.archive.tarstream import BadArchive
 from cloudless.archive.unpacking import Owners
@@ -80,9 +81,7 @@ async def copy(runtime: Runtime, asked: pb.CopyOpen, container: str, stream: Str
                     raise _gone(asked.replica_id, container) from None
                 raise
         finally:
-            for task in (moving, over):
-                task.cancel()
-            await asyncio.gather(moving, over, return_exceptions=True)
+            await cancel_all([moving, over])
     log.info("copy.ended", replica=asked.replica_id, container=container)
 
 
@@ -224,13 +223,10 @@ async def _upload(process: asyncio.subprocess.Process, stream: Stream) -> None:
         if not report.done():
             taking.result()
         said = await report
-        taking.cancel()  # only one task may send at a time
-        await asyncio.gather(taking, return_exceptions=True)
+        await cancel_all([taking])  # only one task may send at a time
         await _tell(stream, said)
     finally:
-        for task in (report, taking):
-            task.cancel()
-        await asyncio.gather(report, taking, return_exceptions=True)
+        await cancel_all([report, taking])
 
 
 async def _to_copier(stdin: asyncio.StreamWriter, stream: Stream) -> None:

@@ -12,6 +12,7 @@ from typing import TypeAlias
 
 from cloudless.aio.flow import WINDOW_BYTES
 from cloudless.aio.streams import MessageStream
+from cloudless.aio.tasks import cancel_all
 from cloudless.aio.waiting import first_done
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.errors import CloudlessError, Unavailable
@@ -82,9 +83,7 @@ async def until_hung_up(work: Awaitable[None], stream: Stream, window: Window | 
         await first_done(working, listening)
         (working if working.done() else listening).result()
     finally:
-        for task in (working, listening):
-            task.cancel()
-        await asyncio.gather(working, listening, return_exceptions=True)
+        await cancel_all([working, listening])
         # Break the reference cycle task -> error -> this frame, which would keep the stream alive until the garbage
         # collector runs.
-        del working, listening, task
+        del working, listening

@@ -14,6 +14,7 @@ from typing import Any, Final
 from cloudless.agent.channels.frames import Stream, Window, receive, send
 from cloudless.aio.flow import WINDOW_BYTES, Receipts
 from cloudless.aio.streams import MessageStream
+from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
@@ -69,9 +70,7 @@ async def join(
         upward.result()
         await writer.drain()
     finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_all(tasks)
 
 
 async def _both(upward: asyncio.Future[None], other_ended: asyncio.Event) -> None:

@@ -29,6 +29,7 @@ from cloudless.agent.logs.recorder import LogBook
 from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.runtime_api import ExecRequest, ExecSession, Image, Runtime
 from cloudless.aio.streams import MessageStream
+from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.core.model import Assignment, ReplicaPhase
@@ -97,19 +98,15 @@ class ChannelServer:
         self._overlay = overlay
         self._open_volume = open_volume
         self._access_log = access_log
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = TaskSet()
 
     def open(self, order: pb.OpenChannel, session: SessionStream) -> None:
         """Serves one channel in the background. Returns at once."""
-        task = asyncio.get_running_loop().create_task(self._serve(order, session))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        self._tasks.spawn(self._serve(order, session))
 
     async def close(self) -> None:
         """Ends every channel."""
-        for task in list(self._tasks):
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_all(self._tasks)
 
     async def _serve(self, order: pb.OpenChannel, session: SessionStream) -> None:
         kind = order.WhichOneof("open") or "unknown"
@@ -350,8 +347,7 @@ class ChannelServer:
         try:
             image = await self._runtime.pull_image(asked.reference, tell=tell)
         finally:
-            reporting.cancel()
-            await asyncio.gather(reporting, return_exceptions=True)
+            await cancel_all([reporting])
         await _send_image(stream, image)
 
 
@@ -366,23 +362,21 @@ class _Exec:
         output = asyncio.ensure_future(self._send_output())
         code = asyncio.ensure_future(self._session.wait())
         incoming = asyncio.ensure_future(self._take_input())
-        streams: tuple[asyncio.Future[Any], ...] = (incoming, output)
-        tasks: tuple[asyncio.Future[Any], ...] = (*streams, code)
+        tasks: tuple[asyncio.Future[Any], ...] = (incoming, output, code)
         try:
             while not code.done():
                 await asyncio.wait([t for t in tasks if not t.done()], return_when=asyncio.FIRST_COMPLETED)
-                for task in streams:
-                    if task.done():
-                        task.result()  # raises when the other side is gone
+                if incoming.done():
+                    incoming.result()  # raises when the other side is gone
+                if output.done():
+                    output.result()
             await asyncio.wait([output], timeout=_OUTPUT_GRACE_S)
             if output.done():
                 output.result()
             return code.result()
         finally:
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
-            del output, code, incoming, streams, tasks, task  # see `until_hung_up`
+            await cancel_all(tasks)
+            del output, code, incoming, tasks  # see `until_hung_up`
 
     async def _send_output(self) -> None:
         async for is_stderr, data in self._session.output():

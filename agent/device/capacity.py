@@ -12,6 +12,7 @@ from cloudless.agent.device.system import System
 from cloudless.agent.paths import nearest_existing
 from cloudless.config import OwnerConfig
 from cloudless.core.spec import ResourceAmounts
+from cloudless.host.files import write_atomic
 
 
 def _own_groups(system: System, controller: str) -> list[str]:
@@ -88,9 +89,7 @@ def storage_free(system: System, data_dir: Path) -> int:
             return min(int(known["bytes"]), int(stat.f_blocks * stat.f_frsize))
     with contextlib.suppress(OSError):  # the journal reports an unwritable directory
         data_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
-        temporary = memory.with_suffix(".tmp")
-        temporary.write_text(json.dumps({"device": device, "bytes": free}))
-        temporary.replace(memory)
+        write_atomic(memory, json.dumps({"device": device, "bytes": free}).encode())
     return free
 
 

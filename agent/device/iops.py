@@ -13,6 +13,8 @@ import os
 import time
 from pathlib import Path
 
+from cloudless.host.files import write_atomic
+
 _BLOCK = 4096
 _BLOCKS = 256
 _BUDGET_S = 0.15
@@ -69,9 +71,7 @@ def iops_class(directory: Path, *, now_ms: int) -> str:
             if known["device"] == device and 0 <= now_ms - known["measured_at_ms"] < _CACHE_MS:
                 return classify(known["iops"])
         iops = measure(directory)
-        temporary = cache.with_suffix(".tmp")
-        temporary.write_text(json.dumps({"device": device, "iops": round(iops, 1), "measured_at_ms": now_ms}))
-        temporary.replace(cache)
+        write_atomic(cache, json.dumps({"device": device, "iops": round(iops, 1), "measured_at_ms": now_ms}).encode())
     except OSError:
         return ""
     return classify(iops)

@@ -25,9 +25,9 @@ from cloudless.errors import (
     NotFound,
     Unavailable,
 )
+from cloudless.host.files import make_private_directory, write_private
 from cloudless.identity import credentials as stored
 from cloudless.identity.credentials import Credentials
-from cloudless.identity.files import make_private_directory, write_private
 
 log = structlog.get_logger(__name__)
 

@@ -22,8 +22,8 @@ from cloudless.agent.identity.enrollment import (
 from cloudless.aio.clock import Clock
 from cloudless.config import AgentConfig
 from cloudless.errors import CloudlessError, Unauthenticated, Unavailable
+from cloudless.host.files import write_private
 from cloudless.identity.credentials import Credentials
-from cloudless.identity.files import write_private
 
 if TYPE_CHECKING:
     from cloudless.identity.renewal import Renewer

@@ -15,7 +15,7 @@ from google.protobuf.message import DecodeError
 from cloudless.agent.state.journal import frame, unframe
 from cloudless.api.v1.ingress_table_pb2 import IngressTable
 from cloudless.errors import Corrupt
-from cloudless.identity.files import write_private
+from cloudless.host.files import write_private
 
 FILE: Final = "table"
 _VERSION: Final = 1

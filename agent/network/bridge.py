@@ -42,6 +42,7 @@ from cloudless.agent.network.isolation import Isolation, NameServers, Resident
 from cloudless.agent.network.netlink import Netlink
 from cloudless.agent.network.porttable import PortTable
 from cloudless.agent.network.subnets import Subnets
+from cloudless.aio.tasks import cancel_all
 from cloudless.core.model import PortBinding
 from cloudless.core.overlay.subnets import merged
 from cloudless.core.rules.host_name import DOCKER_RESOLVER
@@ -261,9 +262,7 @@ class ReplicaNetworks:
     async def _end_followers(self) -> None:
         """Cancels the background tasks, which would write the tables again."""
         followers, self._followers = self._followers, []
-        for follower in followers:
-            follower.cancel()
-        await asyncio.gather(*followers, return_exceptions=True)
+        await cancel_all(followers)
 
     # the subnets may change while replicas run, which keep their addresses
 

@@ -25,7 +25,7 @@ from cloudless.core.spec import Metadata
 from cloudless.core.syntax.host_names import parse_address
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import Corrupt
-from cloudless.identity.files import write_private
+from cloudless.host.files import write_private
 from cloudless.resources.networkpolicy.matching import admits_anyone
 from cloudless.resources.networkpolicy.model import NetworkPolicy, NetworkPolicySpec
 

@@ -7,16 +7,20 @@ limited.
 
 from __future__ import annotations
 
-import errno
+import functools
 import os
 import shutil
 import subprocess
 from typing import Final
 
+from cloudless.host.commands import run_command
+
 _TIMEOUT_S: Final = 10
 _BURST_BYTES_MIN: Final = 32 * 1024
 _BURST_MS: Final = 10  # at full speed; more would let short transfers exceed the limit
 _LATENCY_MS: Final = 100
+
+_run = functools.partial(run_command, timeout_s=_TIMEOUT_S)
 
 
 def why_not() -> str:
@@ -66,14 +70,3 @@ def _bucket(bits_per_second: int) -> tuple[str, ...]:
 def _forget(link: str) -> None:
     deleting = ["tc", "qdisc", "delete", "dev", link, "ingress"]
     subprocess.run(deleting, capture_output=True, check=False, timeout=_TIMEOUT_S)
-
-
-def _run(*command: str) -> None:
-    try:
-        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=_TIMEOUT_S)
-    except subprocess.TimeoutExpired:
-        raise OSError(errno.ETIMEDOUT, f"{command[0]} timed out") from None
-    except OSError as error:
-        raise OSError(error.errno or errno.ENOENT, f"{command[0]}: {error.strerror}") from None
-    if done.returncode != 0:
-        raise OSError(errno.EIO, f"{' '.join(command[:3])}: {' '.join(done.stderr.split())[:200]}")

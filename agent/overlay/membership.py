@@ -22,7 +22,7 @@ from cloudless.core.overlay.routing import Peer, beside
 from cloudless.core.overlay.subnets import endpoint, merged, parse_endpoint
 from cloudless.core.replacing import replace
 from cloudless.errors import Corrupt
-from cloudless.identity.files import make_private_directory, write_private
+from cloudless.host.files import make_private_directory, write_private
 
 log = structlog.get_logger(__name__)
 

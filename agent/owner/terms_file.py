@@ -21,7 +21,7 @@ from cloudless.agent.core.owner import Terms, terms
 from cloudless.config import AgentConfig, OwnerConfig, OwnerTermsConfig, leaves, overlaid
 from cloudless.config.files import read_file
 from cloudless.errors import InvalidArgument
-from cloudless.identity.files import write_private
+from cloudless.host.files import write_private
 
 _SIZE_MAX: Final = 64 * 1024
 _HEADER: Final = "# What the owner of this device allows; written by `cloudless-agent owner`. Keys: see its --help.\n"

@@ -28,7 +28,7 @@ from cloudless.aio.clock import Clock
 from cloudless.config import AgentConfig, OwnerConfig
 from cloudless.core.model import OwnerTerms
 from cloudless.errors import CloudlessError, InvalidArgument
-from cloudless.identity.files import write_private
+from cloudless.host.files import write_private
 
 log = structlog.get_logger(__name__)
 

@@ -14,7 +14,7 @@ from typing import Final
 
 import structlog
 
-from cloudless.identity.files import write_private
+from cloudless.host.files import write_private
 
 log = structlog.get_logger(__name__)
 _KEY_BYTES: Final = 32

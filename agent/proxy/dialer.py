@@ -19,6 +19,7 @@ from cloudless.agent.channels import port_forward
 from cloudless.agent.channels.frames import Broken, HungUp
 from cloudless.agent.core.proxy_routing import Way
 from cloudless.aio.streams import MessageStream
+from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.errors import CloudlessError, PermissionDenied, Unavailable
 
@@ -157,9 +158,7 @@ class _Direct:
             await asyncio.gather(*halves)
             self._writer.close()
         finally:
-            for half in halves:
-                half.cancel()
-            await asyncio.gather(*halves, return_exceptions=True)
+            await cancel_all(halves)
 
     async def close(self) -> None:
         if not self._writer.is_closing():

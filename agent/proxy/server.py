@@ -18,6 +18,7 @@ from cloudless.agent.proxy import protocol
 from cloudless.agent.proxy.credentials import Passes
 from cloudless.agent.proxy.dialer import Road, Roads
 from cloudless.agent.runtime.variables import HTTP_PROXY, SOCKS_PROXY
+from cloudless.aio.tasks import cancel_all
 from cloudless.errors import CloudlessError, FailedPrecondition, ResourceExhausted
 
 log = structlog.get_logger(__name__)
@@ -72,9 +73,7 @@ class ServiceProxy:
             await asyncio.Event().wait()
         finally:
             server.close()
-            for task in list(self._tasks):
-                task.cancel()
-            await asyncio.gather(*self._tasks, return_exceptions=True)
+            await cancel_all(self._tasks)
 
     def close(self) -> None:
         if self._listening is not None:

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.network import namespaces
+from cloudless.aio.tasks import TaskSet
 
 HOST: Final = "127.0.0.1"
 CONNECTIONS_MAX: Final = 32  # per replica
@@ -32,7 +33,7 @@ class ApiRelay:
     def __init__(self, coordinators: Callable[[], Sequence[str]]) -> None:
         self._coordinators = coordinators
         self._server: asyncio.Server | None = None
-        self._connections: set[asyncio.Task[None]] = set()
+        self._connections = TaskSet()
 
     async def listen(self, network_namespace: Path | None, port: int) -> int:
         """Returns the port, which is a free one if `port` is 0. Raises OSError."""
@@ -53,9 +54,7 @@ class ApiRelay:
         if len(self._connections) >= CONNECTIONS_MAX:
             writer.close()
             return
-        task = asyncio.create_task(self._relay(reader, writer), name="api-relay")
-        self._connections.add(task)
-        task.add_done_callback(self._connections.discard)
+        task = self._connections.spawn(self._relay(reader, writer), name="api-relay")
         task.add_done_callback(lambda _: writer.close())
 
     async def _relay(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

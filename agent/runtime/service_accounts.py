@@ -18,6 +18,7 @@ import structlog
 from cloudless.agent.runtime.api_relay import HOST, ApiRelay
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition, Unavailable
+from cloudless.host.files import write_atomic
 from cloudless.identity.credentials import Credentials
 from cloudless.observe.redaction import SecretValues
 
@@ -76,8 +77,8 @@ class ServiceAccounts:
                 port = await relay.listen(network_namespace, _earlier_port(directory))
                 account = self._accounts[replica_id] = _Account(directory, relay, network, f"{HOST}:{port}")
             if (bundle := fabric.credentials().bundle_pem) != account.bundle:
-                _replace(directory / "address", account.address.encode())
-                _replace(directory / "ca.crt", bundle)
+                write_atomic(directory / "address", account.address.encode(), mode=0o444)
+                write_atomic(directory / "ca.crt", bundle, mode=0o444)
                 account.bundle = bundle
             if account.renewal is None:
                 delay_s = 0.0 if (directory / "token").exists() else await self._renew(replica_id, account)
@@ -126,7 +127,7 @@ class ServiceAccounts:
             ) from None
         secret = SecretValues([token.rpartition("_")[2].encode()], replica=replica_id)
         account.redacted = (*account.redacted[-1:], secret)
-        _replace(account.directory / "token", token.encode())
+        write_atomic(account.directory / "token", token.encode(), mode=0o444)
         return max(ttl_ms / 2000, _RETRY_S)
 
     async def _keep(self, replica_id: str, account: _Account, delay_s: float) -> None:
@@ -150,12 +151,3 @@ def _earlier_port(directory: Path) -> int:
     with contextlib.suppress(FileNotFoundError, ValueError):
         return int((directory / "address").read_text().rpartition(":")[2])
     return 0
-
-
-def _replace(path: Path, data: bytes) -> None:
-    """Does not block, because the directory is in memory."""
-    partial = path.with_name(f".{path.name}")
-    partial.unlink(missing_ok=True)
-    partial.write_bytes(data)
-    partial.chmod(0o444)
-    partial.replace(path)

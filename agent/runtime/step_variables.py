@@ -17,6 +17,7 @@ from cloudless.core.model import ConfigMapData
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Container, EnvReference, EnvSource, EphemeralVolume, Volume, VolumeMount, all_containers
 from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.host.files import write_atomic
 from cloudless.workflow import step_jobs
 
 MOUNT_PATH: Final = "/run/cloudless/step"  # in a container
@@ -85,8 +86,4 @@ def _fill(directory: Path, text: str, *, files: bool) -> None:
             os.fchmod(made, 0o777)
         finally:
             os.close(made)
-    partial = directory / f".{INPUT}.{os.urandom(8).hex()}"
-    with partial.open("xb") as file:
-        file.write(text.encode())
-        os.fchmod(file.fileno(), 0o444)
-    partial.replace(directory / INPUT)
+    write_atomic(directory / INPUT, text.encode(), mode=0o444)

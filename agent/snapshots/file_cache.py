@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.snapshots.manifest import Piece
-from cloudless.identity.files import write_private
+from cloudless.host.files import write_private
 
 _FORMAT: Final = 1
 _CLOCK_REALTIME_COARSE: Final = 5

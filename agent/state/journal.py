@@ -39,7 +39,7 @@ from cloudless.api.v1 import session_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.core.model import AssignedVolume, Assignment
 from cloudless.errors import Corrupt, Unauthenticated
-from cloudless.identity.files import make_private_directory, write_private
+from cloudless.host.files import make_private_directory, write_private
 
 log = structlog.get_logger(__name__)
 M = TypeVar("M", bound=Message)

@@ -15,7 +15,7 @@ from typing import Final
 import structlog
 
 from cloudless.errors import FailedPrecondition
-from cloudless.identity.files import write_private
+from cloudless.host.files import write_private
 
 log = structlog.get_logger(__name__)
 

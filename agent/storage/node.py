@@ -15,7 +15,6 @@ import structlog
 from prometheus_client import Gauge
 
 from cloudless.agent.storage.chunks.reader import ChunkReader
-from cloudless.agent.storage.chunks.tasks import cancel_all
 from cloudless.agent.storage.chunks.writer import BlobWriter
 from cloudless.agent.storage.coordinators import CoordinatorClient
 from cloudless.agent.storage.gateway_tls import GatewayTls, hosts_of
@@ -32,6 +31,7 @@ from cloudless.agent.storage.session import StorageSession
 from cloudless.agent.storage.tls_listener import TlsListener
 from cloudless.agent.storage.view import MapView
 from cloudless.aio.clock import SystemClock
+from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import storage_pb2 as pb
 from cloudless.core.syntax.host_names import parse_address
 from cloudless.identity import tls

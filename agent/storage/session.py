@@ -11,10 +11,10 @@ import grpc.aio
 import structlog
 from prometheus_client import Gauge
 
-from cloudless.agent.storage.chunks.tasks import cancel_all
 from cloudless.agent.storage.coordinators import Connection, CoordinatorClient
 from cloudless.agent.storage.view import MapView
 from cloudless.aio.clock import Clock
+from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.api.v1 import storage_pb2 as pb
 from cloudless.errors import CloudlessError, Unavailable
 from cloudless.identity.channel import write_to
@@ -50,7 +50,7 @@ class StorageSession:
         self._addresses, self._credentials, self._report, self._take = addresses, credentials, report, take
         self._heard_s = 0.0
         self._established = False
-        self._closing: set[asyncio.Task[None]] = set()
+        self._closing = TaskSet()
 
     async def run(self) -> None:
         """Runs until cancelled."""
@@ -78,9 +78,7 @@ class StorageSession:
             finally:
                 self._client.connection = None
                 CONNECTED.set(0)
-                closing = asyncio.create_task(connection.close(gracefully=renewed))
-                self._closing.add(closing)
-                closing.add_done_callback(self._closing.discard)
+                self._closing.spawn(connection.close(gracefully=renewed))
 
     async def _serve(self, connection: Connection) -> None:
         """Returns when the node has new credentials."""

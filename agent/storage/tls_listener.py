@@ -14,6 +14,8 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final
 
+from cloudless.aio.tasks import TaskSet
+
 HANDSHAKES_MAX: Final = 512
 HANDSHAKE_TIMEOUT_S: Final = 20.0
 _ACCEPT_RETRY_S: Final = 0.05
@@ -25,7 +27,7 @@ class TlsListener:
     def __init__(self, listener: socket.socket, protocol: Callable[[], asyncio.Protocol], tls: ssl.SSLContext) -> None:
         self._protocol, self._tls = protocol, tls
         self._pending: dict[socket.socket, str] = {}  # the client's address, oldest first
-        self._handshakes: set[asyncio.Task[None]] = set()
+        self._handshakes = TaskSet()
         listener.setblocking(False)
         self._accepting = asyncio.create_task(self._accept(listener))
         self._accepting.add_done_callback(lambda _: listener.close())
@@ -48,9 +50,7 @@ class TlsListener:
                 [(greediest, _)] = Counter(self._pending.values()).most_common(1)
                 self._drop(next(each for each, client in self._pending.items() if client == greediest))
             self._pending[connection] = address[0]
-            task = asyncio.create_task(self._shake_hands(connection))
-            self._handshakes.add(task)
-            task.add_done_callback(self._handshakes.discard)
+            self._handshakes.spawn(self._shake_hands(connection))
             await asyncio.sleep(0)  # `sock_accept` may not yield while clients are waiting
 
     async def _shake_hands(self, connection: socket.socket) -> None:

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -28,6 +28,7 @@ from cloudless.agent.supervisor.probes import Prober
 from cloudless.agent.supervisor.resync import Looking
 from cloudless.agent.supervisor.tracing import ReplicaTrace
 from cloudless.agent.supervisor.volumes import Volumes
+from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.core.model import ReplicaPhase, ReplicaStatus
 from cloudless.core.replacing import replace
 from cloudless.core.spec import WorkloadSpec
@@ -89,7 +90,7 @@ class Effects:
         self._remember = remember
         self._drop = drop
         self._volumes = volumes
-        self._tasks: set[asyncio.Task[Any]] = set()
+        self._tasks = TaskSet()
 
     def carry_out(self, replica_id: str, local: LocalReplica, effects: Iterable[m.Effect]) -> None:
         """Executes or starts the effects of the replica's latest step."""
@@ -109,24 +110,22 @@ class Effects:
 
     async def close(self) -> None:
         """Cancels the work in progress. Containers keep running."""
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_all(self._tasks)
 
     def _carry_out(self, replica_id: str, local: LocalReplica, effect: m.Effect) -> None:
         match effect:
             case m.Look():
                 self._looking.mark(replica_id)
             case m.EnsureSandbox() | m.StartContainer() | m.StopContainer() | m.RemoveSandbox():
-                self._spawn(self._operate(replica_id, local, effect))
+                self._tasks.spawn(self._operate(replica_id, local, effect))
             case m.RunProbe():
-                self._spawn(self._probe(replica_id, effect))
+                self._tasks.spawn(self._probe(replica_id, effect))
             case m.RunPreStop():
-                self._spawn(self._pre_stop(replica_id, effect))
+                self._tasks.spawn(self._pre_stop(replica_id, effect))
             case m.ReportStatus(status):
                 local.reported = status
                 if status.phase is ReplicaPhase.READY and self._is_yet_to_serve(replica_id, local):
-                    self._spawn(self._report_when_served(replica_id, local, status))
+                    self._tasks.spawn(self._report_when_served(replica_id, local, status))
                 else:
                     self._report(replica_id, local, status)
             case m.ReportGone():
@@ -157,11 +156,6 @@ class Effects:
             case m.ProbeFinished() | m.PreStopFinished():
                 event = replace(event, detail="" if event.ok else redaction.redact(event.detail, secrets))
         self._post_event(replica_id, event)
-
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
-        task = asyncio.get_running_loop().create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
 
     # Reports ---------------------------------------------------------------------------------------------
 
@@ -223,8 +217,7 @@ class Effects:
             await asyncio.wait([preparing])
         finally:
             local.preparing.discard(preparing)
-            preparing.cancel()
-            await asyncio.gather(preparing, return_exceptions=True)
+            await cancel_all([preparing])
         if preparing.cancelled():
             return m.OperationFailed(
                 operation.container, "StartGivenUp", "the start is no longer needed", ambiguous=False

@@ -23,7 +23,7 @@ from cloudless.archive.digests import content_digests, upload_digest
 from cloudless.archive.tarstream import END, Entry, Kind, header, padding, parts
 from cloudless.archive.unpacking import Owners, Unpacker
 from cloudless.host import linux
-from cloudless.identity.files import write_private
+from cloudless.host.files import write_private
 
 _LEDGER: Final = "copied.json"
 # In the ledger, beside the workloads' names: the last copy by any of them, and the last version that was not copied,

@@ -10,13 +10,14 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import errno
+import functools
 import os
 import shutil
-import subprocess
 from pathlib import Path
 from typing import Final
 
 from cloudless.agent.volumes import loop
+from cloudless.host.commands import run_command
 
 FEATURE: Final = "containerd.persistent-volumes"
 XFS: Final = "xfs"
@@ -34,6 +35,8 @@ _MS_NOSUID, _MS_NODEV, _MNT_DETACH = 2, 4, 2
 _FSCK_CORRECTED: Final = (0, 1, 2)
 _TIMEOUT_S: Final = 1800  # a full check of a large volume on a memory card
 _libc = ctypes.CDLL(None, use_errno=True)
+
+_run = functools.partial(run_command, timeout_s=_TIMEOUT_S)
 
 
 def why_unavailable() -> str:
@@ -118,13 +121,3 @@ def _checked(result: int) -> None:
     if result != 0:
         number = ctypes.get_errno()
         raise OSError(number, os.strerror(number))
-
-
-def _run(*command: str, accepted: tuple[int, ...] = (0,)) -> None:
-    try:
-        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=_TIMEOUT_S)
-    except subprocess.TimeoutExpired:
-        raise OSError(errno.ETIMEDOUT, f"{command[0]} timed out") from None
-    if done.returncode not in accepted:
-        words = " ".join((done.stderr or done.stdout).split())[-300:] or f"exit status {done.returncode}"
-        raise OSError(errno.EIO, f"{command[0]} failed: {words}")

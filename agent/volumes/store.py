@@ -39,7 +39,7 @@ from cloudless.core.model import AssignedVolume
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.errors import FailedPrecondition
 from cloudless.host import linux
-from cloudless.identity.files import make_private_directory, sync_directory, write_private
+from cloudless.host.files import make_private_directory, sync_directory, write_private
 
 log = structlog.get_logger(__name__)
 

@@ -40,7 +40,7 @@ from pathlib import Path
 from typing import Any, BinaryIO, Final, Protocol
 
 from cloudless.errors import Corrupt, DiskFull, FailedPrecondition, NotFound
-from cloudless.identity.files import PRIVATE_DIRECTORY, PRIVATE_FILE, make_private_directory, sync_directory
+from cloudless.host.files import PRIVATE_DIRECTORY, PRIVATE_FILE, make_private_directory, sync_directory
 
 MAGIC: Final = b"CLBACKUP"
 FORMAT: Final = 2

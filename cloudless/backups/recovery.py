@@ -13,7 +13,7 @@ from typing import Final
 
 from cloudless.backups.file_format import LOCK_FILE
 from cloudless.errors import FailedPrecondition, NotFound
-from cloudless.identity.files import write_private
+from cloudless.host.files import write_private
 
 REQUEST_FILE: Final = "recover.request"
 

@@ -9,6 +9,7 @@ import traceback
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
 
+from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.api.v1 import builtin_pb2 as pb
 from cloudless.builtin_worker import ai_step, http_step, lineage, notifications
 from cloudless.builtin_worker.coordinator import Coordinator
@@ -41,7 +42,7 @@ EXECUTORS: Final[Mapping[str, tuple[Callable[[Task, Outside], Awaitable[Any]], f
 class Worker:
     def __init__(self, coordinator: Coordinator, outside: Outside, *, grace_s: float = GRACE_S) -> None:
         self._coordinator, self._outside, self._grace_s = coordinator, outside, grace_s
-        self._running: set[asyncio.Task[None]] = set()
+        self._running = TaskSet()
 
     async def run(self, stop: asyncio.Event) -> None:
         """After `stop`, it lets running tasks finish for a while, and gives the others back."""
@@ -66,9 +67,7 @@ class Worker:
                 await asyncio.wait(self._running, return_when=asyncio.FIRST_COMPLETED)
             request = pb.PollBuiltinTasksRequest(limit=TASKS_AT_ONCE - len(self._running), wait_ms=int(POLL_S * 1000))
             for leased in (await self._call("PollBuiltinTasks", request, wait_s=POLL_S)).tasks:
-                task = asyncio.create_task(self._serve(leased))
-                self._running.add(task)
-                task.add_done_callback(self._running.discard)
+                self._running.spawn(self._serve(leased))
 
     async def _call(self, method: str, request: Any, *, wait_s: float = 0) -> Any:
         """Repeats until a coordinator decides. A token is renewed by the agent, so its refusal may pass too."""
@@ -104,9 +103,7 @@ class Worker:
                         )
             raise
         finally:
-            work.cancel()
-            lease.cancel()
-            await asyncio.gather(work, lease, return_exceptions=True)
+            await cancel_all([work, lease])
 
     async def _renew(self, leased: Any) -> None:
         while True:

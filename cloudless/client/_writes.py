@@ -21,6 +21,7 @@ from cloudless.client._results import Applied
 from cloudless.errors import InvalidArgument
 from cloudless.request_size import check_request_size
 from cloudless.resources import NAMESPACE, NODE, WORKLOAD
+from cloudless.wording import counted
 
 if TYPE_CHECKING:
     from cloudless.resources.document import Document
@@ -48,7 +49,7 @@ def read(manifests: Sequence[Manifests], namespace: str) -> list[Document]:
     parsed = parse(sources, namespace=namespace)
     if problems := parsed.problems:
         lines = "".join(f"\n  {problem}" for problem in problems[:_PROBLEMS_SHOWN])
-        count = "1 problem" if len(problems) == 1 else f"{len(problems)} problems"
+        count = counted(len(problems), "problem")
         raise InvalidArgument(f"{count} in the manifests{_NOTHING}:{lines}", reason="BadManifest")
     for warning in parsed.warnings:
         warnings.warn(str(warning), stacklevel=3)

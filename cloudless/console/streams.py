@@ -11,6 +11,7 @@ from typing import Any, Final
 from aiohttp import WSMsgType, web
 from yarl import URL
 
+from cloudless.aio.tasks import cancel_all
 from cloudless.console import api_calls
 from cloudless.console.exchange import Exchange, Form, decoded
 from cloudless.console.sockets import Hello
@@ -52,9 +53,7 @@ async def run(exchange: Exchange, socket: web.WebSocketResponse, _hello: Hello) 
                 await socket.send_json({"id": command.id, "end": True, "error": words_of(error)})
             await asyncio.sleep(0)  # buffered frames arrive without a turn of the event loop
     finally:
-        for task in (keepalive, *running.values()):
-            task.cancel()
-        await asyncio.gather(keepalive, *running.values(), return_exceptions=True)
+        await cancel_all([keepalive, *running.values()])
 
 
 async def _keep_alive(socket: web.WebSocketResponse) -> None:

@@ -10,6 +10,7 @@ from typing import Annotated, Any, Final
 import msgspec
 from aiohttp import WSMsgType, web
 
+from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import control_pb2, session_pb2
 from cloudless.console.exchange import Exchange, Form, decoded
 from cloudless.console.sockets import Hello
@@ -53,9 +54,7 @@ async def run(exchange: Exchange, socket: web.WebSocketResponse, start: Start) -
         for task in done:
             task.result()
     finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_all(tasks)
 
 
 async def _input(socket: web.WebSocketResponse, requests: asyncio.Queue[Any]) -> None:

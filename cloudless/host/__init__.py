@@ -1,1 +1,1 @@
-"""The machine that a program runs on: Linux calls, disk space, file errors and installed packages."""
+"""The machine that a program runs on: Linux calls, system tools, files, disk space and installed packages."""

@@ -26,6 +26,7 @@ from cloudless.aio.clock import Clock
 from cloudless.core.access.authority import STABLE, Authority, AuthorityRoot
 from cloudless.core.syntax.host_names import parse_address
 from cloudless.errors import AlreadyExists, Corrupt, FailedPrecondition, InvalidArgument, NotFound
+from cloudless.host.files import PRIVATE_DIRECTORY, make_private_directory, sync_directory, write_private
 from cloudless.identity import ca_files
 from cloudless.identity import csr as requests
 from cloudless.identity.certificates import (
@@ -43,7 +44,6 @@ from cloudless.identity.certificates import (
     trust_domain_of,
 )
 from cloudless.identity.credentials import Credentials
-from cloudless.identity.files import PRIVATE_DIRECTORY, make_private_directory, sync_directory, write_private
 from cloudless.identity.keys import PrivateKey, key_pem, load_key_pem, new_private_key, public_key_sha256
 from cloudless.identity.spiffe import COORDINATOR, SpiffeId, is_trust_domain
 

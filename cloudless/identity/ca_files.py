@@ -19,8 +19,8 @@ from cryptography import x509
 
 from cloudless.core.access.authority import Authority, AuthorityRoot
 from cloudless.errors import Corrupt, FailedPrecondition
+from cloudless.host.files import sync_directory, write_private
 from cloudless.identity.certificates import load_certificate, sha256_of
-from cloudless.identity.files import sync_directory, write_private
 from cloudless.identity.keys import PrivateKey, key_pem, load_key_pem, new_private_key
 
 ROTATION: Final = "rotation.json"

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from cloudless.errors import Corrupt, NotFound
-from cloudless.identity.files import make_private_directory, write_private
+from cloudless.host.files import make_private_directory, write_private
 from cloudless.identity.spiffe import SpiffeId, parse
 
 FILE_NAME = "credentials.json"

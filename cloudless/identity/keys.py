@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from cloudless.errors import Corrupt
-from cloudless.identity.files import write_private
+from cloudless.host.files import write_private
 
 PrivateKey = ec.EllipticCurvePrivateKey
 

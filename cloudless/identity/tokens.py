@@ -22,7 +22,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from cloudless.core.model import JoinToken
 from cloudless.errors import Corrupt, NotFound, TokenRefused
-from cloudless.identity.files import make_private_directory, write_private
+from cloudless.host.files import make_private_directory, write_private
 
 ALGORITHM = "EdDSA"
 KEY_FILE = "tokens.key"

@@ -34,8 +34,8 @@ from cloudless.coordinator.fsm import snapshot as states
 from cloudless.coordinator.tables import offline
 from cloudless.coordinator.wal import gc_tuning
 from cloudless.errors import Corrupt, FailedPrecondition
+from cloudless.host.files import make_private_directory, sync_directory
 from cloudless.identity.certificates import load_certificate, trust_domain_of
-from cloudless.identity.files import make_private_directory, sync_directory
 
 LEFT: Final = "before-recovery-"
 

@@ -51,7 +51,7 @@ from cloudless.coordinator.wal.files import OsFilesystem
 from cloudless.coordinator.wal.snapshots import Snapshots, StoredSnapshot
 from cloudless.core.model import Severity
 from cloudless.errors import Compacted, Corrupt, FailedPrecondition, InvalidArgument, WatchLagged
-from cloudless.identity.files import sync_directory, write_private
+from cloudless.host.files import sync_directory, write_private
 
 REVISION_GAP: Final = 1_000_000_000
 LOG: Final = "log"

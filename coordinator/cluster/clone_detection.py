@@ -21,10 +21,10 @@ from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.cluster import join
 from cloudless.coordinator.cluster.stale_members import who_listens
 from cloudless.errors import Corrupt, FailedPrecondition
+from cloudless.host.files import write_private
 from cloudless.identity.certificates import load_certificate, trust_domain_of
 from cloudless.identity.channel import open_channel
 from cloudless.identity.credentials import Credentials
-from cloudless.identity.files import write_private
 
 _ADDRESSES_FILE: Final = "addresses.json"
 _ANSWER_S: Final = 3.0

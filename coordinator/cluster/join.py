@@ -36,6 +36,7 @@ from cloudless.build import version
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.errors import CloudlessError, Corrupt, FailedPrecondition, InvalidArgument, NotFound, Unavailable
+from cloudless.host.files import PRIVATE_DIRECTORY, make_private_directory, sync_directory, write_private
 from cloudless.identity import ca_files
 from cloudless.identity import credentials as stored
 from cloudless.identity.ca import CertificateAuthority
@@ -43,7 +44,6 @@ from cloudless.identity.channel import error_from_rpc, open_channel
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.csr import make_csr
 from cloudless.identity.enrollment import accept_certificate, ask_endpoints
-from cloudless.identity.files import PRIVATE_DIRECTORY, make_private_directory, sync_directory, write_private
 from cloudless.identity.keys import ensure_private_key
 from cloudless.identity.spiffe import COORDINATOR, SpiffeId
 from cloudless.identity.tokens import KEY_FILE as TOKEN_KEY_FILE

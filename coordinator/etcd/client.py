@@ -16,6 +16,7 @@ import grpc
 import grpc.aio
 import structlog
 
+from cloudless.aio.tasks import TaskSet
 from cloudless.config import EtcdConfig
 from cloudless.coordinator.etcd.api import rpc_pb2 as pb
 from cloudless.coordinator.etcd.api import rpc_pb2_grpc
@@ -109,7 +110,7 @@ class EtcdClient:
         self._sign_in = SignIn(config.username, config.password_file)
         self._channels: dict[str, grpc.aio.Channel] = {}
         self._watches: dict[Any, str] = {}  # active watch calls and their endpoints
-        self._closing: set[asyncio.Task[None]] = set()
+        self._closing = TaskSet()
         self._at = 0
 
     @property
@@ -273,9 +274,7 @@ class EtcdClient:
         log.info("etcd.certificates_renewed")
         channels, self._channels = self._channels, {}
         for channel in channels.values():  # calls in progress get time to finish
-            task = asyncio.ensure_future(channel.close(CALL_S))
-            self._closing.add(task)
-            task.add_done_callback(self._closing.discard)
+            self._closing.spawn(channel.close(CALL_S))
 
     def _failed(self, error: grpc.RpcError, endpoint: str, metadata: Metadata = ()) -> CloudlessError:
         """Translates a gRPC error to a Cloudless error. Switches endpoints if the error may be specific to this one."""

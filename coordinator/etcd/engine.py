@@ -16,6 +16,7 @@ from typing import Any, Final
 
 import structlog
 
+from cloudless.aio.tasks import cancel_all
 from cloudless.aio.waiting import outcome
 from cloudless.coordinator.engine.interface import (
     Committed,
@@ -247,9 +248,7 @@ class EtcdEngine:
             *self._readings,
             *self._compactor.tasks,
         ]
-        for task in running:
-            task.cancel()
-        await asyncio.gather(*running, return_exceptions=True)
+        await cancel_all(running)
         self._appender.refuse_waiting(store_closed())
         self._replica.fail(store_closed())
         await self._write_note()

@@ -15,6 +15,7 @@ import grpc.aio
 import structlog
 
 from cloudless.aio.clock import Clock
+from cloudless.aio.tasks import TaskSet
 from cloudless.api.v1 import control_pb2, control_pb2_grpc, member_pb2, member_pb2_grpc
 from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.rpc.call import current_or_none
@@ -70,7 +71,7 @@ class GrpcPeers:
         self._clock = clock
         self._connections: dict[str, _Connection] = {}
         self._turn: dict[str, int] = {}  # which of its addresses is tried, by coordinator
-        self._retiring: set[asyncio.Task[None]] = set()
+        self._retiring = TaskSet()
 
     def ids(self) -> Sequence[str]:
         return [other.id for other in self._directory.others() if other.api_addresses]
@@ -138,9 +139,7 @@ class GrpcPeers:
         if known is not None and known.address == address and known.credentials is credentials:
             return known
         if known is not None:
-            task = asyncio.ensure_future(known.retire())
-            self._retiring.add(task)
-            task.add_done_callback(self._retiring.discard)
+            self._retiring.spawn(known.retire())
         connection = self._connections[coordinator_id] = _Connection(address, credentials)
         return connection
 

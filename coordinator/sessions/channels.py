@@ -19,6 +19,7 @@ import structlog
 from prometheus_client import Counter, Gauge
 
 from cloudless.aio.streams import MessageStream
+from cloudless.aio.tasks import cancel_all
 from cloudless.aio.waiting import first_done
 from cloudless.api.v1 import member_pb2, session_pb2
 from cloudless.errors import CloudlessError, FailedPrecondition, PermissionDenied, ResourceExhausted, Unavailable
@@ -224,9 +225,7 @@ class RemoteChannel:
                 return None
             answer = message.result()
         finally:
-            message.cancel()
-            closed.cancel()
-            await asyncio.gather(message, closed, return_exceptions=True)
+            await cancel_all([message, closed])
         if answer is None:
             if self._last != "end":
                 raise _broke(self.node_id)

@@ -13,6 +13,7 @@ import structlog
 from prometheus_client import Counter
 
 from cloudless.aio.clock import Clock
+from cloudless.aio.tasks import TaskSet
 from cloudless.config import SessionConfig
 from cloudless.coordinator.core.commands import RecordEvent
 from cloudless.coordinator.core.health.duplicate_identity import Answer, Claim, ask, came_first, lives, spoke_at_ms
@@ -70,7 +71,7 @@ class Contests:
         self._told_at_ms: dict[str, int] = {}
         # a remote agent's first message since the local one connected: see `lives`
         self._first_words: dict[str, tuple[str, int]] = {}
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = TaskSet()
 
     async def settle(self, node_id: str, *, instance_id: str, boot_id: str, address: str) -> None:
         """Returns when this instance may take the node's session: at once if there is no incumbent, and at the latest
@@ -177,9 +178,7 @@ class Contests:
         self._told_at_ms[event.resource] = now_ms
         while len(self._told_at_ms) > _NODES_MAX:
             del self._told_at_ms[next(iter(self._told_at_ms))]
-        task = asyncio.get_running_loop().create_task(self._write(event))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        self._tasks.spawn(self._write(event))
 
     async def _write(self, event: RecordEvent) -> None:
         try:

@@ -17,6 +17,7 @@ import structlog
 from prometheus_client import Counter, Gauge
 
 from cloudless.aio.clock import Clock
+from cloudless.aio.tasks import TaskSet
 from cloudless.api.v1 import member_pb2, session_pb2
 from cloudless.config import NetworkConfig, SessionConfig
 from cloudless.coordinator.core.state import State
@@ -164,7 +165,7 @@ class SessionHub:
             ingress=ingress,
         )
         self._tasks: list[asyncio.Task[None]] = []
-        self._calls: set[asyncio.Task[None]] = set()
+        self._calls = TaskSet()
         self._closing = False
 
     # Lifecycle
@@ -330,9 +331,7 @@ class SessionHub:
             except CloudlessError as error:
                 log.debug("sessions.not_called", node=node_id, wanted=wanted, reason=error.reason, cause=error.message)
 
-        task = asyncio.create_task(call())
-        self._calls.add(task)
-        task.add_done_callback(self._calls.discard)
+        self._calls.spawn(call())
 
     async def accept_channel(self, node_id: str, stream: ChannelStream) -> None:
         """Serves one Channel call of a node until it ends. Raises PermissionDenied (`ChannelUnknown`,

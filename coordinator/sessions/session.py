@@ -18,6 +18,7 @@ from prometheus_client import Counter
 
 from cloudless.aio.clock import Clock
 from cloudless.aio.streams import MessageStream
+from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import session_pb2, types_pb2
 from cloudless.api.v1.convert import fill, from_proto
 from cloudless.config import SessionConfig
@@ -232,9 +233,7 @@ class AgentSession:
             self._ended.cancel()
             if self._ingress is not None:
                 self._ingress.close()
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
+            await cancel_all(tasks)
             self._recorder.close()
 
     async def _record(self) -> None:

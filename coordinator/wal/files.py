@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Protocol
 
 from cloudless.errors import FailedPrecondition
+from cloudless.host.files import sync_directory
 
 # Out of space: the write was refused, but the device is healthy.
 NO_SPACE = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
@@ -170,11 +171,7 @@ class OsFilesystem:
         path.unlink()
 
     def fsync_dir(self, directory: Path) -> None:
-        fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
-            os.fsync(fd)
-        finally:
-            os.close(fd)
+        sync_directory(directory)
 
     def free_bytes(self, directory: Path) -> int:
         figures = os.statvfs(directory)

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Coroutine
 from typing import Any
 
+from cloudless.aio.tasks import cancel_all
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.workflows.api.retention import Retention
 from cloudless.coordinator.workflows.api.telemetry import Telemetry
@@ -33,6 +34,4 @@ async def run(backend: Backend) -> None:
     try:
         await asyncio.gather(*tasks)
     finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_all(tasks)

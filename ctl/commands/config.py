@@ -27,7 +27,7 @@ _Name = Annotated[str, typer.Argument(metavar="NAME", autocompletion=options.com
 def change_contexts(app: App, change: Callable[[Any], Any]) -> None:
     """Changes the contexts file under its lock, because another command may be writing to it too."""
     from cloudless import contexts
-    from cloudless.identity.files import make_private_directory
+    from cloudless.host.files import make_private_directory
 
     path = app.config_path
     try:

@@ -111,8 +111,8 @@ def put(
 
 def _put_with_key(app: App, name: str, request: Any, path: Path, *, pem: bool) -> None:
     from cloudless.contexts import Context, Contexts
+    from cloudless.host.files import write_private
     from cloudless.identity import csr, keys
-    from cloudless.identity.files import write_private
     from cloudless.identity.spiffe import USER, SpiffeId
 
     mine = app.context
@@ -143,7 +143,7 @@ def _put_with_key(app: App, name: str, request: Any, path: Path, *, pem: bool) -
 def _written_first(path: Path, key: bytes, *, pem: bool) -> Iterator[None]:
     """Writes the key before it is granted any rights, so that a failed write grants none. Removes the files on failure,
     so that the command can be rerun."""
-    from cloudless.identity.files import make_private_directory, write_private
+    from cloudless.host.files import make_private_directory, write_private
 
     folder = path if pem else path.parent
     if pem or not folder.exists():

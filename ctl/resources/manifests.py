@@ -13,6 +13,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.resources import compose_directories
 from cloudless.errors import InvalidArgument, NotFound
+from cloudless.wording import counted
 
 if TYPE_CHECKING:
     from cloudless.manifest import Parsed, Source
@@ -56,7 +57,7 @@ def read_all(
             app.note(str(problem))
         if len(problems) > PROBLEMS_SHOWN:
             app.note(f"... and {len(problems) - PROBLEMS_SHOWN} more")
-        count = "1 problem" if len(problems) == 1 else f"{len(problems)} problems"
+        count = counted(len(problems), "problem")
         raise InvalidArgument(f"{count} in the manifests{consequence}", reason="BadManifest")
     for warning in parsed.warnings:
         app.note(f"warning: {warning}")

@@ -26,6 +26,7 @@ from cloudless.agent.core.service_names import zone_of
 from cloudless.agent.network.addresses import gateway
 from cloudless.agent.network.dns.upstream import Upstream
 from cloudless.agent.network.isolation import NameServers, Resident
+from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.errors import FailedPrecondition
 
 log = structlog.get_logger(__name__)
@@ -71,7 +72,7 @@ class Resolver:
         self._names = names
         self._upstream = upstream
         self._networks: dict[IPv4Network, str] = {}  # the served networks, with the resolver's address in each
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = TaskSet()
         self._connections = 0
 
     def server_for(self, address: IPv4Address) -> str:
@@ -110,7 +111,7 @@ class Resolver:
             datagrams.close()
             streams.close()
 
-        self._keep(self._serve(datagrams, streams, network)).add_done_callback(close)
+        self._tasks.spawn(self._serve(datagrams, streams, network)).add_done_callback(close)
 
     async def _serve(self, datagrams: socket.socket, streams: socket.socket, network: IPv4Network) -> None:
         loop = asyncio.get_running_loop()
@@ -124,16 +125,8 @@ class Resolver:
         finally:
             transport.close()
 
-    def _keep(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        task = asyncio.get_running_loop().create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-        return task
-
     async def close(self) -> None:
-        for task in list(self._tasks):
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_all(self._tasks)
 
     def answer(self, message: bytes, source: str, network: IPv4Network, *, tcp: bool) -> bytes | _Pending | None:
         """The response to a message received on this network; None if it must not be answered."""
@@ -210,11 +203,11 @@ class Resolver:
             if (telling := self._telling(source, found)) is None:
                 reply(found)
             elif len(self._tasks) < _TASKS_MAX:
-                self._keep(self._reply_after(telling, found, reply))
+                self._tasks.spawn(self._reply_after(telling, found, reply))
             else:
                 telling.close()  # overloaded: drop the query, and the client retries
         elif found is not None and len(self._tasks) < _TASKS_MAX:
-            self._keep(self._forward(found, reply))
+            self._tasks.spawn(self._forward(found, reply))
 
     async def _forward(self, pending: _Pending, reply: Callable[[bytes], None]) -> None:
         reply(await pending())

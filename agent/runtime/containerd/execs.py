@@ -22,6 +22,7 @@ from cloudless.agent.runtime.containerd.pipes import FifoReader, FifoWriter
 from cloudless.agent.runtime.containerd.secret_env import Process, keep_in_memory
 from cloudless.agent.runtime.containerd.tasks import PROCESS_TYPE, start_failure
 from cloudless.agent.runtime_api import ExecRequest
+from cloudless.aio.tasks import cancel_all
 from cloudless.aio.waiting import outcome
 from cloudless.errors import CloudlessError, FailedPrecondition, Internal, NotFound, Unavailable
 
@@ -102,9 +103,7 @@ class ContainerdExec:
                 else:
                     left -= 1
         finally:
-            for task in pumps:
-                task.cancel()
-            await asyncio.gather(*pumps, return_exceptions=True)
+            await cancel_all(pumps)
 
     async def write_stdin(self, data: bytes) -> None:
         if self._stdin is not None:

@@ -72,6 +72,7 @@ from cloudless.agent.runtime_api import (
 )
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.aio.clock import Clock
+from cloudless.aio.tasks import cancel_all
 from cloudless.config import RegistriesConfig, RuntimeConfig
 from cloudless.core.downward import NodeFacts
 from cloudless.core.model import Feature, RuntimeInfo
@@ -240,9 +241,7 @@ class ContainerdRuntime:
 
     async def close(self) -> None:
         connection, self._connection = self._connection, None
-        for listener in list(self._listeners):
-            listener.cancel()
-        await asyncio.gather(*self._listeners, return_exceptions=True)
+        await cancel_all(self._listeners)
         self._let_go_of_fifos()
         if connection is not None:
             await connection.images.close()

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from cloudless.errors import FailedPrecondition
+from cloudless.host.files import write_atomic
 
 _CONFIGURATION: Final = "configuration"
 _BESIDE: Final = "beside"
@@ -68,10 +69,7 @@ class Starter:
         try:
             if not path.exists() or path.read_text() != text:
                 self._folder.mkdir(parents=True, exist_ok=True, mode=0o700)
-                fresh = path.with_suffix(".new")
-                fresh.write_text(text)
-                fresh.chmod(0o700)
-                fresh.rename(path)
+                write_atomic(path, text.encode(), mode=0o700)
         except OSError as error:
             raise FailedPrecondition(f"cannot write {path}: {error.strerror}", reason="StorageUnavailable") from None
         return str(path)

@@ -23,6 +23,7 @@ from cloudless.agent.runtime.process import landlock, records
 from cloudless.agent.runtime.process.failures import refused
 from cloudless.agent.runtime.process.users import SHARED
 from cloudless.agent.runtime_api import ExecRequest
+from cloudless.aio.tasks import cancel_all
 from cloudless.errors import InvalidArgument
 from cloudless.host import linux
 
@@ -157,9 +158,7 @@ class ProcessExec:
         self.closed = True
         self.kill()
         await self._process.wait()
-        for pump in self._pumps:
-            pump.cancel()
-        await asyncio.gather(*self._pumps, return_exceptions=True)
+        await cancel_all(self._pumps)
         if self._process.stdin:
             self._process.stdin.close()
         if self._terminal:

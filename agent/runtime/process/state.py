@@ -25,7 +25,7 @@ from cloudless.agent.runtime_api import ContainerState, ContainerView, Sandbox, 
 from cloudless.core.model import PortBinding
 from cloudless.core.spec import Protocol, running_containers
 from cloudless.errors import InvalidArgument
-from cloudless.identity.files import write_private
+from cloudless.host.files import write_private
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,127}")
 ADDRESS = "127.0.0.1"  # the device's own network: every container port is a port of the device

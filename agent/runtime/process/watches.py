@@ -15,6 +15,7 @@ from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.process.events import EventHub
 from cloudless.agent.runtime_api import RuntimeEvent
 from cloudless.aio.clock import Clock
+from cloudless.aio.tasks import cancel_all
 from cloudless.errors import Unavailable
 
 log = structlog.get_logger(__name__)
@@ -66,9 +67,7 @@ class Watches:
             tasks.append(self._guard)
         self._guard = None
         self._watches.clear()
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_all(tasks)
 
     def forget(self, key: Key) -> None:
         self._unwritten.pop(key, None)

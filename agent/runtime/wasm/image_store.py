@@ -9,7 +9,7 @@ from cloudless.agent.images.documents import BadDocument
 from cloudless.agent.images.simplesigning import Signed, decode, encode
 from cloudless.agent.runtime.wasm.modules import Modules
 from cloudless.errors import FailedPrecondition
-from cloudless.identity.files import write_private
+from cloudless.host.files import write_private
 
 
 class Shelf:

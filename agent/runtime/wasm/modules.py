@@ -25,7 +25,7 @@ import structlog
 from cloudless.agent.images import reference as references
 from cloudless.agent.runtime_api import Image
 from cloudless.errors import FailedPrecondition, InvalidArgument
-from cloudless.identity.files import put_in_place, write_private
+from cloudless.host.files import put_in_place, write_private
 
 log = structlog.get_logger(__name__)
 

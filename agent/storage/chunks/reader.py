@@ -11,8 +11,9 @@ from typing import Final
 
 from cloudless.agent.storage.chunks import erasure
 from cloudless.agent.storage.chunks.cipher import ChunkCipher
-from cloudless.agent.storage.chunks.tasks import cancel_all, compute
+from cloudless.agent.storage.chunks.tasks import compute
 from cloudless.agent.storage.interfaces import Holders, StorageView
+from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1.object_pb2 import Extent
 from cloudless.errors import CloudlessError, Corrupt, Unavailable
 

@@ -1,9 +1,9 @@
-"""Task helpers of the reader and the writer."""
+"""Moves the CPU work of the reader and the writer off the event loop."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import Any, Final, TypeVar
 
 T = TypeVar("T")
@@ -16,10 +16,3 @@ async def compute(size: int, function: Callable[..., T], *arguments: Any) -> T:
     if size < _THREAD_FROM_BYTES:
         return function(*arguments)
     return await asyncio.get_running_loop().run_in_executor(None, function, *arguments)
-
-
-async def cancel_all(tasks: Iterable[asyncio.Task[Any]]) -> None:
-    if pending := list(tasks):
-        for task in pending:
-            task.cancel()
-        await asyncio.gather(*pending, return_exceptions=True)

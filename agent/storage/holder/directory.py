@@ -24,7 +24,7 @@ from cloudless.agent.storage.holder.chunk_file import CHUNK_BYTES_MAX, HEADER_BY
 from cloudless.agent.storage.holder.trash import Trash
 from cloudless.agent.storage.interfaces import StoredChunk
 from cloudless.errors import Corrupt, DiskFull, InvalidArgument, NotFound
-from cloudless.identity.files import sync_directory, write_private
+from cloudless.host.files import sync_directory, write_private
 
 _NAME_BYTES: Final = 32
 _FULL: Final = (errno.ENOSPC, errno.EDQUOT)

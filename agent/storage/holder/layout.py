@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.errors import FailedPrecondition
-from cloudless.identity.files import make_private_directory, sync_directory, write_private
+from cloudless.host.files import make_private_directory, sync_directory, write_private
 
 DIRECTORY: Final = "chunks"  # in the agent's data directory
 FORMAT_FILE: Final = "format.json"

@@ -15,7 +15,7 @@ from cloudless.agent.storage.holder import layout
 from cloudless.agent.storage.holder.directory import ChunkDirectory
 from cloudless.agent.storage.interfaces import StoredChunk, Terms
 from cloudless.errors import FailedPrecondition, InvalidArgument, Unavailable
-from cloudless.identity.files import write_private
+from cloudless.host.files import write_private
 
 T = TypeVar("T")
 log = structlog.get_logger(__name__)

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, Final, TypeVar
 
+from cloudless.aio.tasks import cancel_all
 from cloudless.client._async_client import AsyncClient
 from cloudless.client._calls.async_transport import AsyncTransport
 from cloudless.client._calls.connection import Connection
@@ -103,12 +104,12 @@ class BaseWorker:
             poll.add_done_callback(lambda _: stopping.set())
         try:
             await stopping.wait()
-            await _cancel(polls)
+            await cancel_all(polls)
             if slots := [slot for each in consumers for slot in each.slots]:
                 await asyncio.wait(slots, timeout=self._grace_s)
         finally:
             self._wake = None
-            await _cancel([*polls, *(slot for each in consumers for slot in each.slots)])
+            await cancel_all([*polls, *(slot for each in consumers for slot in each.slots)])
         for poll in polls:
             if not poll.cancelled():
                 poll.result()
@@ -153,12 +154,6 @@ class Worker(BaseWorker):
         finally:
             for number, handler in before.items():
                 signal.signal(number, handler)
-
-
-async def _cancel(tasks: list[asyncio.Task[None]]) -> None:
-    for task in tasks:
-        task.cancel()
-    await asyncio.gather(*tasks, return_exceptions=True)
 
 
 async def _call(transport: AsyncTransport, method: str, request: Any) -> Any:

@@ -25,6 +25,7 @@ import structlog
 from prometheus_client import Counter, Gauge
 
 from cloudless.aio.clock import Clock
+from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.coordinator.raft.link import AnyMessage
 from cloudless.coordinator.raft.network import wire
 from cloudless.coordinator.raft.network.frames import FrameConnection, FrameError
@@ -94,7 +95,7 @@ class TlsTransport:
         self._peers: dict[str, _Peer] = {}
         self._callers: dict[str, _Caller] = {}  # the newest inbound connection per verified member id
         self._pending: dict[asyncio.Task[None], _Caller] = {}  # connections without a hello yet, oldest first
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = TaskSet()
         self._socket = bind(listen)
         host, port = self._socket.getsockname()[:2]
         self.address = _joined(host, port)
@@ -168,9 +169,7 @@ class TlsTransport:
         for peer in self._peers.values():
             peer.stop()
         tasks = list(self._tasks)
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_all(tasks)
         for caller in callers:
             await caller.connection.wait_closed()
         self._socket.close()
@@ -197,10 +196,7 @@ class TlsTransport:
         CONNECTIONS.labels("out").set(sum(peer.connection is not None for peer in self._peers.values()))
 
     def spawn(self, work: Coroutine[Any, Any, None], name: str) -> asyncio.Task[None]:
-        task = asyncio.create_task(work, name=name)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-        return task
+        return self._tasks.spawn(work, name=name)
 
     # inbound connections
 

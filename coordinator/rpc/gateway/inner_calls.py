@@ -7,6 +7,7 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from types import SimpleNamespace
 from typing import Any
 
+from cloudless.aio.tasks import cancel_all
 from cloudless.coordinator.rpc.gateway.context import HttpContext
 from cloudless.coordinator.rpc.pipeline import Pipeline
 from cloudless.errors import Internal, from_code
@@ -46,5 +47,4 @@ async def stream(pipeline: Pipeline, path: str, request: Any, context: HttpConte
     finally:
         if getting is not None:
             getting.cancel()
-        running.cancel()
-        await asyncio.gather(running, return_exceptions=True)
+        await cancel_all([running])

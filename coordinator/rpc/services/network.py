@@ -8,6 +8,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from typing import Any, Final
 
+from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import control_pb2, session_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.state import State
@@ -79,9 +80,7 @@ class BetweenNodes:
             for answer in asked:
                 yield await answer
         finally:
-            for task in asked:
-                task.cancel()
-            await asyncio.gather(*asked, return_exceptions=True)
+            await cancel_all(asked)
 
     async def _diagnosis(self, node: Node, away: list[str], turns: asyncio.Semaphore, *, expected: bool) -> Any:
         answer = control_pb2.DiagnoseNetworkResponse(node_id=node.id)

@@ -14,6 +14,7 @@ from typing import Any, Final
 import structlog
 
 from cloudless.aio.streams import MessageStream
+from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import storage_pb2 as pb
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.storage.core.object_store import horizon_of, inline_max_bytes
@@ -82,9 +83,7 @@ class StorageSessions:
             if self._sessions.get(node_id) is session:
                 del self._sessions[node_id]
                 self._expected_s[node_id] = asyncio.get_running_loop().time() + RETURN_S
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
+            await cancel_all(tasks)
 
     async def _read(self, node_id: str, session: _Session, stream: StorageStream, certify: Certify) -> None:
         store = self._store

@@ -10,6 +10,7 @@ from typing import Any, Final
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.ctl.output import rails, table
 from cloudless.ctl.resources.run import status
+from cloudless.wording import counted
 from cloudless.workflow.engine.graph import ROOT, Executor, Graph, Join, Language, Node, Split, Trigger, Value, Wait
 
 _NAME_CHARS: Final = 48
@@ -137,7 +138,7 @@ def _doing(node: Node) -> Iterator[str]:
     if node.terminate:
         yield "ends all branches"
     if node.retry.max_retries:
-        yield f"{node.retry.max_retries} {'retry' if node.retry.max_retries == 1 else 'retries'}"
+        yield counted(node.retry.max_retries, "retry", "retries")
     if node.timeout_ms:
         yield f"timeout {format_duration(node.timeout_ms)}"
     if node.checks:

@@ -12,9 +12,9 @@ from typing import Any, Final
 
 from cloudless.agent.storage.chunks.cipher import ChunkCipher
 from cloudless.agent.storage.chunks.reader import ChunkReader
-from cloudless.agent.storage.chunks.tasks import cancel_all
 from cloudless.agent.storage.chunks.writer import BlobWriter, WriteTarget
 from cloudless.agent.storage.repair.worker import RepairWorker
+from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import object_pb2 as pb
 from cloudless.api.v1.s3_gateway_pb2 import BucketAccess
 from cloudless.config.repair import RepairConfig

@@ -9,12 +9,12 @@ from contextlib import suppress
 from typing import Any, Final, TypeVar
 
 from cloudless.agent.storage.chunks.reader import ChunkReader
-from cloudless.agent.storage.chunks.tasks import cancel_all
 from cloudless.agent.storage.chunks.writer import BlobWriter
 from cloudless.agent.storage.coordinators import RETRY_FOR_MS
 from cloudless.agent.storage.repair.worker import RepairWorker
 from cloudless.agent.storage.session import HEARTBEAT_S, SILENCE_S
 from cloudless.agent.storage.view import MapView
+from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1.storage_pb2 import ConnectStorageRequest
 from cloudless.errors import CloudlessError, DeadlineExceeded, Unavailable
 from cloudless.testing.fakes.chunk_store import MemoryChunkStore

@@ -29,6 +29,7 @@ from cloudless.agent.runtime.containerd.image_store.archive import Blob
 from cloudless.agent.runtime.containerd.image_store.images import ImageStore, chain_ids, this_platform
 from cloudless.agent.runtime.containerd.image_store.tarindex import BadArchive
 from cloudless.agent.runtime_api import Image
+from cloudless.aio.tasks import cancel_all
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound
 
 log = structlog.get_logger(__name__)
@@ -283,6 +284,4 @@ async def _together(work: Sequence[Coroutine[Any, Any, None]]) -> None:
     try:
         await asyncio.gather(*tasks)
     finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_all(tasks)

@@ -8,11 +8,9 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
-import errno
 import functools
 import os
 import struct
-import subprocess
 import tempfile
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -24,6 +22,7 @@ from cloudless.agent.runtime import ids
 from cloudless.agent.runtime.containerd.api import types_pb2
 from cloudless.core.rules.security import USERS_OF_A_NAMESPACE
 from cloudless.errors import FailedPrecondition
+from cloudless.host.commands import run_command
 
 _SYS_OPEN_TREE, _SYS_MOVE_MOUNT, _SYS_MOUNT_SETATTR = 428, 429, 442  # on every architecture
 _AT_FDCWD, _AT_EMPTY_PATH = -100, 0x1000
@@ -31,6 +30,8 @@ _OPEN_TREE_CLONE, _MOVE_MOUNT_F_EMPTY_PATH, _MOUNT_ATTR_IDMAP = 1, 4, 0x0010_000
 _MNT_DETACH: Final = 2
 _TRIAL_TIMEOUT_S: Final = 10
 _libc = ctypes.CDLL(None, use_errno=True)
+
+_run = functools.partial(run_command, timeout_s=_TRIAL_TIMEOUT_S)
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +128,7 @@ def why_not(directory: Path, *, state: Path) -> str:
                 namespaces.remove(users.namespace)
     except FailedPrecondition as error:
         return error.message
-    except (OSError, subprocess.SubprocessError) as error:
+    except OSError as error:
         return f"{error}"
     return ""
 
@@ -151,12 +152,6 @@ def _checked(result: int, what: str) -> int:
         number = ctypes.get_errno()
         raise OSError(number, f"{what}: {os.strerror(number)}")
     return result
-
-
-def _run(*command: str) -> None:
-    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=_TRIAL_TIMEOUT_S)
-    if done.returncode != 0:
-        raise OSError(errno.EPERM, " ".join(done.stderr.split())[:200] or f"{command[0]} failed")
 
 
 def _impossible(error: OSError) -> FailedPrecondition:

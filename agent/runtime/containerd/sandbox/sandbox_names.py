@@ -14,7 +14,7 @@ from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.core.rules.host_name import DOCKER_RESOLVER, HOST_GATEWAY, SELF
 from cloudless.core.service import KUBERNETES_DOMAIN
 from cloudless.core.spec import DnsConfig, WorkloadSpec
-from cloudless.identity.files import write_private
+from cloudless.host.files import write_private
 
 _HOSTNAME_MAX: Final = 63
 _LOCALHOST: Final = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n"

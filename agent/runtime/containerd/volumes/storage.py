@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
-import errno
+import functools
 import hashlib
 import os
 import secrets
@@ -25,7 +25,8 @@ from cloudless.core.rules.file import relative_path_problem
 from cloudless.core.spec import Volume
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import FailedPrecondition, InvalidArgument
-from cloudless.identity.files import put_in_place, sync_directory
+from cloudless.host.commands import run_command
+from cloudless.host.files import put_in_place, sync_directory
 from cloudless.observe.redaction import SecretValues
 
 # Minimal overhead: no journal, because this data need not survive a crash of the device.
@@ -34,6 +35,8 @@ _MAKE_OPTIONS: Final = ("-E", "lazy_itable_init=1,nodiscard")
 _TIMEOUT_S: Final = 30
 _MNT_DETACH: Final = 2
 _libc = ctypes.CDLL(None, use_errno=True)
+
+_run = functools.partial(run_command, timeout_s=_TIMEOUT_S)
 
 
 def why_no_limits() -> str:
@@ -315,16 +318,6 @@ def _used_bytes(folder: Path) -> int:
         return 0
     words = done.stdout.split()  # du also prints a total if a file vanished during the scan
     return int(words[0]) * 1024 if words and words[0].isdecimal() else 0
-
-
-def _run(*command: str) -> None:
-    try:
-        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=_TIMEOUT_S)
-    except subprocess.TimeoutExpired:
-        raise OSError(errno.ETIMEDOUT, f"{command[0]} timed out") from None
-    if done.returncode != 0:
-        words = " ".join(done.stderr.split())[:200] or f"it exited with status {done.returncode}"
-        raise OSError(errno.EIO, f"{command[0]}: {words}")
 
 
 def _remove(folder: Path) -> None:

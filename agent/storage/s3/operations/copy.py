@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator, Coroutine, Mapping
 from contextlib import aclosing
 from typing import Any, Final, TypeVar
 
-from cloudless.agent.storage.chunks.tasks import cancel_all, compute
+from cloudless.agent.storage.chunks.tasks import compute
 from cloudless.agent.storage.s3 import checksums, documents
 from cloudless.agent.storage.s3.access import OpenBucket
 from cloudless.agent.storage.s3.body import SMALL_BYTES
@@ -16,6 +16,7 @@ from cloudless.agent.storage.s3.call import Call
 from cloudless.agent.storage.s3.errors import S3Error, not_implemented
 from cloudless.agent.storage.s3.operations import attributes, conditions, multipart, read, write
 from cloudless.agent.storage.s3.request import check_names, decode, parse_query
+from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import object_pb2 as pb
 
 T = TypeVar("T")

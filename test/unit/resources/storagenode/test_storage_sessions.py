@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.storage.chunks.tasks import cancel_all
 from cloudless.agent.storage.probing import Prober
 from cloudless.agent.storage.view import MapView
+from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import storage_pb2 as pb
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.storage.buckets.grants import GATEWAY_LABEL

@@ -43,6 +43,12 @@ def make_private_directory(directory: Path) -> None:
 def write_private(path: Path, data: bytes) -> None:
     """Replaces the file's content atomically: a reader, or a crash, sees the old or the new bytes, never a part. The
     file has mode 0600 from its first byte on and is durable on return. Raises OSError."""
+    write_atomic(path, data, durable=True)
+
+
+def write_atomic(path: Path, data: bytes, *, mode: int = PRIVATE_FILE, durable: bool = False) -> None:
+    """Replaces the file's content, so that a reader sees the old or the new bytes. Follows no link at `path`. Unless
+    `durable`, a power cut may leave the file empty. Raises OSError."""
     temporary = path.with_name(f".{path.name}.{secrets.token_hex(8)}")
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
     try:
@@ -55,9 +61,13 @@ def write_private(path: Path, data: bytes) -> None:
             left = memoryview(data)
             while left:
                 left = left[file.write(left) :]
-            os.fsync(descriptor)
+            if mode != PRIVATE_FILE:
+                os.fchmod(descriptor, mode)
+            if durable:
+                os.fsync(descriptor)
         os.replace(temporary, path)
     except BaseException:
         temporary.unlink(missing_ok=True)
         raise
-    sync_directory(path.parent)
+    if durable:
+        sync_directory(path.parent)
