@@ -7,8 +7,9 @@
 The names in `__all__` are the public API; every module is private. In `_calls`, `routing`, `retries` and `resuming`
 decide where a call goes, whether it is retried and where a stream continues. `transport` and `async_transport` execute
 those decisions, and `cloudlessctl` uses the first. Each operation is written once, as a generator of `steps`, which
-`stream` and `async_stream` run for `_client` and `_async_client`. `_workers` runs the `worker` steps of workflows, and
-`_authoring` builds and tests workflows locally.
+`stream` and `async_stream` run. The methods of both clients are written in `_async_*`, from which `make docs` generates
+the blocking ones in `_generated_*`. `_workers` runs the `worker` steps of workflows, and `_authoring` builds and tests
+workflows locally.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
     from cloudless.client._authoring.tests import WorkflowTest
     from cloudless.client._calls.async_stream import AsyncStream
     from cloudless.client._calls.stream import Stream
-    from cloudless.client._client import Client, Resources
+    from cloudless.client._generated_client import Client, Resources
     from cloudless.client._results import Applied, Change, ExecResult
     from cloudless.client._run_records import HumanTask, StepError, WorkflowRun, WorkflowRunRecord, WorkflowRunStep
     from cloudless.client._workers.fake_tasks import FakeTasks, TaskOutcome
@@ -67,7 +68,7 @@ _MODULES = {
     "_authoring.expression": ("Expression",),
     "_authoring.results": ("WorkflowTestResult",),
     "_authoring.tests": ("WorkflowTest",),
-    "_client": ("Client", "Resources"),
+    "_generated_client": ("Client", "Resources"),
     "_results": ("Applied", "Change", "ExecResult"),
     "_calls.stream": ("Stream",),
     "_workers.fake_tasks": ("FakeTasks", "TaskOutcome"),

@@ -1,4 +1,4 @@
-"""The asyncio client. `_client` has the same methods; a test compares the two."""
+"""The asyncio client. `make docs` generates the blocking one from this file."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The asyncio client's `runs` and `tasks`. `_run_client` has the same methods; a test compares the two."""
+"""The asyncio client's `runs` and `tasks`. `make docs` generates the blocking ones from this file."""
 
 from __future__ import annotations
 

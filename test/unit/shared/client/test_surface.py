@@ -1,4 +1,4 @@
-"""The public surface of `cloudless.client`: its types, its two flavours, its imports and its errors."""
+"""The public surface of `cloudless.client`: its types, its imports and its errors."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ import pytest
 
 import cloudless.client
 from cloudless.api.v1 import control_pb2, secret_pb2
-from cloudless.client import Client, _async_client, _async_run_client, _client, _run_client, _writes
+from cloudless.client import Client, _writes
 from cloudless.client._calls import rpcs as _rpcs
 from cloudless.client._collection import Collection, kind_of
 from cloudless.contexts import Context
@@ -73,16 +73,7 @@ def test_mypy_accepts_the_manual_and_rejects_wrong_use(tmp_path: Path) -> None:
     assert (ROOT / "cloudless/py.typed").exists()
 
 
-def test_both_flavours_have_the_same_methods() -> None:
-    def methods(cls: type) -> dict[str, Any]:
-        public = [(name, member) for name, member in inspect.getmembers(cls, callable) if not name.startswith("_")]
-        return {name: f"{inspect.signature(each)} {each.__doc__}".replace("Async", "") for name, each in public}
-
-    for own, other in ((_client, _async_client), (_run_client, _async_run_client)):
-        classes = [cls for _, cls in inspect.getmembers(own, inspect.isclass) if cls.__module__ == own.__name__]
-        assert classes
-        for cls in classes:
-            assert methods(cls) == methods(getattr(other, f"Async{cls.__name__}"))
+def test_every_exported_name_is_a_class() -> None:
     assert all(inspect.isclass(getattr(cloudless.client, name)) for name in cloudless.client.__all__)
 
 
@@ -90,7 +81,7 @@ def test_it_needs_no_extra_and_the_cli_loads_only_its_transport() -> None:
     program = """
 import sys
 import cloudless.ctl.client.client
-assert not {"cloudless.core.model", "cloudless.client._client", "cloudless.client._calls.steps"} & set(sys.modules)
+assert not {"cloudless.core.model", "cloudless.client._calls.steps"} & set(sys.modules)
 for name in "jwt OpenSSL numpy aiohttp httpx psutil opentelemetry prometheus_client grpc_health immutables".split():
     sys.modules[name] = None
 from cloudless.client import AsyncClient, Client, FakeTasks, Worker, _writes

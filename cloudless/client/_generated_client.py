@@ -1,4 +1,4 @@
-"""The blocking client. `_async_client` has the same methods; a test compares the two."""
+"""Generated from `_async_client.py` by `make docs`; do not edit."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from cloudless.client._calls.connection import TIMEOUT_S, Connection
 from cloudless.client._calls.stream import Stream, run
 from cloudless.client._calls.transport import Transport
 from cloudless.client._collection import REPLICA, Collection, kind_of
+from cloudless.client._generated_run_client import Runs, Tasks
 from cloudless.client._results import Applied, Change, ExecResult
-from cloudless.client._run_client import Runs, Tasks
 from cloudless.contexts import Context
 from cloudless.core.model import Event, Node, Replica, Workload
 from cloudless.core.secret import Secret

@@ -1,4 +1,4 @@
-"""The blocking client's `runs` and `tasks`. `_async_run_client` has the same methods; a test compares the two."""
+"""Generated from `_async_run_client.py` by `make docs`; do not edit."""
 
 from __future__ import annotations
 
