@@ -1,6 +1,6 @@
 """Parses and encodes manifests.
 
-`parse` has three steps: `loader` turns YAML or JSON into a tree with line and column numbers; `decode` turns the tree
+`parse` has three steps: `yamlfile` turns YAML or JSON into a tree with line and column numbers; `decode` turns the tree
 into domain objects, using the fields that `schema` derives from the dataclasses; and the kind's document class
 validates them. Each step collects `Problem`s instead of raising. `encode` is the inverse, for `get -o yaml`.
 
@@ -17,7 +17,7 @@ from cloudless.manifest.documents import (
     ServiceManifest,
 )
 from cloudless.manifest.parse import Source, parse
-from cloudless.manifest.problem import Problem
+from cloudless.yamlfile.problem import Problem
 
 __all__ = [
     "Manifest",

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from cloudless.core.spec import Metadata
-from cloudless.manifest.problem import Problem
 from cloudless.resources.workflow.bpmn import files
 from cloudless.resources.workflow.bpmn.document import Finding, Unreadable
 from cloudless.resources.workflow.bpmn.process import compile_process
 from cloudless.resources.workflow.manifest import WorkflowManifest
+from cloudless.yamlfile.problem import Problem
 
 
 def read_bpmn(

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.manifest.loader import Mapping, Node, load
-from cloudless.manifest.problem import Problem
+from cloudless.yamlfile.loader import Mapping, Node, load
+from cloudless.yamlfile.problem import Problem
 
 # In Compose's order of preference.
 DEFAULT_NAMES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")

@@ -9,8 +9,8 @@ from cloudless.core.replacing import replace
 from cloudless.core.spec import ConfigVolume, Container, EnvVar, Substitution, Volume, WorkloadSpec
 from cloudless.core.translated.config_digest import CONFIG_DIGEST
 from cloudless.errors import InvalidArgument
-from cloudless.manifest.loader import EXPANDED_BYTES_MAX
 from cloudless.resources.configmap.manifest import ConfigMapManifest
+from cloudless.yamlfile.loader import EXPANDED_BYTES_MAX
 
 _ENTRY_BYTES: Final = 32  # counted for each value, so that many empty ones reach the limit too
 

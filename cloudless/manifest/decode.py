@@ -12,30 +12,41 @@ import json
 import math
 import re
 from collections.abc import Callable, Mapping
-from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
+from typing import Any, Final, NamedTuple, TypeAlias, TypeGuard, TypeVar
 
 from cloudless.core.rules import defaults
 from cloudless.core.spec import WorkloadSpec
 from cloudless.core.syntax import quantity
 from cloudless.manifest import schema
-from cloudless.manifest.loader import Mapping as MappingNode
-from cloudless.manifest.loader import Node, Scalar
-from cloudless.manifest.loader import Sequence as SequenceNode
-from cloudless.manifest.problem import Problem
 from cloudless.manifest.schema import Field, Type
+from cloudless.yamlfile.loader import Mapping as MappingNode
+from cloudless.yamlfile.loader import Node, Scalar
+from cloudless.yamlfile.loader import Sequence as SequenceNode
+from cloudless.yamlfile.problem import Problem
 
 D = TypeVar("D")
+N = TypeVar("N")
 
 _MODE: Final = re.compile(r"0o?[0-7]{1,5}|[0-9]|[1-9][0-9]{1,3}")
 _NUMBER_DIGITS_MAX: Final = 18
-_PARSERS: Final[Mapping[str, tuple[Callable[[str], int], str]]] = {
-    "cpu": (quantity.parse_cpu, "write a number of CPUs such as 250m, 0.5 or 2"),
-    "bytes": (quantity.parse_bytes, "write a size such as 128Mi, 2Gi or 500M"),
-    "bitrate": (quantity.parse_bitrate, "write a bit rate such as 5Mbps or 500kbps"),
-    "duration": (quantity.parse_duration, "write a duration such as 30s, 1m30s or 250ms"),
-    "age": (quantity.parse_age, "write a duration such as 30d or 12h"),
-    "pause": (quantity.parse_pause, "write a duration such as 1m, or manual"),
-    "grace": (quantity.parse_grace, "write a duration such as 30s, or auto"),
+# For each kind of scalar: its description in messages, the remedy for a wrong value, and a quantity's parser.
+_SCALARS: Final[Mapping[str, tuple[str, str, Callable[[str], int] | None]]] = {
+    "text": ("text", "write one text", None),
+    "number": ("a whole number", "write digits only", None),
+    "seconds": ("a whole number of seconds", "write digits only", None),
+    "switch": ("true or false", "write true or false", None),
+    "choice": ("a word", "write one word", None),
+    "port": ("a port's number or name", "write a number from 1 to 65535 or a port's name", None),
+    "scalar_string": ("text or a number", "write a number, or text in quotes", None),
+    "mode": ("a file mode", "write it in octal with a leading zero, such as 0644", None),
+    "expression": ("an expression", "write it in quotes", None),
+    "cpu": ("a number of CPUs", "write a number of CPUs such as 250m, 0.5 or 2", quantity.parse_cpu),
+    "bytes": ("a size", "write a size such as 128Mi, 2Gi or 500M", quantity.parse_bytes),
+    "bitrate": ("a bit rate", "write a bit rate such as 5Mbps or 500kbps", quantity.parse_bitrate),
+    "duration": ("a duration", "write a duration such as 30s, 1m30s or 250ms", quantity.parse_duration),
+    "age": ("a duration", "write a duration such as 30d or 12h", quantity.parse_age),
+    "pause": ("a duration or manual", "write a duration such as 1m, or manual", quantity.parse_pause),
+    "grace": ("a duration or auto", "write a duration such as 30s, or auto", quantity.parse_grace),
 }
 MISSING: Final = object()
 Attributes: TypeAlias = tuple[str | int, ...]  # the path from a spec to one of its values
@@ -90,8 +101,7 @@ class Decoder:
 
     def object(self, cls: type[D], node: Node, path: str, attributes: Attributes = (), base: D | None = None) -> D:
         """An instance of the dataclass `cls`: `base`, or its defaults, with what the node states."""
-        if not isinstance(node, MappingNode):
-            self.report(path, f"expected a mapping, got {describe(node)}", "write key: value lines under it")
+        if not self._is(node, MappingNode, path):
             return base if base is not None else cls()
         by_key = _keys(cls)
         values: dict[str, Any] = {}
@@ -111,8 +121,8 @@ class Decoder:
                 if read is not MISSING:
                     values[field.attribute] = read
                 if not (read or read is False or field.optional):
-                    name, way = f"{cls.__name__}.{field.key}", (*attributes, field.attribute)
-                    self.empty_values.append(EmptyValue(name, way, here, read == 0))
+                    name = f"{cls.__name__}.{field.key}"
+                    self.empty_values.append(EmptyValue(name, (*attributes, field.attribute), here, read == 0))
         if base is None:
             return cls(**values)
         return dataclasses.replace(base, **values)  # type: ignore[type-var]
@@ -134,11 +144,15 @@ class Decoder:
         if kind.kind == "map":
             return self._map(node, path, ("str", "int", "float") if kind.item else ("str",))
         if not isinstance(node, Scalar):
-            self.report(path, f"expected {_EXPECTED[kind.kind]}, got {describe(node)}", _REMEDY[kind.kind])
-            return MISSING
+            return self._mismatch(kind, node, path)
         return getattr(self, f"_{kind.kind}", self._quantity)(kind, node, path)
 
-    def _is(self, node: Node, cls: type, path: str) -> bool:
+    def _mismatch(self, kind: Type, node: Node, path: str) -> Any:
+        expected, remedy, _ = _SCALARS[kind.kind]
+        self.report(path, f"expected {expected}, got {describe(node)}", remedy)
+        return MISSING
+
+    def _is(self, node: Node, cls: type[N], path: str) -> TypeGuard[N]:
         if isinstance(node, cls):
             return True
         expected, remedy = (
@@ -152,7 +166,6 @@ class Decoder:
     def _list(self, kind: Type, node: Node, path: str, attributes: Attributes) -> Any:
         if not self._is(node, SequenceNode, path):
             return MISSING
-        assert isinstance(node, SequenceNode)
         assert kind.item is not None
         read = []
         for index, item in enumerate(node.items):
@@ -169,7 +182,6 @@ class Decoder:
     def _map(self, node: Node, path: str, scalars: tuple[str, ...]) -> Any:
         if not self._is(node, MappingNode, path):
             return MISSING
-        assert isinstance(node, MappingNode)
         read = {}
         for key, value in node.items.items():
             here = child(path, key)
@@ -214,7 +226,7 @@ class Decoder:
     def _number(self, _kind: Type, node: Scalar, path: str) -> Any:
         if node.kind != "int":
             unquoted = node.kind == "str" and _is_number(node.text)
-            remedy = f"remove the quotes: {node.text}" if unquoted else _REMEDY["number"]
+            remedy = f"remove the quotes: {node.text}" if unquoted else "write digits only"
             self.report(path, f"expected a whole number, got {describe(node)}", remedy)
             return MISSING
         if len(node.text) > _NUMBER_DIGITS_MAX:
@@ -226,11 +238,8 @@ class Decoder:
         read = self._number(kind, node, path)
         return read if read is MISSING else read * 1000
 
-    def _switch(self, _kind: Type, node: Scalar, path: str) -> Any:
-        if node.kind == "bool":
-            return node.text.lower() == "true"
-        self.report(path, f"expected true or false, got {describe(node)}", _REMEDY["switch"])
-        return MISSING
+    def _switch(self, kind: Type, node: Scalar, path: str) -> Any:
+        return node.text.lower() == "true" if node.kind == "bool" else self._mismatch(kind, node, path)
 
     def _choice(self, kind: Type, node: Scalar, path: str) -> Any:
         words = [member.value for member in kind.cls]
@@ -239,30 +248,23 @@ class Decoder:
         self.report(path, f"{node.text[:60]!r} is not one of {', '.join(words)}", suggest(node.text, words, "use "))
         return MISSING
 
-    def _port(self, _kind: Type, node: Scalar, path: str) -> Any:
-        if node.kind in ("int", "str") and node.text:
-            return node.text
-        self.report(path, f"expected a port's number or name, got {describe(node)}", _REMEDY["port"])
-        return MISSING
+    def _port(self, kind: Type, node: Scalar, path: str) -> Any:
+        return node.text if node.kind in ("int", "str") and node.text else self._mismatch(kind, node, path)
 
-    def _scalar_string(self, _kind: Type, node: Scalar, path: str) -> Any:
-        if node.kind in ("int", "float", "str"):
-            return node.text
-        self.report(path, f"expected text or a number, got {describe(node)}", _REMEDY["scalar_string"])
-        return MISSING
+    def _scalar_string(self, kind: Type, node: Scalar, path: str) -> Any:
+        return node.text if node.kind in ("int", "float", "str") else self._mismatch(kind, node, path)
 
-    def _mode(self, _kind: Type, node: Scalar, path: str) -> Any:
+    def _mode(self, kind: Type, node: Scalar, path: str) -> Any:
         """As in Kubernetes, digits without a leading zero are decimal: 420 is 0644."""
         if _MODE.fullmatch(node.text) and (mode := int(node.text, 8 if node.text[0] == "0" else 10)) <= 0o7777:
             return mode
-        self.report(path, f"expected {_EXPECTED['mode']}, got {describe(node)}", _REMEDY["mode"])
-        return MISSING
+        return self._mismatch(kind, node, path)
 
     def _quantity(self, kind: Type, node: Scalar, path: str) -> Any:
-        parse, remedy = _PARSERS[kind.kind]
+        _, remedy, parse = _SCALARS[kind.kind]
+        assert parse is not None
         if node.kind == "bool":
-            self.report(path, f"expected {_EXPECTED[kind.kind]}, got {node.text}", remedy)
-            return MISSING
+            return self._mismatch(kind, node, path)
         try:
             return parse(node.text)
         except quantity.QuantityError as error:
@@ -296,37 +298,6 @@ class Decoder:
                 self.suggested.add(child(path, close[0]))
             remedy = suggest(key, names, "it has ")
         self.report(here, f"unknown field {key[:60]!r}", remedy, at=at)
-
-
-_EXPECTED: Final[Mapping[str, str]] = {
-    "text": "text",
-    "number": "a whole number",
-    "seconds": "a whole number of seconds",
-    "switch": "true or false",
-    "choice": "a word",
-    "port": "a port's number or name",
-    "scalar_string": "text or a number",
-    "mode": "a file mode",
-    "expression": "an expression",
-    "cpu": "a number of CPUs",
-    "bytes": "a size",
-    "bitrate": "a bit rate",
-    "duration": "a duration",
-    "age": "a duration",
-    "pause": "a duration or manual",
-    "grace": "a duration or auto",
-}
-_REMEDY: Final[Mapping[str, str]] = {
-    "text": "write one text",
-    "number": "write digits only",
-    "seconds": "write digits only",
-    "expression": "write it in quotes",
-    "switch": "write true or false",
-    "choice": "write one word",
-    "port": "write a number from 1 to 65535 or a port's name",
-    "scalar_string": "write a number, or text in quotes",
-    "mode": "write it in octal with a leading zero, such as 0644",
-} | {kind: remedy for kind, (_, remedy) in _PARSERS.items()}
 
 
 def _is_number(text: str) -> bool:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeVar
 
 from cloudless.core.namespace_spec import NamespaceSpec, validate_namespace
 from cloudless.core.node_spec import NodeSpec, validate_node
@@ -16,12 +16,12 @@ from cloudless.core.spec import WorkloadSpec
 from cloudless.core.spec_schema import spec_schema_of
 from cloudless.core.violations import Violation
 from cloudless.manifest.local_work import ImageBuild, VolumeUpload
-from cloudless.manifest.problem import Problem
 from cloudless.resources import KINDS, NAMESPACE, NODE, WORKLOAD
 from cloudless.resources.document import Document, document_class
 from cloudless.resources.policy.manifest import PolicyManifest as PolicyManifest
 from cloudless.resources.secret.manifest import SecretManifest as SecretManifest
 from cloudless.resources.service.manifest import ServiceManifest as ServiceManifest
+from cloudless.yamlfile.problem import Problem
 
 D = TypeVar("D", bound=Document)
 
@@ -95,20 +95,7 @@ class _Classes(Mapping[str, type[Document]]):
         return len(self._kinds)
 
 
-class _Words(Mapping[type, str]):
-    def __getitem__(self, cls: type) -> str:
-        return {each: each.kind.singular for each in CLASSES.values()}[cls]
-
-    def __iter__(self) -> Iterator[type]:
-        return iter(CLASSES.values())
-
-    def __len__(self) -> int:
-        return len(CLASSES)
-
-
 CLASSES: Final[Mapping[str, type[Document]]] = _Classes()  # by a manifest's `kind:`
-WORDS: Final[Mapping[type, str]] = _Words()
-AnyManifest: TypeAlias = Document
 
 _FIELD_OF: Final[Mapping[type, str]] = {
     Manifest: "manifests",

@@ -14,8 +14,8 @@ from cloudless.core.rules import defaults
 from cloudless.core.spec import NO_RETRIES, WorkloadSpec, WorkloadType
 from cloudless.core.syntax import quantity
 from cloudless.manifest.decode import Attributes, Decoder, EmptyValue
-from cloudless.manifest.problem import Problem
 from cloudless.resources.document import Document
+from cloudless.yamlfile.problem import Problem
 
 
 def _each(outcome: str, names: str) -> dict[str, str]:

@@ -16,9 +16,9 @@ from cloudless.core.service import ServiceSpec
 from cloudless.core.spec import Metadata, WorkloadSpec
 from cloudless.core.syntax import quantity
 from cloudless.manifest import schema
-from cloudless.manifest.loader import plain_kind
 from cloudless.manifest.schema import Field
 from cloudless.resources.document import Document
+from cloudless.yamlfile.loader import plain_kind
 
 _ALWAYS: Final = frozenset({"replicas", "priority"})  # of a workload: omitting them would not mean zero
 _WRITERS: Final[Mapping[str, Callable[[int], str]]] = {

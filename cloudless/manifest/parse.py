@@ -14,11 +14,11 @@ from cloudless.manifest import empty_values, schema
 from cloudless.manifest.compose_files import is_compose, load_compose
 from cloudless.manifest.decode import Decoder, describe, suggest
 from cloudless.manifest.documents import CLASSES, Manifest, NamespaceManifest, Parsed
-from cloudless.manifest.loader import Mapping, Node, Scalar, load
-from cloudless.manifest.problem import Problem
 from cloudless.manifest.reader import DocumentReader, read_document
 from cloudless.manifest.workstation import Workstation
 from cloudless.resources.document import Document
+from cloudless.yamlfile.loader import Mapping, Node, Scalar, load
+from cloudless.yamlfile.problem import Problem
 
 _XML: Final = re.compile(rb"(\xef\xbb\xbf|\xff\xfe|\xfe\xff)?\s*<[?!A-Za-z]")
 _PROBLEMS_MAX: Final = 1000  # per file: aliases can repeat a mistake so often that explaining each takes minutes

@@ -9,9 +9,9 @@ from typing import Final, TypeVar
 from cloudless.core.spec import Metadata
 from cloudless.core.violations import Violation
 from cloudless.manifest.decode import MISSING, Decoder, suggest
-from cloudless.manifest.loader import Mapping
 from cloudless.manifest.schema import Type
 from cloudless.resources.document import Document, field_types
+from cloudless.yamlfile.loader import Mapping
 
 D = TypeVar("D", bound=Document)
 S = TypeVar("S")

@@ -19,10 +19,7 @@ from typing import Any, Final, Literal, Union
 from cloudless import resources
 from cloudless.core.fields import KEY, KIND
 from cloudless.core.node_spec import NodeSpec
-from cloudless.core.spec import (
-    Metadata,
-    WorkloadSpec,
-)
+from cloudless.core.spec import Metadata, WorkloadSpec
 
 API_VERSION: Final = "cloudless.dev/v1"
 KINDS: Final = tuple(kind.name for kind in (resources.WORKLOAD, *resources.KINDS, resources.NODE, resources.NAMESPACE))

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 
 from cloudless.core.spec import Metadata
 from cloudless.manifest.decode import Decoder
-from cloudless.manifest.loader import Mapping as MappingNode
 from cloudless.manifest.reader import read_document
 from cloudless.resources.secret.manifest import DATA, FIELDS, TEXTS, SecretManifest
+from cloudless.yamlfile.loader import Mapping as MappingNode
 
 __all__ = ["DATA", "FIELDS", "TEXTS", "read"]
 

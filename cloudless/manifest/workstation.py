@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from cloudless.compose_settings import ComposeSettings
-from cloudless.manifest.loader import BYTES_MAX
+from cloudless.yamlfile.loader import BYTES_MAX
 
 
 @dataclass(frozen=True, slots=True)

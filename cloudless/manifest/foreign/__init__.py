@@ -24,10 +24,10 @@ from cloudless.manifest.foreign.compose.origins import located, scope_of
 from cloudless.manifest.foreign.kubernetes_values import items_below
 from cloudless.manifest.foreign.origins import PlacedMapping, in_source_terms
 from cloudless.manifest.foreign.reading import ExpansionExceeded, Translation, word
-from cloudless.manifest.loader import Mapping, Node
 from cloudless.manifest.local_work import ImageBuild, VolumeUpload
-from cloudless.manifest.problem import Problem
 from cloudless.manifest.workstation import Workstation
+from cloudless.yamlfile.loader import Mapping, Node
+from cloudless.yamlfile.problem import Problem
 
 Files = list[tuple[str, list[Node], list[Problem]]]  # file name, documents and problems
 
@@ -74,7 +74,7 @@ def translated(
                     here.append(root)
             for each in starting.get(index, ()):
                 project, tree = load_project(translation, each.documents, workstation)
-                here += [each for each in compose.documents_of(project, tree) if not _gives_way(each, services)]
+                here += [each for each in compose.documents_of(project, tree) if not _is_superseded(each, services)]
                 work.builds += project.builds
                 work.uploads += [replace(upload, namespace=namespace) for upload in project.uploads]
         except ExpansionExceeded as exceeded:
@@ -89,7 +89,7 @@ def _name(document: Node) -> str:
     return word(document.items.get("metadata", document), "name") if isinstance(document, Mapping) else ""
 
 
-def _gives_way(document: Mapping, services: set[str]) -> bool:
+def _is_superseded(document: Mapping, services: set[str]) -> bool:
     """Whether this is the Service of a Compose service without ports, for which the user has written their own."""
     ports = items_below(document, "spec", "ports")
     is_bare = word(document, "kind") == "Service" and all(

@@ -14,9 +14,9 @@ from cloudless.core.syntax import quantity
 from cloudless.core.syntax.labels import NAME_LENGTH_MAX, is_dns_label, is_dns_name
 from cloudless.manifest.decode import describe
 from cloudless.manifest.foreign.reading import Reader, Writer
-from cloudless.manifest.loader import Mapping as MappingNode
-from cloudless.manifest.loader import Node, Scalar
-from cloudless.manifest.loader import Sequence as SequenceNode
+from cloudless.yamlfile.loader import Mapping as MappingNode
+from cloudless.yamlfile.loader import Node, Scalar
+from cloudless.yamlfile.loader import Sequence as SequenceNode
 
 _TRUE: Final = ("true", "yes", "on", "y")
 _FALSE: Final = ("false", "no", "off", "n")
@@ -126,6 +126,14 @@ def put_seconds(target: Writer, path: str, source: Reader, key: str) -> None:
 def put_word(target: Writer, path: str, source: Reader, key: str) -> None:
     """For a field in which an empty text means that it is not set."""
     target.text(path, source.word(key), source.place(key))
+
+
+def text_fields(source: Reader, *keys: str) -> Writer:
+    """A native mapping with these text fields, under the same keys."""
+    written = Writer(source.at)
+    for key in keys:
+        put_word(written, key, source, key)
+    return written
 
 
 def put_texts(target: Writer, path: str, texts: Mapping[str, Scalar], at: tuple[int, int]) -> None:

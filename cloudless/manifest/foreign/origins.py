@@ -7,8 +7,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final, Self
 
-from cloudless.manifest.loader import Mapping, Node, Sequence
-from cloudless.manifest.problem import Problem
+from cloudless.manifest.decode import child
+from cloudless.yamlfile.loader import Mapping, Node, Sequence
+from cloudless.yamlfile.problem import Problem
 
 _PATH: Final = re.compile(r"(?<= )spec(?:\.[A-Za-z]+|\[[0-9]+\])+")  # as in "is already used by spec.volumes[0]"
 
@@ -57,8 +58,8 @@ def _collect(node: Node, path: str, place: Place, origins: dict[str, Place], ite
         for key, value in node.items.items():
             at = node.keys.get(key, place)
             if not isinstance(at, Place):
-                at = Place(at, _child(place.path, key), place.file)
-            _collect(value, _child(path, key), at, origins, items)
+                at = Place(at, child(place.path, key), place.file)
+            _collect(value, child(path, key), at, origins, items)
     elif isinstance(node, Sequence):
         for index, item in enumerate(node.items):
             at = item.place if isinstance(item, PlacedMapping) else (item.line, item.column)
@@ -82,7 +83,3 @@ def _relocated(problem: Problem, origins: dict[str, Place], items: set[str]) -> 
 
     message, remedy = renamed(problem.message), renamed(problem.remedy)
     return Problem(place.file or problem.file, place[0], place[1], path, message, remedy)
-
-
-def _child(path: str, key: str) -> str:
-    return f"{path}.{key}" if path else key

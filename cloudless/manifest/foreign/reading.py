@@ -6,20 +6,15 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
-from cloudless.manifest.decode import describe, suggest
-from cloudless.manifest.foreign.field_table import ANYTHING as ANYTHING
-from cloudless.manifest.foreign.field_table import Table, Treatment
+from cloudless.manifest.decode import child, describe, suggest
+from cloudless.manifest.foreign.field_table import ANYTHING, Table, Treatment
 from cloudless.manifest.foreign.origins import Place, PlacedMapping, file_of
-from cloudless.manifest.loader import EXPANDED_BYTES_MAX, NODES_MAX, Node, Scalar, plain_kind, utf8_length
-from cloudless.manifest.loader import Mapping as MappingNode
-from cloudless.manifest.loader import Sequence as SequenceNode
-from cloudless.manifest.problem import Problem
+from cloudless.yamlfile.loader import EXPANDED_BYTES_MAX, NODES_MAX, Node, Scalar, plain_kind, utf8_length
+from cloudless.yamlfile.loader import Mapping as MappingNode
+from cloudless.yamlfile.loader import Sequence as SequenceNode
+from cloudless.yamlfile.problem import Problem
 
 LEAVE_OUT: Final = "leave it out"
-# Server-generated fields in the output of `kubectl get -o yaml`.
-WRITTEN_BY_KUBERNETES: Final = (
-    "creationTimestamp", "generation", "managedFields", "ownerReferences", "resourceVersion", "selfLink", "uid",
-)  # fmt: skip
 _ZERO: Final = re.compile(r"[-+]?[0.]{1,20}(?:[A-Za-zµ]{1,3}[0.]{0,20}){0,3}")  # with any unit
 _SUGGESTIONS_MAX: Final = 200  # per file; finding a similar name is slow
 
@@ -84,6 +79,7 @@ class Reader:
         self.at: tuple[int, int] = Place(at or own, path)
         self._left = dict(self.node.items) if self.node is not None else {}
         self._remedies: dict[str, str] = {}
+        self._children: list[Reader] = []
         if node is not None and self.node is None:
             translation.report(
                 self.at, path, f"expected a mapping, got {describe(node)}", "write key: value lines under it"
@@ -96,7 +92,7 @@ class Reader:
         return key in self._left
 
     def below(self, key: str) -> str:
-        return f"{self.path}.{key}" if self.path else key
+        return child(self.path, key)
 
     def names(self) -> list[str]:
         """The keys that have not been taken yet."""
@@ -151,6 +147,11 @@ class Reader:
 
     def inner(self, key: str, table: Table | None = None) -> Reader:
         """The mapping under `key`. Its table is the one that this mapping's table names, unless one is given."""
+        self._children.append(self.detached(key, table))
+        return self._children[-1]
+
+    def detached(self, key: str, table: Table | None = None) -> Reader:
+        """Like `inner`, but the result is not closed together with this reader."""
         return Reader(self.translation, self.take(key), self.below(key), table or self.table_of(key), self.place(key))
 
     def table_of(self, key: str) -> Table | None:
@@ -160,10 +161,11 @@ class Reader:
     def items(self, key: str) -> Iterator[Reader]:
         """The mappings of a list."""
         for number, node in enumerate(self.nodes(key)):
-            yield self.item(key, number, node)
+            self._children.append(self.item(key, number, node))
+            yield self._children[-1]
 
     def item(self, key: str, index: int, node: Node) -> Reader:
-        """One of `nodes(key)`, as a mapping."""
+        """One of `nodes(key)`, as a mapping. It is not closed together with this reader."""
         path, at = f"{self.below(key)}[{index}]", self.item_place(key, index, node)
         return Reader(self.translation, node, path, self.table_of(key), at)
 
@@ -218,7 +220,9 @@ class Reader:
                 self.warn(key, f"0 counts as not set, so {outcome}", "leave it out, or change it")
 
     def close(self) -> None:
-        """Warns of, or refuses, each field that was not taken."""
+        """Warns of, or refuses, each field that was not taken, also in the readers from `inner` and `items`."""
+        for reader in self._children:
+            reader.close()
         for key in list(self._left):
             if self.table is not None:
                 self._apply(self.table, key)
@@ -290,20 +294,10 @@ class Writer:
     def switch(self, path: str, *, on: bool, at: tuple[int, int]) -> None:
         self.put(path, Scalar(*at, "bool", "true" if on else "false"), at)
 
-    def seconds(self, path: str, source: Reader, key: str) -> None:
-        """A duration that the source has as a number of seconds."""
-        at = source.place(key)
-        if (seconds := source.number(key)) is not None:
-            self.text(path, f"{seconds}s", at)
-
     def move(self, source: Reader, *names: str, **renamed: str) -> None:
         """Copies fields unchanged: `names` keep their keys, and `renamed` is given as new="old"."""
-        for name in names:
-            at = source.place(name)
-            self.put(name, source.take(name), at)
-        for new, old in renamed.items():
-            at = source.place(old)
-            self.put(new, source.take(old), at)
+        for new, old in ({name: name for name in names} | renamed).items():
+            self.put(new, source.take(old), source.place(old))
 
     def list(self, path: str, nodes: Iterable[Node], at: tuple[int, int]) -> None:
         """Sets a list field, unless there are no nodes."""

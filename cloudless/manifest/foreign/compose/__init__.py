@@ -41,7 +41,7 @@ from cloudless.manifest.foreign.compose.values import (
 )
 from cloudless.manifest.foreign.compose.volumes import mounted
 from cloudless.manifest.foreign.reading import Reader, Translation, Writer, word
-from cloudless.manifest.loader import Mapping, Node, Scalar
+from cloudless.yamlfile.loader import Mapping, Node, Scalar
 
 ROUTED_PORT: Final = "route-"  # name prefix of a port that only a Traefik label declares
 _SERVICE_NAME: Final = re.compile(r"[a-zA-Z0-9._-]+")
@@ -84,7 +84,7 @@ def documents_of(project: Project, tree: Node) -> list[Mapping]:
     root = Reader(project.translation, tree, "", fields.PROJECT)
     root.take("name")
     project.sections = {key: root.take(key) for key in ("volumes", "configs", "secrets")}
-    defined = root.inner("services")
+    defined = root.detached("services")
     enabled = dict(_enabled(defined, project))
     used = {"default", *(name for each in enabled.values() for name in _networks(each))}
     external: dict[str, str] = {}

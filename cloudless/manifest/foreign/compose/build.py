@@ -13,8 +13,8 @@ from cloudless.manifest.foreign.compose.origins import At, scope_of
 from cloudless.manifest.foreign.compose.project import Project, dns_label
 from cloudless.manifest.foreign.compose.values import at_of, native, pairs, size, strings, switch
 from cloudless.manifest.foreign.reading import Reader, Writer
-from cloudless.manifest.loader import Mapping, Scalar
 from cloudless.manifest.local_work import ImageBuild
+from cloudless.yamlfile.loader import Mapping, Scalar
 
 LOCAL_REGISTRY: Final = "cloudless.local"  # .local is never a public name
 _REMOTE: Final = re.compile(r"[a-z-]+://|git@|github\.com/")

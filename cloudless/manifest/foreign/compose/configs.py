@@ -15,7 +15,7 @@ from cloudless.manifest.foreign.compose.origins import scope_of
 from cloudless.manifest.foreign.compose.project import Project, digest, dns_label
 from cloudless.manifest.foreign.compose.values import at_of, external_name, file_mode, native, octal
 from cloudless.manifest.foreign.reading import Reader
-from cloudless.manifest.loader import Mapping
+from cloudless.yamlfile.loader import Mapping
 
 
 def granted(mounter: Mounter, project: Project) -> None:

@@ -7,7 +7,6 @@ import signal
 from typing import Final
 
 from cloudless.manifest.foreign.compose import fields
-from cloudless.manifest.foreign.compose.files.dotenv import DotenvError, parse_dotenv
 from cloudless.manifest.foreign.compose.origins import At, Line, Scope, Substitution, scope_of
 from cloudless.manifest.foreign.compose.project import Project
 from cloudless.manifest.foreign.compose.security import set_user
@@ -26,7 +25,7 @@ from cloudless.manifest.foreign.compose.values import (
 )
 from cloudless.manifest.foreign.compose.words import split_words
 from cloudless.manifest.foreign.reading import Reader, Writer, word
-from cloudless.manifest.loader import Mapping, Node, Scalar, Sequence
+from cloudless.yamlfile.loader import Mapping, Node, Scalar, Sequence
 
 Values = dict[str, tuple[str, At]]
 
@@ -119,16 +118,9 @@ def from_files(source: Reader, key: str, project: Project) -> Values:
             continue
         data, variables = project.read(path, at) or b"", scope_of(at).variables
         scope = Scope(project.shown(path))
-        unset: list[str] = []
         earlier = {name: value for name, (value, _) in found.items()} | dict(variables)
-        try:
-            entries = parse_dotenv(data, earlier.get, raw=kind == "raw", unset=unset.append)
-        except DotenvError as error:
-            source.translation.report((Line(error.line, scope), 1), "", error.message, error.remedy)
+        if (entries := project.dotenv(path, data, earlier.get, raw=kind == "raw")) is None:
             continue
-        if unset:  # do not name the variable: it may be the end of a password
-            what = "a $ in a value starts a variable that is not set, so that part is empty"
-            source.translation.warn((Line(0, scope), 0), "", what, "put the value in single quotes")
         source.translation.count(at, data.decode(), *(value for value, _ in entries.values()), values=len(found))
         for name, (value, number) in entries.items():
             line = Line(number, scope)
@@ -172,7 +164,6 @@ def _health_check(source: Reader, container: Writer) -> None:
     put(check, "retries", integer(source, "retries"), source.place("retries"))
     if not switch(source, "disable") and words[:1] != ["NONE"]:
         container.put("healthCheck", check.node, source.at)
-    source.close()
 
 
 def _stopping(source: Reader, target: Writer, container: Writer) -> None:
@@ -195,7 +186,6 @@ def _hook(hook: Reader, service: Reader) -> list[Node | str]:
         f"{name}={known.get(name, '') if value is None else value}" for name, value, _ in pairs(hook, "environment")
     ]
     command = command_line(hook, "command") or []
-    hook.close()
     return [*(["env", *variables] if variables else []), *command]
 
 
@@ -218,7 +208,6 @@ def init_containers(source: Reader, target: Writer, container: Writer) -> None:
         _environment(hook, init, {word(row, "name"): (word(row, "value"), at_of(row)) for row in rows})
         if not switch(hook, "per_replica") and isinstance(replicas, Scalar) and int(replicas.text) > 1:
             hook.refuse("per_replica", "the hook would run for each replica, not once", "write per_replica: true")
-        hook.close()
         append(target, "spec.initContainers", init.node, hook.at)
 
 

@@ -16,8 +16,8 @@ from cloudless.manifest.foreign.compose.security import request_devices
 from cloudless.manifest.foreign.compose.values import append, duration, integer, keyed, put, size, strings, written
 from cloudless.manifest.foreign.compose.values import size_bytes as size_bytes
 from cloudless.manifest.foreign.reading import Reader, Writer, word
-from cloudless.manifest.loader import Mapping as MappingNode
-from cloudless.manifest.loader import Scalar
+from cloudless.yamlfile.loader import Mapping as MappingNode
+from cloudless.yamlfile.loader import Scalar
 
 _CPUS: Final = re.compile(r"[0-9]{1,6}(?:\.[0-9]{0,18})?|\.[0-9]{1,18}")
 _CFS_PERIOD_US: Final = 100_000
@@ -25,9 +25,9 @@ _CONSTRAINT: Final = re.compile(r"node\.(labels\.)?([\w./-]+)\s*([=!])=\s*([\w.-
 _BUILT_IN: Final[Mapping[str, str]] = {"hostname": "node", "platform.arch": "arch", "platform.os": "os", "id": "node"}
 _MACHINES: Final[Mapping[str, str]] = {"x86_64": "amd64", "aarch64": "arm64"}
 _MODES: Final = ("replicated", "global", "replicated-job", "global-job")
-_RESTART: Final[Mapping[str, str]] = {"always": "Always", "unless-stopped": "Always", "on-failure": "OnFailure"} | {
-    "no": "Never"
-}
+_RESTART: Final[Mapping[str, str]] = {
+    "always": "Always", "unless-stopped": "Always", "on-failure": "OnFailure", "no": "Never",
+}  # fmt: skip
 _CONDITIONS: Final[Mapping[str, str]] = {"any": "Always", "on-failure": "OnFailure", "none": "Never"}
 
 
@@ -90,8 +90,7 @@ def _resources(source: Reader, resources: Reader, container: Writer) -> None:
         put(container, f"resources.{path}", f"{amount}m" if path.endswith("cpu") else amount, at)
     for request_reader in requests.items("devices"):
         request_devices(request_reader, container)
-    for reader in (storage, limits, requests, resources):
-        reader.close()
+    storage.close()
 
 
 def _placement(source: Reader, placement: Reader, target: Writer, replicas: int) -> None:
@@ -121,14 +120,12 @@ def _placement(source: Reader, placement: Reader, target: Writer, replicas: int)
     for preference in placement.items("preferences"):
         spread = {"topologyKey": preference.word("spread").removeprefix("node.labels.")}
         append(target, "spec.placement.spread", spread, preference.at)
-        preference.close()
     if (most := integer(placement, "max_replicas_per_node")) == 1:
         name = word(written(target, "metadata") or target.node, "name")
         append(target, "spec.placement.antiAffinity", {"workload": name, "required": True}, placement.at)
     elif most and most < replicas:
         what = "only a limit of one replica per node is supported"
         placement.refuse("max_replicas_per_node", what, "write 1, or leave it out")
-    placement.close()
 
 
 def _updates(source: Reader, target: Writer, *, alone: bool) -> None:
@@ -152,7 +149,6 @@ def _updates(source: Reader, target: Writer, *, alone: bool) -> None:
         source.take("failure_action")
     waits = [wait for key in ("monitor", "delay") if (wait := duration(source, key)) and len(wait) < 14]
     put(target, "spec.rollout.minReady", max(waits, key=parse_duration, default=""), source.at)
-    source.close()
 
 
 def _restarts(service: Reader, source: Reader, target: Writer, *, is_job: bool) -> None:
@@ -176,4 +172,3 @@ def _restarts(service: Reader, source: Reader, target: Writer, *, is_job: bool) 
     source.warn_of_zero("delay", "window")
     put(target, "spec.restartPolicy.backoff.initial", duration(source, "delay"), source.place("delay"))
     put(target, "spec.restartPolicy.backoff.reset", duration(source, "window"), source.place("window"))
-    source.close()

@@ -21,7 +21,7 @@ from cloudless.manifest.foreign.compose.values import (
     written,
 )
 from cloudless.manifest.foreign.reading import Reader, Writer, word
-from cloudless.manifest.loader import Mapping
+from cloudless.yamlfile.loader import Mapping
 
 _WINDOWS_PATH: Final = re.compile(r"[A-Za-z]:[\\/].*:|\\\\")
 _TMPFS_MET: Final = ("rw", "exec", "nosuid", "nodev", "noatime", "relatime", "defaults")
@@ -96,8 +96,7 @@ def _long(mount: Reader) -> Mount | None:
         size(memory, "size"),
         file_mode(memory, "mode"),
     )
-    for reader in (bind, volume, memory, mount):
-        reader.close()
+    mount.close()
     if kind not in ("volume", "bind", "tmpfs"):
         mount.refuse("type", f"the type {kind[:60]!r} is not supported", "use volume, bind or tmpfs")
     elif kind == "bind" and not name:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final, Self
 
-from cloudless.manifest.problem import Problem
+from cloudless.yamlfile.problem import Problem
 
 At = tuple[int, int]
 

@@ -13,7 +13,7 @@ from cloudless.manifest.foreign.compose.dependencies import dependencies as depe
 from cloudless.manifest.foreign.compose.origins import At
 from cloudless.manifest.foreign.compose.values import append, at_of, document, put, strings
 from cloudless.manifest.foreign.reading import Reader
-from cloudless.manifest.loader import Mapping as MappingNode
+from cloudless.yamlfile.loader import Mapping as MappingNode
 
 _RANGE: Final = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?")
 _EVERY_ADDRESS: Final = ("", "0.0.0.0", "::")  # noqa: S104 (as the file asks)

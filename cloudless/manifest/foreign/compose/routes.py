@@ -84,7 +84,7 @@ def _outcome(router: Router) -> object:
     return router.service, router.port, router.protocol, router.effects.protection
 
 
-def _meet(one: Match, other: Match) -> bool:
+def _overlap(one: Match, other: Match) -> bool:
     """Whether some request matches both."""
     if one.name and other.name and (wildcard_of(one.name) == other.name or wildcard_of(other.name) == one.name):
         other = other._replace(name=one.name)
@@ -92,7 +92,7 @@ def _meet(one: Match, other: Match) -> bool:
 
 
 def _redirect(translation: Translation, router: Router, routes: list[_Route]) -> None:
-    met = [route for route in routes if route.secure and any(_meet(route.match, each) for each in router.matches)]
+    met = [route for route in routes if route.secure and any(_overlap(route.match, each) for each in router.matches)]
     for route in met:
         route.plain = False
     if not met:
@@ -103,11 +103,11 @@ def _redirect(translation: Translation, router: Router, routes: list[_Route]) ->
 def _skip(translation: Translation, router: Router, routes: list[_Route]) -> None:
     """The rest of the project can run without the router, unless its requests would get through elsewhere."""
     what = f"the router {router.name[:60]!r} is not served: {router.obstacle}"
-    heir = next((route for route in routes if any(_meet(route.match, each) for each in router.matches)), None)
-    if heir is None:
+    fallback = next((route for route in routes if any(_overlap(route.match, each) for each in router.matches)), None)
+    if fallback is None:
         translation.warn(router.at, "", what)
     else:
-        what += f"; its requests would go to the router {heir.router.name[:60]!r}"
+        what += f"; its requests would go to the router {fallback.router.name[:60]!r}"
         translation.report(router.at, "", what, "change it, or remove it")
 
 
@@ -119,19 +119,19 @@ def _compare_priorities(translation: Translation, routes: list[_Route]) -> None:
     """Traefik prefers the higher priority, by default the longer rule; an ingress the more specific host and path."""
     for pair in combinations(routes, 2):
         loser, winner = sorted(pair, key=lambda route: _specificity(route.match))
-        theirs, ours = loser.router, winner.router
+        tfallbacks, ours = loser.router, winner.router
         if (
-            theirs.priority < ours.priority
-            or _outcome(theirs) == _outcome(ours)
-            or not _meet(loser.match, winner.match)
+            tfallbacks.priority < ours.priority
+            or _outcome(tfallbacks) == _outcome(ours)
+            or not _overlap(loser.match, winner.match)
         ):
             continue
         what = f"Traefik may prefer this router to {ours.name[:60]!r}, but here the more specific host and path win"
-        if any(theirs.effects.protection) and theirs.effects.protection != ours.effects.protection:
+        if any(tfallbacks.effects.protection) and tfallbacks.effects.protection != ours.effects.protection:
             remedy = "give the other router the same middlewares, or a higher priority"
-            translation.report(theirs.at, "", f"{what}, so some requests would avoid its protection", remedy)
+            translation.report(tfallbacks.at, "", f"{what}, so some requests would avoid its protection", remedy)
         else:
-            translation.warn(theirs.at, "", what)
+            translation.warn(tfallbacks.at, "", what)
 
 
 def _declare(project: Project, route: _Route, service: str) -> None:

@@ -10,7 +10,7 @@ from cloudless.manifest.foreign.compose import fields
 from cloudless.manifest.foreign.compose.origins import At
 from cloudless.manifest.foreign.compose.values import append, at_of, native, pairs, put, strings, switch
 from cloudless.manifest.foreign.reading import Reader, Writer
-from cloudless.manifest.loader import Mapping, Scalar
+from cloudless.yamlfile.loader import Mapping, Scalar
 
 _CONTEXT: Final = "spec.securityContext"
 _RUNTIMES: Final = {"runsc": "gvisor", "kata-runtime": "kata", "io.containerd.runc.v2": "runc", "nvidia": ""} | {

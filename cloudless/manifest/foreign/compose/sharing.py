@@ -12,8 +12,8 @@ from cloudless.manifest.foreign.compose.origins import At
 from cloudless.manifest.foreign.compose.uploads import RESTART_ON_CHANGE
 from cloudless.manifest.foreign.compose.values import append, as_list, at_of, put, set_entry, strings, written
 from cloudless.manifest.foreign.reading import Reader, Translation, Writer, word
-from cloudless.manifest.loader import Mapping as MappingNode
-from cloudless.manifest.loader import Node, Scalar, Sequence
+from cloudless.yamlfile.loader import Mapping as MappingNode
+from cloudless.yamlfile.loader import Node, Scalar, Sequence
 
 _JOINED: Final = ("containers", "initContainers", "volumes", "hostAliases")
 # The native fields that apply to a whole replica, with the keys that set them.

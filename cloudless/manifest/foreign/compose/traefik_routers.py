@@ -78,7 +78,7 @@ def routers_of(translation: Translation, services: Mapping[str, Labelled]) -> It
         owner = owners["routers", name]
         wanted = own_name(settings["service"][0]) if "service" in settings else ""
         if "rule" not in settings or (wanted.endswith("@internal") and wanted != "noop@internal"):
-            why = "it leads to Traefik itself" if "rule" in settings else "it has no rule"
+            why = "it routes to Traefik itself" if "rule" in settings else "it has no rule"
             translation.warn(next(iter(settings.values()))[1], "", f"the router {name[:60]!r} is not served: {why}")
             continue
         router = _router(translation, name, settings, defined["middlewares"])
@@ -100,9 +100,8 @@ def _router(translation: Translation, name: str, settings: Settings, middlewares
     (rule, at), texts = settings["rule"], _texts(settings)
     for key, (value, place) in settings.items():
         if not _ROUTER_KEYS.fullmatch(key) and (key, value) != ("tls.options", "default"):
-            translation.report(
-                place, "", f"{key[:80]}: {UNPROTECTED}", PROTECT
-            )  # TLS options can demand client certificates
+            # TLS options can demand client certificates.
+            translation.report(place, "", f"{key[:80]}: {UNPROTECTED}", PROTECT)
     entries = {each: entry_point(each) for each in listed(texts.get("entrypoints", ""))}
     if entries and not any(entries.values()):
         what = (

@@ -16,8 +16,9 @@ from cloudless.core.syntax.labels import is_label_key
 from cloudless.manifest import schema
 from cloudless.manifest.decode import describe
 from cloudless.manifest.foreign.compose.origins import At
+from cloudless.manifest.foreign.kubernetes_values import below
 from cloudless.manifest.foreign.reading import Reader, Writer
-from cloudless.manifest.loader import Mapping, Node, Scalar, Sequence
+from cloudless.yamlfile.loader import Mapping, Node, Scalar, Sequence
 
 OTHER_LABELS: Final = "com.docker.compose.labels"
 
@@ -153,10 +154,7 @@ def put(target: Writer, path: str, value: Any, at: At) -> None:
 
 
 def written(target: Writer, path: str) -> Node | None:
-    node: Node | None = target.node
-    for key in path.split("."):
-        node = node.items.get(key) if isinstance(node, Mapping) else None
-    return node
+    return below(target.node, *path.split("."))
 
 
 def append(target: Writer, path: str, value: Any, at: At) -> None:

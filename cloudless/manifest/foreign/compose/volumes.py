@@ -129,5 +129,4 @@ def _describe(volume: Writer, definition: Reader, options: Reader, flags: str) -
     own = definition.inner("x-cloudless")
     for key in ("size", "node"):
         put(volume, f"spec.{key}", own.word(key), own.place(key))
-    own.close()
     annotate(volume, {name: (value or "", place) for name, value, place in pairs(definition, "labels")})

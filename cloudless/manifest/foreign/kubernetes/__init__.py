@@ -11,15 +11,10 @@ from typing import Final
 from cloudless.core.syntax.labels import NAME_LENGTH_MAX
 from cloudless.manifest import schema
 from cloudless.manifest.foreign.field_table import Treatment
-from cloudless.manifest.foreign.kubernetes import data as kubernetes_data
-from cloudless.manifest.foreign.kubernetes import ingress as kubernetes_ingress
-from cloudless.manifest.foreign.kubernetes import policies as kubernetes_policies
-from cloudless.manifest.foreign.kubernetes import quotas as kubernetes_quotas
-from cloudless.manifest.foreign.kubernetes import services as kubernetes_services
-from cloudless.manifest.foreign.kubernetes import workloads
-from cloudless.manifest.foreign.kubernetes.containers import ConfigMaps
+from cloudless.manifest.foreign.kubernetes import data, ingress, policies, quotas, services, workloads
 from cloudless.manifest.foreign.kubernetes.fields import KINDS, OTHER_KINDS
-from cloudless.manifest.foreign.kubernetes.workloads import Make, running
+from cloudless.manifest.foreign.kubernetes.objects import ObjectIndex
+from cloudless.manifest.foreign.kubernetes.workloads import Converter, running
 from cloudless.manifest.foreign.kubernetes_values import (
     below,
     is_on,
@@ -31,9 +26,9 @@ from cloudless.manifest.foreign.kubernetes_values import (
     text_map,
 )
 from cloudless.manifest.foreign.reading import Reader, Translation, Writer, word
-from cloudless.manifest.loader import Mapping as MappingNode
-from cloudless.manifest.loader import Node, Scalar
-from cloudless.manifest.loader import Sequence as SequenceNode
+from cloudless.yamlfile.loader import Mapping as MappingNode
+from cloudless.yamlfile.loader import Node, Scalar
+from cloudless.yamlfile.loader import Sequence as SequenceNode
 
 _NOTES: Final = ("kubectl.kubernetes.io/", "deployment.kubernetes.io/")  # prefixes of Kubernetes' own annotations
 _KEEP_THEIR_NAMES: Final = ("ConfigMap", "Secret", "Namespace", "Service")
@@ -68,16 +63,16 @@ def _typed(item: Node, root: Node) -> Node:
     return MappingNode(*at, header | item.items, dict.fromkeys(header, at) | item.keys, item.size)
 
 
-def config_maps(files: Iterable[tuple[str, Node]], namespace: str) -> ConfigMaps:
+def config_maps(files: Iterable[tuple[str, Node]], namespace: str) -> ObjectIndex:
     """Indexes the ConfigMaps and the other Kubernetes objects among these documents, each given with its file."""
-    found = ConfigMaps()
-    for file, root in files:
+    found = ObjectIndex()
+    for _, root in files:
         if is_one(root):
-            found.add(file, root, namespace)
+            found.add(root, namespace)
     return found
 
 
-def translate(translation: Translation, root: MappingNode, configs: ConfigMaps, namespace: str) -> list[MappingNode]:
+def translate(translation: Translation, root: MappingNode, configs: ObjectIndex, namespace: str) -> list[MappingNode]:
     """The native document for a Kubernetes object; none for one that is ignored or only contributes to others."""
     kind, group = word(root, "kind"), word(root, "apiVersion").rpartition("/")[0]
     field = KINDS.get(kind, OTHER_KINDS)
@@ -118,7 +113,7 @@ def _similar(kind: str) -> str:
     return by_lower[close[0]] if close else ""
 
 
-def _controller(metadata: Reader, configs: ConfigMaps, namespace: str) -> str:
+def _controller(metadata: Reader, configs: ObjectIndex, namespace: str) -> str:
     """`kubectl get all` lists a Deployment together with its ReplicaSets and Pods, which must not run twice."""
     for owner in metadata.nodes("ownerReferences"):
         kind, name = text_below(owner, "kind"), text_below(owner, "name")
@@ -141,7 +136,6 @@ def _metadata(source: Reader, target: Writer, root: Node) -> None:
     put_texts(target, "metadata.labels", text_map(source, "labels"), source.place("labels"))
     annotations = {key: text for key, text in text_map(source, "annotations").items() if not key.startswith(_NOTES)}
     put_texts(target, "metadata.annotations", annotations, source.place("annotations"))
-    source.close()
 
 
 def _content(node: Node) -> object:
@@ -151,12 +145,12 @@ def _content(node: Node) -> object:
     return [_content(item) for item in node.items] if isinstance(node, SequenceNode) else node.text
 
 
-def _namespace(source: Reader, target: Writer, _configs: ConfigMaps, _name: str) -> bool:
+def _namespace(source: Reader, target: Writer, _configs: ObjectIndex, _name: str) -> bool:
     target.text("kind", "Namespace", source.at)
     return True
 
 
-_CREATED: Final[Mapping[str, Make]] = {
+_CREATED: Final[Mapping[str, Converter]] = {
     "Pod": workloads.bare_pod,
     "Deployment": running("service", workloads.deployment),
     "ReplicaSet": running("service", workloads.replica_set),
@@ -165,21 +159,21 @@ _CREATED: Final[Mapping[str, Make]] = {
     "DaemonSet": running("system", workloads.daemon_set),
     "Job": workloads.job,
     "CronJob": workloads.cron_job,
-    "Service": kubernetes_services.service,
-    "Ingress": kubernetes_ingress.ingress,
-    "ConfigMap": kubernetes_data.config_map,
-    "Secret": kubernetes_data.secret,
-    "PersistentVolumeClaim": kubernetes_data.claim,
-    "NetworkPolicy": kubernetes_policies.network_policy,
-    "PodDisruptionBudget": kubernetes_policies.disruption_budget,
-    "HorizontalPodAutoscaler": kubernetes_policies.autoscaler,
-    "ResourceQuota": kubernetes_quotas.resource_quota,
+    "Service": services.service,
+    "Ingress": ingress.ingress,
+    "ConfigMap": data.config_map,
+    "Secret": data.secret,
+    "PersistentVolumeClaim": data.claim,
+    "NetworkPolicy": policies.network_policy,
+    "PodDisruptionBudget": policies.disruption_budget,
+    "HorizontalPodAutoscaler": policies.autoscaler,
+    "ResourceQuota": quotas.resource_quota,
     "Namespace": _namespace,
 }
-_KINDS: Final[Mapping[str, Make]] = {
+_KINDS: Final[Mapping[str, Converter]] = {
     **_CREATED,
-    "Endpoints": kubernetes_services.endpoints,
-    "EndpointSlice": kubernetes_services.endpoints,
-    "PersistentVolume": kubernetes_data.persistent_volume,
-    "ServiceAccount": kubernetes_data.service_account,
+    "Endpoints": services.endpoints,
+    "EndpointSlice": services.endpoints,
+    "PersistentVolume": data.persistent_volume,
+    "ServiceAccount": data.service_account,
 }

@@ -10,6 +10,7 @@ from cloudless.core.rules.container import CPU_LIMIT_MILLIS_MIN
 from cloudless.core.spec import Substitution
 from cloudless.core.syntax import quantity
 from cloudless.manifest.foreign.kubernetes.objects import ConfigMaps as ConfigMaps
+from cloudless.manifest.foreign.kubernetes.objects import ObjectIndex
 from cloudless.manifest.foreign.kubernetes.pod_environment import environment
 from cloudless.manifest.foreign.kubernetes_values import (
     amount,
@@ -20,17 +21,18 @@ from cloudless.manifest.foreign.kubernetes_values import (
     put_switch,
     put_texts,
     put_word,
+    text_fields,
     words,
 )
 from cloudless.manifest.foreign.reading import Reader, Writer
-from cloudless.manifest.loader import Node, Scalar
+from cloudless.yamlfile.loader import Node, Scalar
 
 _GPUS: Final = ("nvidia.com/gpu", "amd.com/gpu")  # also their CDI kinds
 _GPUS_MAX: Final = 16
 _LOOPBACK: Final = ("localhost", "127.0.0.1", "::1")
 
 
-def container(source: Reader, configs: ConfigMaps, namespace: str, known: Mapping[str, str] | None = None) -> Writer:
+def container(source: Reader, configs: ObjectIndex, namespace: str, known: Mapping[str, str] | None = None) -> Writer:
     """Leaves `source` open for the fields that depend on the Pod. `known` has constant downward API fields."""
     written = Writer(source.at)
     written.move(source, "name", "image", "command", "args")
@@ -57,12 +59,9 @@ def _absolute(path: str) -> str:
 
 
 def _port(source: Reader) -> Writer:
-    written = Writer(source.at)
-    for key in ("name", "protocol"):
-        put_word(written, key, source, key)
+    written = text_fields(source, "name", "protocol")
     for key in ("containerPort", "hostPort"):
         put_number(written, key, source, key)
-    source.close()
     return written
 
 
@@ -92,7 +91,6 @@ def _resources(source: Reader, target: Writer) -> None:
         source.translation.warn(at, source.path, message, "use podAntiAffinity to keep them apart")
         devices += [cdi_device(f"{kind}={index}", at) for index in range(count)]
     target.list("devices", devices, source.at)
-    source.close()
 
 
 def cdi_device(name: str, at: tuple[int, int]) -> Node:
@@ -102,9 +100,7 @@ def cdi_device(name: str, at: tuple[int, int]) -> Node:
 
 
 def _mount(source: Reader) -> Writer:
-    written = Writer(source.at)
-    for key in ("name", "subPath", "subPathExpr"):
-        put_word(written, key, source, key)
+    written = text_fields(source, "name", "subPath", "subPathExpr")
     written.text("mountPath", _absolute(source.word("mountPath")), source.place("mountPath"))
     put_switch(written, "readOnly", source, "readOnly")
     propagation = source.word("mountPropagation")
@@ -112,7 +108,6 @@ def _mount(source: Reader) -> Writer:
         source.warn("mountPropagation", "ignored: what the node mounts there later stays invisible to the container")
     elif propagation not in ("", "None"):
         source.refuse("mountPropagation", "not supported: a container's mounts never reach the node")
-    source.close()
     return written
 
 
@@ -120,17 +115,14 @@ def _probe(source: Reader) -> Writer:
     written = action(source)
     if tcp := source.inner("tcpSocket"):
         written.put("tcp", _destination(tcp).node, tcp.at)
-        tcp.close()
     if grpc := source.inner("grpc"):
         written.put("grpc.port", grpc.take("port"), grpc.place("port"))
         put_word(written, "grpc.service", grpc, "service")
-        grpc.close()
     source.warn_of_zero("periodSeconds", "timeoutSeconds", "successThreshold", "failureThreshold")
     for key in ("initialDelay", "period", "timeout"):
         put_seconds(written, key, source, f"{key}Seconds")
     for key in ("successThreshold", "failureThreshold"):
         put_number(written, key, source, key)
-    source.close()
     return written
 
 
@@ -150,7 +142,6 @@ def hook(source: Reader) -> Writer | None:
     written = action(source)
     if pause := source.inner("sleep"):
         put_seconds(written, "sleep", pause, "seconds")
-        pause.close()
     source.close()
     return written if written.node.items else None
 
@@ -162,7 +153,6 @@ def action(source: Reader) -> Writer:
         command = Writer(program.at)
         command.move(program, "command")
         written.put("exec", command.node, program.at)
-        program.close()
     if http := source.inner("httpGet"):
         written.put("http", _destination(http).node, http.at)
         path = http.word("path").replace(" ", "%20")
@@ -171,10 +161,8 @@ def action(source: Reader) -> Writer:
         values: dict[str, list[str]] = {}
         for header in http.items("httpHeaders"):
             values.setdefault(header.word("name"), []).append(header.word("value"))
-            header.close()
         at = http.place("httpHeaders")
         put_texts(written, "http.headers", {name: Scalar(*at, "str", ", ".join(values[name])) for name in values}, at)
-        http.close()
     return written
 
 
@@ -189,16 +177,14 @@ def rights(source: Reader, target: Writer) -> None:
         written.put("capabilities", Writer(capabilities.at).node, capabilities.at)
         for key in ("add", "drop"):
             written.list(f"capabilities.{key}", map(_capability, words(capabilities, key)), capabilities.place(key))
-        capabilities.close()
     if label := source.inner("seLinuxOptions"):
-        written.put("seLinuxOptions", _fields(label, "user", "role", "type", "level"), label.at)
-    sysctls = [_fields(each, "name", "value") for each in source.items("sysctls")]
+        written.put("seLinuxOptions", text_fields(label, "user", "role", "type", "level").node, label.at)
+    sysctls = [text_fields(each, "name", "value").node for each in source.items("sysctls")]
     written.list("sysctls", sysctls, source.place("sysctls"))
     for key in ("seccompProfile", "appArmorProfile"):
         if profile := source.inner(key):
             put_word(written, f"{key}.type", profile, "type")
             put_word(written, f"{key}.path", profile, "localhostProfile")
-            profile.close()
     if source.table is None or "fsGroup" in source.table.fields:
         written.number("fsGroup", integer(source, "fsGroup"), source.place("fsGroup"))
         written.list("supplementalGroups", words(source, "supplementalGroups"), source.place("supplementalGroups"))
@@ -211,11 +197,3 @@ def _capability(name: Node) -> Node:
     """Container runtimes accept any case, with or without CAP_."""
     assert isinstance(name, Scalar)
     return Scalar(name.line, name.column, "str", name.text.upper().removeprefix("CAP_"))
-
-
-def _fields(source: Reader, *keys: str) -> Node:
-    written = Writer(source.at)
-    for key in keys:
-        put_word(written, key, source, key)
-    source.close()
-    return written.node

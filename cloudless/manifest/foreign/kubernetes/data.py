@@ -6,12 +6,12 @@ import base64
 from collections.abc import Mapping
 from typing import Final
 
-from cloudless.manifest.foreign.kubernetes.objects import ConfigMaps
+from cloudless.manifest.foreign.kubernetes.objects import ObjectIndex
 from cloudless.manifest.foreign.kubernetes.pod_volumes import claim_size
 from cloudless.manifest.foreign.kubernetes_values import put_bytes, put_switch, put_texts, text_below, text_map
 from cloudless.manifest.foreign.reading import Reader, Writer
-from cloudless.manifest.loader import Mapping as MappingNode
-from cloudless.manifest.loader import Node, Scalar
+from cloudless.yamlfile.loader import Mapping as MappingNode
+from cloudless.yamlfile.loader import Node, Scalar
 
 _REGISTRY: Final = "kubernetes.io/dockerconfigjson"
 _SECRET_TYPES: Final = ("", "Opaque", _REGISTRY, "kubernetes.io/tls", "kubernetes.io/ssh-auth")
@@ -20,7 +20,7 @@ _OLD_REGISTRY: Final = "kubernetes.io/dockercfg"
 _TOKEN: Final = "kubernetes.io/service-account-token"  # noqa: S105 (a type)
 
 
-def config_map(source: Reader, target: Writer, _configs: ConfigMaps, _namespace: str) -> bool:
+def config_map(source: Reader, target: Writer, _configs: ObjectIndex, _namespace: str) -> bool:
     target.text("kind", "ConfigMap", source.at)
     target.put("spec", Writer(source.at).node, source.place("data"))
     put_texts(target, "spec.data", text_map(source, "data"), source.place("data"))
@@ -31,7 +31,7 @@ def config_map(source: Reader, target: Writer, _configs: ConfigMaps, _namespace:
     return True
 
 
-def secret(source: Reader, target: Writer, _configs: ConfigMaps, _namespace: str) -> bool:
+def secret(source: Reader, target: Writer, _configs: ObjectIndex, _namespace: str) -> bool:
     """The values are left to the native decoder, whose messages never quote them."""
     target.text("kind", "Secret", source.at)
     at, kind = source.place("type"), source.word("type")
@@ -79,7 +79,7 @@ def _docker_config(values: Mapping[str, Node]) -> str:
     return f'{{"auths": {text}}}' if text else ""
 
 
-def claim(source: Reader, target: Writer, _configs: ConfigMaps, _namespace: str) -> bool:
+def claim(source: Reader, target: Writer, _configs: ObjectIndex, _namespace: str) -> bool:
     target.text("kind", "Volume", source.at)
     spec = source.inner("spec")
     target.put("spec", Writer(spec.at).node, spec.at)
@@ -87,17 +87,16 @@ def claim(source: Reader, target: Writer, _configs: ConfigMaps, _namespace: str)
     return True
 
 
-def persistent_volume(source: Reader, _target: Writer, _configs: ConfigMaps, _namespace: str) -> bool:
+def persistent_volume(source: Reader, _target: Writer, _configs: ObjectIndex, _namespace: str) -> bool:
     source.warn("kind", "nothing is created for a PersistentVolume, because each claim gets a volume of its own")
     source.inner("spec").close()
     return False
 
 
-def service_account(source: Reader, _target: Writer, _configs: ConfigMaps, _namespace: str) -> bool:
+def service_account(source: Reader, _target: Writer, _configs: ObjectIndex, _namespace: str) -> bool:
     """The Pods that name it take its pull secrets."""
     for each in source.items("imagePullSecrets"):
         each.word("name")
-        each.close()
     message = "there is no Kubernetes API, so a ServiceAccount has no token; only its imagePullSecrets apply"
     source.warn("kind", f"{message}, to the Pods in these files")
     return False

@@ -17,12 +17,12 @@ from cloudless.manifest.foreign.ingress_annotations import (
     check_class,
     read_annotations,
 )
-from cloudless.manifest.foreign.kubernetes.objects import ConfigMaps, ingress_hosts
+from cloudless.manifest.foreign.kubernetes.objects import ObjectIndex, ingress_hosts
 from cloudless.manifest.foreign.kubernetes_values import below, integer, items_below, text_below, texts_below, words
 from cloudless.manifest.foreign.reading import Reader, Writer
-from cloudless.manifest.loader import Node
 from cloudless.resources.ingress.hosts import is_private, wildcard_of
 from cloudless.resources.ingress.model import EXACT, H2C, NONE, PREFIX, STRING_PREFIX
+from cloudless.yamlfile.loader import Node
 
 # The usual ways to strip a prefix with ingress-nginx: the end of the path, the rewrite target, and the type.
 _STRIPPING: Final = (
@@ -35,11 +35,11 @@ _REGEX: Final = re.compile(r"[][(){}*+?|^$\\]")
 _H2C: Final = ("kubernetes.io/h2c", "h2c", "grpc")
 
 
-class _Unserved(Exception):
+class _NotServed(Exception):
     """The arguments are a Reader, its key, and why the routes cannot work."""
 
 
-def ingress(source: Reader, target: Writer, configs: ConfigMaps, namespace: str) -> bool:
+def ingress(source: Reader, target: Writer, configs: ObjectIndex, namespace: str) -> bool:
     target.text("kind", "Ingress", source.at)
     stated = below(source.node, "metadata", "annotations")
     annotated = Reader(
@@ -49,16 +49,16 @@ def ingress(source: Reader, target: Writer, configs: ConfigMaps, namespace: str)
         at=None if stated else source.at,
     )
     notes = read_annotations(annotated, namespace)
-    spec = source.inner("spec")
+    spec = source.detached("spec")  # the fields of a skipped Ingress are not reported
     try:
         if text_below(source.node, "apiVersion").endswith("beta1"):
-            raise _Unserved(source, "apiVersion", "Kubernetes has removed this version; use networking.k8s.io/v1")
+            raise _NotServed(source, "apiVersion", "Kubernetes has removed this version; use networking.k8s.io/v1")
         if notes.obstacle is not None:
-            raise _Unserved(annotated, *notes.obstacle)
+            raise _NotServed(annotated, *notes.obstacle)
         _spec(spec, target, _Backends(configs, namespace, notes), notes)
-    except _Unserved as unserved:
-        reader, key, why = unserved.args
-        if notes.protects or _has_heir(source, configs):
+    except _NotServed as error:
+        reader, key, why = error.args
+        if notes.protects or _is_overlapped(source, configs):
             reader.refuse(key, why, "change it, or remove the Ingress")
         else:
             name = text_below(source.node, "metadata", "name")[:80]
@@ -68,7 +68,7 @@ def ingress(source: Reader, target: Writer, configs: ConfigMaps, namespace: str)
     return True
 
 
-def _has_heir(source: Reader, configs: ConfigMaps) -> bool:
+def _is_overlapped(source: Reader, configs: ObjectIndex) -> bool:
     """Whether another Ingress in the files has one of its hosts, or a less specific one."""
     own = ingress_hosts(source.node)
     wider = {each for host in own for each in (host, wildcard_of(host), "")}
@@ -105,13 +105,13 @@ def _spec(spec: Reader, target: Writer, backends: _Backends, notes: Annotations)
             hosts[host], rules[host, "", PREFIX] = None, native({"host": host or None, **default}, rule.at)
     tls = _tls(spec, list(hosts) or [""], notes)
     if not rules and default is None:
-        raise _Unserved(spec, "rules", "it has neither paths nor a default backend")
+        raise _NotServed(spec, "rules", "it has neither paths nor a default backend")
     target.list("spec.rules", rules.values(), spec.place("rules"))
     put(target, "spec.defaultBackend", default, stated.at)
     put(target, "spec.tls", tls, spec.place("tls"))
     everywhere = all(entry.get("issuer") != NONE for entry in tls)
     if notes.https_only and not everywhere:
-        raise _Unserved(spec, "tls", "it requires HTTPS, and a wildcard or a rule without a host has no TLS secret")
+        raise _NotServed(spec, "tls", "it requires HTTPS, and a wildcard or a rule without a host has no TLS secret")
     if notes.https_only or notes.redirects is False or (notes.redirects and everywhere):
         target.switch("spec.redirectToHttps", on=notes.https_only or bool(notes.redirects), at=spec.at)
     for name, value in notes.options.items():
@@ -132,13 +132,13 @@ def _path(entry: Reader, notes: Annotations) -> tuple[str, str, str]:
         strip = path.rstrip("/")
         entry.warn("path", "rewrite-target: / removes this prefix here, and keeps the rest of the path")
     elif notes.rewrite not in ("", path):
-        raise _Unserved(entry, "path", "rewrite-target can only remove a prefix, as /app(/|$)(.*) with /$2 does")
+        raise _NotServed(entry, "path", "rewrite-target can only remove a prefix, as /app(/|$)(.*) with /$2 does")
     elif notes.regex and path.endswith((".*", "(.*)")):
         path, path_type = path.removesuffix("(.*)").removesuffix(".*"), STRING_PREFIX
     elif path_type == STRING_PREFIX and path.endswith("/*"):  # as Google's and Amazon's controllers read it
         path = path[:-1]
     if _REGEX.search(path) and (notes.regex or notes.rewrite or path_type == STRING_PREFIX):
-        raise _Unserved(entry, "path", "paths cannot be regular expressions")
+        raise _NotServed(entry, "path", "paths cannot be regular expressions")
     if notes.protects and (notes.regex or notes.rewrite) and path.lower() != path.upper():
         what = f"with use-regex or rewrite-target, nginx also protects {path.swapcase()[:60]}; here case matters"
         entry.refuse("path", what, "remove that annotation, protect the whole host, or write a native Ingress")
@@ -170,7 +170,7 @@ def _tls(spec: Reader, hosts: list[str], notes: Annotations) -> list[dict[str, A
 
 
 class _Backends:
-    def __init__(self, configs: ConfigMaps, namespace: str, notes: Annotations) -> None:
+    def __init__(self, configs: ObjectIndex, namespace: str, notes: Annotations) -> None:
         self._configs, self._namespace, self._notes = configs, namespace, notes
 
     def of(self, source: Reader) -> dict[str, Any]:
@@ -190,8 +190,7 @@ class _Backends:
             service.refuse("name", f"the Service has the annotation {guard[:80]}: {UNPROTECTED}", PROTECT)
         if speaks == "https" or any(key.endswith("/app-protocols") for key in annotations):
             service.warn("port", "the Service seems to expect TLS, but the proxy speaks plain HTTP to replicas")
-        for reader in (stated, service, source):
-            reader.close()
+        source.close()
         protocol = self._notes.protocol or (H2C if speaks in _H2C else None)
         return {
             "service": native(name, service.place("name")),

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 
 from cloudless.manifest.foreign.kubernetes_values import below, is_on, items_below, text_below, texts_below
 from cloudless.manifest.foreign.reading import Reader
-from cloudless.manifest.loader import Mapping as MappingNode
-from cloudless.manifest.loader import Node, Scalar
+from cloudless.yamlfile.loader import Mapping as MappingNode
+from cloudless.yamlfile.loader import Node, Scalar
 
 _WORKLOADS = ("Pod", "Deployment", "ReplicaSet", "ReplicationController", "StatefulSet", "DaemonSet", "Job", "CronJob")
 NAMESPACE_NAME_LABEL = "kubernetes.io/metadata.name"
@@ -17,12 +17,10 @@ SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 
 
 @dataclass(slots=True)
-class ConfigMaps:
-    """The ConfigMaps in the files, by namespace and name, and the other objects beside them."""
+class ObjectIndex:
+    """The Kubernetes objects in the files. `data` has the values of the ConfigMaps, by namespace and name."""
 
     data: dict[tuple[str, str], Mapping[str, Scalar]] = field(default_factory=dict)
-    places: dict[tuple[str, str], tuple[str, int, int]] = field(default_factory=dict)
-    used: set[tuple[str, str]] = field(default_factory=set)
     objects: dict[tuple[str, str, str], Node] = field(default_factory=dict)  # by kind, namespace and name
     endpoints: dict[tuple[str, str], list[Node]] = field(default_factory=dict)  # by their Service
     namespace_labels: dict[str, Mapping[str, str]] = field(default_factory=dict)
@@ -31,13 +29,12 @@ class ConfigMaps:
     # The values that the Pod being translated takes from `data`, keyed as `core.translated.config_digest` says.
     consumed: dict[tuple[str, str, str], str] = field(default_factory=dict)
 
-    def add(self, file: str, root: Node, default_namespace: str) -> None:
+    def add(self, root: Node, default_namespace: str) -> None:
         kind, name = text_below(root, "kind"), text_below(root, "metadata", "name")
         namespace = text_below(root, "metadata", "namespace") or default_namespace
         self.objects[kind, namespace, name] = root
         if kind == "ConfigMap":
             self.data[namespace, name] = {**_values(below(root, "binaryData")), **_values(below(root, "data"))}
-            self.places[namespace, name] = (file, root.line, root.column)
         elif kind in ("Endpoints", "EndpointSlice"):
             self.endpoints.setdefault((namespace, service_of(root)), []).append(root)
         elif kind == "Namespace":
@@ -47,12 +44,9 @@ class ConfigMaps:
         elif kind in _WORKLOADS:
             self.workload_namespaces.add(namespace)
 
-    def of(self, source: Reader, namespace: str, key: str = "name") -> Mapping[str, Scalar]:
+    def of(self, source: Reader, namespace: str) -> Mapping[str, Scalar]:
         """The values of the ConfigMap that `source` names; none if it is not in these files."""
-        name = text_below(source.node, key)
-        if (namespace, name) in self.data:
-            self.used.add((namespace, name))
-        return self.data.get((namespace, name), {})
+        return self.data.get((namespace, text_below(source.node, "name")), {})
 
     def value(self, source: Reader, item: Reader, namespace: str) -> Scalar | None:
         """The value under `item`'s key in the ConfigMap that `source` names. Warns if the replica would wait for it."""
@@ -62,6 +56,9 @@ class ConfigMaps:
             message = f"the ConfigMap {name[:60]!r} has no key {key[:60]!r}, so the replica will not start"
             item.translation.warn(item.place("key"), item.below("key"), message, "add the key, or set optional: true")
         return found
+
+
+ConfigMaps = ObjectIndex  # its released name
 
 
 def service_of(endpoints: Node) -> str:

@@ -7,16 +7,16 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from cloudless.core.translated.config_digest import VARIABLE
-from cloudless.manifest.foreign.kubernetes.objects import ConfigMaps
-from cloudless.manifest.foreign.kubernetes_values import items_below, put_switch, put_word, text_below
+from cloudless.manifest.foreign.kubernetes.objects import ObjectIndex
+from cloudless.manifest.foreign.kubernetes_values import items_below, put_switch, put_word, text_below, text_fields
 from cloudless.manifest.foreign.reading import Reader, Writer
-from cloudless.manifest.loader import Node
+from cloudless.yamlfile.loader import Node
 
 _VALUES_PER_VARIABLE: Final = 5  # as a manifest has it: a mapping, two keys and two values
 _SERVICE_LINK: Final = re.compile(r"\$\(([A-Z0-9_]{1,63}_SERVICE_(?:HOST|PORT))\)")
 
 
-def environment(source: Reader, target: Writer, configs: ConfigMaps, namespace: str, known: Mapping[str, str]) -> None:
+def environment(source: Reader, target: Writer, configs: ObjectIndex, namespace: str, known: Mapping[str, str]) -> None:
     """The node substitutes $(NAME). `known` has the downward API fields that are constant for this Pod."""
     from_config: dict[str, str] = {}
     sources = [_source(each, from_config, configs, namespace).node for each in source.items("envFrom")]
@@ -29,7 +29,7 @@ def environment(source: Reader, target: Writer, configs: ConfigMaps, namespace: 
         _warn_of_service_links(source, rows)
 
 
-def _source(source: Reader, from_config: dict[str, str], configs: ConfigMaps, namespace: str) -> Writer:
+def _source(source: Reader, from_config: dict[str, str], configs: ObjectIndex, namespace: str) -> Writer:
     written, prefix = Writer(source.at), source.word("prefix")
     written.text("prefix", prefix, source.place("prefix"))
     for key in ("configMapRef", "secretRef"):
@@ -38,12 +38,11 @@ def _source(source: Reader, from_config: dict[str, str], configs: ConfigMaps, na
                 source.translation.count(source.at, prefix, name, value.text, values=_VALUES_PER_VARIABLE)
                 from_config[prefix + name] = value.text
             written.put(key, _reference(reference, "name").node, reference.at)
-    source.close()
     return written
 
 
 def _variable(
-    source: Reader, from_config: dict[str, str], configs: ConfigMaps, namespace: str, known: Mapping[str, str]
+    source: Reader, from_config: dict[str, str], configs: ObjectIndex, namespace: str, known: Mapping[str, str]
 ) -> Writer:
     written, name = Writer(source.at), source.word("name")
     written.text("name", name, source.place("name"))
@@ -63,17 +62,12 @@ def _variable(
         written.text("value", known[path], origin.at)
     else:
         downward(origin, written, "valueFrom.")
-    origin.close()
-    source.close()
     return written
 
 
 def _reference(source: Reader, *keys: str) -> Writer:
-    written = Writer(source.at)
-    for key in keys:
-        put_word(written, key, source, key)
+    written = text_fields(source, *keys)
     put_switch(written, "optional", source, "optional")
-    source.close()
     return written
 
 
@@ -83,7 +77,6 @@ def downward(source: Reader, target: Writer, prefix: str) -> None:
         target.put(f"{prefix}fieldRef", Writer(reference.at).node, reference.at)
         put_word(target, f"{prefix}fieldRef.fieldPath", reference, "fieldPath")
         reference.passes("apiVersion", "v1")
-        reference.close()
     if reference := source.inner("resourceFieldRef"):
         written = Writer(reference.at)
         resource = reference.word("resource").replace("ephemeral-storage", "storage")
@@ -92,7 +85,6 @@ def downward(source: Reader, target: Writer, prefix: str) -> None:
         if (divisor := reference.word("divisor")) != "0":  # kubectl writes "0" for none
             written.text("divisor", divisor, reference.place("divisor"))
         target.put(f"{prefix}resourceFieldRef", written.node, reference.at)
-        reference.close()
 
 
 def _warn_of_service_links(source: Reader, variables: Sequence[Node]) -> None:

@@ -12,14 +12,14 @@ from cloudless.manifest.foreign.kubernetes_values import (
     items_below,
     label_selector,
     put_number,
-    put_word,
     requirement,
     text_below,
+    text_fields,
     texts_below,
     words,
 )
 from cloudless.manifest.foreign.reading import Reader, Writer, texts
-from cloudless.manifest.loader import Node, Scalar
+from cloudless.yamlfile.loader import Node, Scalar
 
 # Kubernetes' names for the built-in node labels.
 _NODE_LABELS: Final[Mapping[str, str]] = {
@@ -46,7 +46,6 @@ def placement(source: Reader, target: Writer, namespace: str, labels: Mapping[st
     for reader, key, label in ((source, "nodeName", "node"), (system, "name", "os")):
         if value := reader.word(key):
             reader.demand(selector.node, label, Scalar(*reader.place(key), "str", value), reader.below(key))
-    system.close()
     affinity = source.inner("affinity")
     nodes = affinity.inner("nodeAffinity")
     target.list("spec.placement.nodeAffinity", _node_affinity(nodes, selector), nodes.at)
@@ -59,11 +58,8 @@ def placement(source: Reader, target: Writer, namespace: str, labels: Mapping[st
             preferred.warn_of_zero("weight", outcome="the weight is 1")
             weight = integer(preferred, "weight") or 1
             rows.append(_pod_term(preferred.inner("podAffinityTerm"), weight, namespace, labels))
-            preferred.close()
         target.list(f"spec.placement.{native}", rows, terms.at)
-        terms.close()
-    affinity.close()
-    tolerations = [_toleration(each) for each in source.items("tolerations")]
+    tolerations = [text_fields(each, "key", "operator", "value", "effect").node for each in source.items("tolerations")]
     target.list("spec.placement.tolerations", tolerations, source.place("tolerations"))
     spread = [_spread(each, labels) for each in source.items("topologySpreadConstraints")]
     target.list("spec.placement.spread", spread, source.place("topologySpreadConstraints"))
@@ -72,7 +68,6 @@ def placement(source: Reader, target: Writer, namespace: str, labels: Mapping[st
 def _node_affinity(source: Reader, selector: Writer) -> list[Node]:
     required = source.inner(REQUIRED)
     terms = [_node_term(term) for term in required.items("nodeSelectorTerms")]
-    required.close()
     expressions = items_below(terms[0].node, "matchExpressions") if len(terms) == 1 else None
     if expressions is not None and all(map(_is_equality, expressions)):
         # A selector is cheaper to evaluate, and contradictions are detected during parsing.
@@ -87,9 +82,7 @@ def _node_affinity(source: Reader, selector: Writer) -> list[Node]:
         term = _node_term(preferred.inner("preference"))
         preferred.warn_of_zero("weight", outcome="the weight is 1")
         term.number("weight", integer(preferred, "weight") or 1, preferred.place("weight"))
-        preferred.close()
         terms.append(term)
-    source.close()
     return [term.node for term in terms]
 
 
@@ -102,7 +95,6 @@ def _node_term(source: Reader) -> Writer:
     rows = [requirement(each, _NODE_LABELS).node for each in source.items("matchExpressions")]
     rows += [requirement(each, {"metadata.name": "node"}).node for each in source.items("matchFields")]
     written.list("matchExpressions", rows, source.place("matchExpressions"))
-    source.close()
     return written
 
 
@@ -138,21 +130,12 @@ def _pod_term(source: Reader, weight: int, namespace: str, labels: Mapping[str, 
             source.warn(key, "ignored: only replicas in the workload's own namespace count")
         elif reaches_out:
             source.refuse(key, "not supported: only replicas in the workload's own namespace count")
-    source.close()
     return written.node
 
 
 def _topology(source: Reader, written: Writer) -> None:
     key = source.word("topologyKey")
     written.text("topologyKey", _NODE_LABELS.get(key, key), source.place("topologyKey"))
-
-
-def _toleration(source: Reader) -> Node:
-    written = Writer(source.at)
-    for key in ("key", "operator", "value", "effect"):
-        put_word(written, key, source, key)
-    source.close()
-    return written.node
 
 
 def _spread(source: Reader, labels: Mapping[str, str]) -> Node:
@@ -165,5 +148,4 @@ def _spread(source: Reader, labels: Mapping[str, str]) -> Node:
     selector = label_selector(source.inner("labelSelector")).node
     if not texts_below(below(selector, "matchLabels")).items() <= labels.items():
         source.warn("labelSelector", "it selects other Pods, but only the workload's own replicas are counted")
-    source.close()
     return written.node

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from cloudless.core.translated.config_digest import FILE
-from cloudless.manifest.foreign.kubernetes.objects import ConfigMaps
+from cloudless.manifest.foreign.kubernetes.objects import ObjectIndex
 from cloudless.manifest.foreign.kubernetes.pod_environment import downward
 from cloudless.manifest.foreign.kubernetes_values import (
     amount,
@@ -17,32 +17,30 @@ from cloudless.manifest.foreign.kubernetes_values import (
     put_word,
     switch,
     text_below,
+    text_fields,
     words,
 )
 from cloudless.manifest.foreign.reading import Reader, Writer
-from cloudless.manifest.loader import Mapping as MappingNode
-from cloudless.manifest.loader import Node
+from cloudless.yamlfile.loader import Mapping as MappingNode
+from cloudless.yamlfile.loader import Node, Scalar
 
 FILE_MODE: Final = 0o644
 _CLAIM_BYTES_MIN: Final = 16 * 2**20
 _ROOT_CA: Final = "kube-root-ca.crt"  # Kubernetes puts this ConfigMap into every namespace
 
 
-def volumes(source: Reader, containers: list[Node], configs: ConfigMaps, namespace: str) -> list[Node]:
+def volumes(source: Reader, containers: list[Node], configs: ObjectIndex, namespace: str) -> list[Node]:
     """The Pod's volumes. Makes the mounts of read-only claims in the converted `containers` read-only."""
     read_only: set[str] = set()
     rows: list[Node] = [_volume(each, configs, namespace, read_only).node for each in source.items("volumes")]
     for container in containers:
         for mount in items_below(container, "volumeMounts"):
             if isinstance(mount, MappingNode) and text_below(mount, "name") in read_only:
-                flag = Writer(source.at)
-                flag.switch("readOnly", on=True, at=source.at)
-                mount.items |= flag.node.items
-                mount.keys |= flag.node.keys
+                mount.items["readOnly"], mount.keys["readOnly"] = Scalar(*source.at, "bool", "true"), source.at
     return rows
 
 
-def _volume(source: Reader, configs: ConfigMaps, namespace: str, read_only: set[str]) -> Writer:
+def _volume(source: Reader, configs: ObjectIndex, namespace: str, read_only: set[str]) -> Writer:
     written, name = Writer(source.at), source.word("name")
     written.text("name", name, source.place("name"))
     if config := source.inner("configMap"):
@@ -60,23 +58,18 @@ def _volume(source: Reader, configs: ConfigMaps, namespace: str, read_only: set[
         written.text("persistent.name", native_name(claim.word("claimName")), claim.place("claimName"))
         if switch(claim, "readOnly"):
             read_only.add(name)
-        claim.close()
     if host := source.inner("hostPath"):
         written.put("hostPath", Writer(host.at).node, host.at)
         written.text("hostPath.path", _without_last_slash(host.word("path")), host.place("path"))
         put_word(written, "hostPath.type", host, "type")
-        host.close()
     if generic := source.inner("ephemeral"):
         template = generic.inner("volumeClaimTemplate")
         written.text("ephemeral.mode", "0777", generic.at)
         put_bytes(written, "ephemeral.sizeLimit", claim_size(template.inner("spec")), template.at)
-        template.close()
-        generic.close()
     # A volume without a source is an emptyDir. One whose source is refused gets no second message this way.
     directory = source.inner("emptyDir")
     if directory or written.node.items.keys() <= {"name"}:
         written.put("ephemeral", _empty_dir(directory).node, directory.at)
-    source.close()
     return written
 
 
@@ -92,7 +85,6 @@ def _empty_dir(source: Reader) -> Writer:
         source.refuse("medium", f"not supported: nodes do not offer the medium {medium[:40]}", "use Memory, or none")
     put_bytes(written, "sizeLimit", amount(source, "sizeLimit"), source.place("sizeLimit"))
     _put_mode(written, source, "mode", 0o1777 if medium == "Memory" else 0o777)
-    source.close()
     return written
 
 
@@ -108,12 +100,11 @@ def _put_mode(target: Writer, source: Reader, key: str, default: int | None = No
 
 def _with_mode(source: Reader, written: Writer) -> Node:
     _put_mode(written, source, "defaultMode", FILE_MODE)
-    source.close()
     return written.node
 
 
 def _files(source: Reader, name_key: str) -> Writer:
-    """A ConfigMap or Secret as files. Leaves `source` open."""
+    """A ConfigMap or Secret as files."""
     written = Writer(source.at)
     put_word(written, "name", source, name_key)
     put_switch(written, "optional", source, "optional")
@@ -124,13 +115,12 @@ def _files(source: Reader, name_key: str) -> Writer:
         row.text("key", key, item.place("key"))
         row.text("path", item.word("path") or key, item.place("path"))
         _put_mode(row, item, "mode")
-        item.close()
         rows.append(row.node)
     written.list("items", rows, source.place("items"))
     return written
 
 
-def _config_files(source: Reader, volume: str, configs: ConfigMaps, namespace: str) -> Writer:
+def _config_files(source: Reader, volume: str, configs: ObjectIndex, namespace: str) -> Writer:
     items = items_below(source.node, "items")
     files = {} if items else dict(configs.of(source, namespace))
     for index, item in enumerate(items):
@@ -151,26 +141,21 @@ def _config_files(source: Reader, volume: str, configs: ConfigMaps, namespace: s
 def _downward_files(source: Reader) -> list[Node]:
     rows: list[Node] = []
     for item in source.items("items"):
-        row = Writer(item.at)
-        put_word(row, "path", item, "path")
+        row = text_fields(item, "path")
         downward(item, row, "")
         _put_mode(row, item, "mode")
-        item.close()
         rows.append(row.node)
     return rows
 
 
-def _projected(source: Reader, volume: str, configs: ConfigMaps, namespace: str) -> Writer:
+def _projected(source: Reader, volume: str, configs: ObjectIndex, namespace: str) -> Writer:
     rows: dict[str, list[Node]] = {"configMaps": [], "secrets": [], "downward": []}
     for each in source.items("sources"):
         if config := each.inner("configMap"):
             rows["configMaps"].append(_config_files(config, volume, configs, namespace).node)
         if secret := each.inner("secret"):
             rows["secrets"].append(_files(secret, "name").node)
-        facts = each.inner("downwardAPI")
-        rows["downward"] += _downward_files(facts)
-        for reader in (config, secret, facts, each):
-            reader.close()
+        rows["downward"] += _downward_files(each.inner("downwardAPI"))
     written = Writer(source.at)
     for key, nodes in rows.items():
         written.list(key, nodes, source.place("sources"))
@@ -186,10 +171,8 @@ def claim_size(spec: Reader) -> int:
         spec.warn("accessModes", "the volume is on one node, so all replicas that mount it run on that node")
     elif "ReadWriteOncePod" in modes:
         spec.warn("accessModes", "several replicas on the volume's node can mount it", "run only one")
-    resources = spec.inner("resources")
-    requests = resources.inner("requests")
+    requests = spec.inner("resources").inner("requests")
     size_bytes = amount(requests, "storage")
     requests.hints(dict.fromkeys(requests.names(), "a claim requests only storage"))
-    for reader in (requests, resources, spec):
-        reader.close()
+    spec.close()
     return max(size_bytes, _CLAIM_BYTES_MIN) if size_bytes else 0

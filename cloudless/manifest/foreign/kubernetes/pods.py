@@ -6,7 +6,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from cloudless.core.syntax.label_matching import meets_all
-from cloudless.manifest.foreign.kubernetes.containers import ConfigMaps, cdi_device, container, hook, rights
+from cloudless.manifest.foreign.kubernetes.containers import cdi_device, container, hook, rights
+from cloudless.manifest.foreign.kubernetes.objects import ObjectIndex
 from cloudless.manifest.foreign.kubernetes.pod_placement import placement
 from cloudless.manifest.foreign.kubernetes.pod_volumes import volumes
 from cloudless.manifest.foreign.kubernetes_values import (
@@ -21,15 +22,15 @@ from cloudless.manifest.foreign.kubernetes_values import (
     words,
 )
 from cloudless.manifest.foreign.reading import Reader, Writer, texts
-from cloudless.manifest.loader import Node
-from cloudless.manifest.loader import Sequence as SequenceNode
+from cloudless.yamlfile.loader import Node
+from cloudless.yamlfile.loader import Sequence as SequenceNode
 
 _GRACE_S: Final = 30
 _DNS_POLICIES: Final = ("", "ClusterFirst", "ClusterFirstWithHostNet", "Default", "None")
 
 
 def pod(
-    source: Reader, target: Writer, configs: ConfigMaps, namespace: str, labels: Mapping[str, str], name: str = ""
+    source: Reader, target: Writer, configs: ObjectIndex, namespace: str, labels: Mapping[str, str], name: str = ""
 ) -> None:
     """Writes a Pod's spec below `spec` of a workload, and leaves `source` open. `labels` are the Pod's, and `name` is
     that of a Pod without a controller."""
@@ -45,7 +46,7 @@ def pod(
 
 
 def _containers(
-    source: Reader, target: Writer, configs: ConfigMaps, namespace: str, known: Mapping[str, str]
+    source: Reader, target: Writer, configs: ObjectIndex, namespace: str, known: Mapping[str, str]
 ) -> list[Writer]:
     stated_s = integer(source, "terminationGracePeriodSeconds")
     grace_s = _GRACE_S if stated_s is None else stated_s
@@ -75,8 +76,6 @@ def _containers(
                 _drop_repeated_ports(written, ports)
             elif before:
                 lifecycle.refuse("preStop", "an init container that is no sidecar cannot have hooks")
-            lifecycle.close()
-            each.close()
             rows.append(written.node)
             converted.append(written)
         target.list(f"spec.{key}", rows, source.place(key))
@@ -103,7 +102,7 @@ def _drop_repeated_ports(written: Writer, seen: set[tuple[str, str]]) -> None:
         ports.items = kept
 
 
-def _service_account(source: Reader, target: Writer, configs: ConfigMaps, namespace: str) -> str:
+def _service_account(source: Reader, target: Writer, configs: ObjectIndex, namespace: str) -> str:
     """Writes the pull secrets, which are the account's unless the Pod has its own. Returns the account's name."""
     names = {key: source.word(key) for key in ("serviceAccountName", "serviceAccount")}
     key, name = next(((key, name) for key, name in names.items() if name), ("serviceAccountName", "default"))
@@ -111,7 +110,6 @@ def _service_account(source: Reader, target: Writer, configs: ConfigMaps, namesp
     secrets: dict[str, tuple[int, int]] = {}
     for each in source.items("imagePullSecrets"):
         secrets.setdefault(each.word("name"), each.at)
-        each.close()
     for inherited in () if secrets else items_below(account, "imagePullSecrets"):
         source.translation.count(source.at, text_below(inherited, "name"), values=3)
         secrets[text_below(inherited, "name")] = source.place(key)
@@ -151,7 +149,6 @@ def _names(source: Reader, target: Writer, name: str) -> None:
     for alias in source.items("hostAliases"):
         row = Writer(alias.at)
         row.move(alias, "ip", "hostnames")
-        alias.close()
         rows.append(row.node)
     target.list("spec.hostAliases", rows, source.place("hostAliases"))
 
@@ -164,9 +161,7 @@ def _dns(source: Reader, target: Writer) -> None:
     options: list[Node] = []
     for option in config.items("options"):
         options += texts([":".join(filter(None, (option.word("name"), option.word("value"))))], option.at)
-        option.close()
     written.list("options", options, config.place("options"))
-    config.close()
     if policy == "None":
         written.switch("replace", on=True, at=source.place("dnsPolicy"))
     elif policy not in _DNS_POLICIES:

@@ -6,7 +6,7 @@ from typing import Final
 
 from cloudless.core.syntax import quantity
 from cloudless.core.syntax.label_matching import selects
-from cloudless.manifest.foreign.kubernetes.objects import NAMESPACE_NAME_LABEL, ConfigMaps
+from cloudless.manifest.foreign.kubernetes.objects import NAMESPACE_NAME_LABEL, ObjectIndex
 from cloudless.manifest.foreign.kubernetes.services import ALLOW_FROM
 from cloudless.manifest.foreign.kubernetes_values import (
     amount,
@@ -22,12 +22,12 @@ from cloudless.manifest.foreign.kubernetes_values import (
     words,
 )
 from cloudless.manifest.foreign.reading import Reader, Writer, texts
-from cloudless.manifest.loader import Node
+from cloudless.yamlfile.loader import Node
 
 _SCALABLE: Final = ("Deployment", "StatefulSet", "ReplicaSet", "ReplicationController")
 
 
-def network_policy(source: Reader, target: Writer, configs: ConfigMaps, _namespace: str) -> bool:
+def network_policy(source: Reader, target: Writer, configs: ObjectIndex, _namespace: str) -> bool:
     target.text("kind", "NetworkPolicy", source.at)
     spec = source.inner("spec")
     target.put("spec.selector", label_selector(spec.inner("podSelector")).node, spec.place("podSelector"))
@@ -39,11 +39,10 @@ def network_policy(source: Reader, target: Writer, configs: ConfigMaps, _namespa
         if key.capitalize() in stated if stated else key == "ingress" or rules:
             target.put(f"spec.{key}", Writer(spec.at).node, spec.place(key))
             target.list(f"spec.{key}.allow", rules, spec.place(key))
-    spec.close()
     return True
 
 
-def _rule(source: Reader, peers: str, configs: ConfigMaps) -> Node:
+def _rule(source: Reader, peers: str, configs: ObjectIndex) -> Node:
     written = Writer(source.at)
     rows = [_peer(each, configs, incoming=peers == "from") for each in source.items(peers)]
     written.list("peers", rows, source.place(peers))
@@ -53,14 +52,12 @@ def _rule(source: Reader, peers: str, configs: ConfigMaps) -> Node:
         row.move(port, "port")
         put_word(row, "protocol", port, "protocol")
         put_number(row, "endPort", port, "endPort")
-        port.close()
         ports.append(row.node)
     written.list("ports", ports, source.place("ports"))
-    source.close()
     return written.node
 
 
-def _peer(source: Reader, configs: ConfigMaps, *, incoming: bool) -> Node:
+def _peer(source: Reader, configs: ObjectIndex, *, incoming: bool) -> Node:
     written = Writer(source.at)
     if pods := source.inner("podSelector"):
         written.put("replicas", label_selector(pods).node, pods.at)
@@ -71,15 +68,13 @@ def _peer(source: Reader, configs: ConfigMaps, *, incoming: bool) -> Node:
             source.warn("namespaceSelector", message, f"give it the annotation {ALLOW_FROM}: NAMESPACE")
     if block := source.inner("ipBlock"):
         written.move(block, "cidr", exceptCidrs="except")
-        block.close()
     if not written.node.items:
         message, remedy = "a peer is empty", "give it a podSelector, a namespaceSelector or an ipBlock"
         source.translation.report(source.at, source.path, message, remedy)
-    source.close()
     return written.node
 
 
-def _namespaces(source: Reader, configs: ConfigMaps) -> Node:
+def _namespaces(source: Reader, configs: ObjectIndex) -> Node:
     """The fabric stores no labels of namespaces, so a selector of such labels becomes a list of names."""
     written = label_selector(source)
     selector = as_selector(written.node)
@@ -99,7 +94,7 @@ def _namespaces(source: Reader, configs: ConfigMaps) -> Node:
     return by_name.node
 
 
-def disruption_budget(source: Reader, target: Writer, _configs: ConfigMaps, _namespace: str) -> bool:
+def disruption_budget(source: Reader, target: Writer, _configs: ObjectIndex, _namespace: str) -> bool:
     target.text("kind", "DisruptionBudget", source.at)
     spec = source.inner("spec")
     selector = spec.inner("selector")
@@ -111,11 +106,10 @@ def disruption_budget(source: Reader, target: Writer, _configs: ConfigMaps, _nam
         target.text("spec.minAvailable", "0", spec.at)
     if not selector:
         spec.warn("selector", "without a selector the budget covers no Pods, so it is not created")
-    spec.close()
     return bool(selector)
 
 
-def autoscaler(source: Reader, target: Writer, _configs: ConfigMaps, _namespace: str) -> bool:
+def autoscaler(source: Reader, target: Writer, _configs: ObjectIndex, _namespace: str) -> bool:
     """Versions v1 and v2, which have no conflicting fields."""
     target.text("kind", "Autoscaler", source.at)
     spec = source.inner("spec")
@@ -126,7 +120,6 @@ def autoscaler(source: Reader, target: Writer, _configs: ConfigMaps, _namespace:
         scaled.refuse(
             "kind", f"the kind {kind[:60] or '(none)'} cannot be scaled", f"use one of {', '.join(_SCALABLE)}"
         )
-    scaled.close()
     if spec.peek("minReplicas") == "0":
         spec.refuse("minReplicas", "without replicas there is no CPU or memory use to scale up on", "use 1 or more")
     for key in ("minReplicas", "maxReplicas"):
@@ -142,8 +135,6 @@ def autoscaler(source: Reader, target: Writer, _configs: ConfigMaps, _namespace:
     for key in ("scaleUp", "scaleDown"):
         if rules := behavior.inner(key):
             target.put(f"spec.{key}", _scaling_rules(rules), rules.at)
-    behavior.close()
-    spec.close()
     return True
 
 
@@ -164,8 +155,6 @@ def _metric(source: Reader) -> Node | None:
         put_bytes(written, "average", amount(goal, "averageValue"), at)
     elif millis := amount(goal, "averageValue", per_unit=1000):
         written.text("average", quantity.format_cpu(millis), at)
-    for reader in (goal, measured, source):
-        reader.close()
     return written.node if measured else None
 
 
@@ -181,8 +170,6 @@ def _scaling_rules(source: Reader) -> Node:
             policy.refuse("type", f"{kind[:40]!r} is not a type of policy", "use Pods or Percent")
         put_number(row, "percent" if kind == "Percent" else "replicas", policy, "value")
         put_seconds(row, "period", policy, "periodSeconds")
-        policy.close()
         rows.append(row.node)
     written.list("policies", rows, source.place("policies"))
-    source.close()
     return written.node

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from cloudless.manifest.foreign.kubernetes.objects import ConfigMaps
+from cloudless.manifest.foreign.kubernetes.objects import ObjectIndex
 from cloudless.manifest.foreign.kubernetes_values import amount, put_texts
 from cloudless.manifest.foreign.reading import Reader, Writer
-from cloudless.manifest.loader import Scalar
 from cloudless.resources.quota.model import IN_MILLIS, format_amount
+from cloudless.yamlfile.loader import Scalar
 
 # The quota resource for each key of a ResourceQuota.
 _RESOURCES: Final[Mapping[str, str]] = {
@@ -36,7 +36,7 @@ _REMEDIES: Final = {
 }
 
 
-def resource_quota(source: Reader, target: Writer, _configs: ConfigMaps, _namespace: str) -> bool:
+def resource_quota(source: Reader, target: Writer, _configs: ObjectIndex, _namespace: str) -> bool:
     """Where two keys name one resource, such as `cpu` and `requests.cpu`, the lower amount holds."""
     target.text("kind", "Quota", source.at)
     spec = source.inner("spec")
@@ -53,6 +53,4 @@ def resource_quota(source: Reader, target: Writer, _configs: ConfigMaps, _namesp
         spec.warn("hard", "it limits nothing that exists here, so the quota is not created")
     hard.take("resourcequotas")  # only administrators of all namespaces create quotas
     hard.hints(_REMEDIES)
-    hard.close()
-    spec.close()
     return bool(written)

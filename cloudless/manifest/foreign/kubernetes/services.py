@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from cloudless.core.service import is_reachable
-from cloudless.manifest.foreign.kubernetes.objects import ConfigMaps, service_of
+from cloudless.manifest.foreign.kubernetes.objects import ObjectIndex, service_of
 from cloudless.manifest.foreign.kubernetes_values import (
     below,
     integer,
@@ -19,8 +19,8 @@ from cloudless.manifest.foreign.kubernetes_values import (
     words,
 )
 from cloudless.manifest.foreign.reading import Reader, Writer, texts
-from cloudless.manifest.loader import Mapping as MappingNode
-from cloudless.manifest.loader import Node
+from cloudless.yamlfile.loader import Mapping as MappingNode
+from cloudless.yamlfile.loader import Node
 
 ALLOW_FROM: Final = "cloudless.dev/allow-from"
 _TYPES: Final = ("ClusterIP", "NodePort", "LoadBalancer", "ExternalName")
@@ -28,7 +28,7 @@ _NEAR: Final = ("PreferClose", "PreferSameZone", "PreferSameNode")  # ours: the 
 _EVERYWHERE: Final = "0.0.0.0/0"
 
 
-def service(source: Reader, target: Writer, configs: ConfigMaps, namespace: str) -> bool:
+def service(source: Reader, target: Writer, configs: ObjectIndex, namespace: str) -> bool:
     target.text("kind", "Service", source.at)
     spec = source.inner("spec")
     target.put("spec", Writer(spec.at).node, spec.at)
@@ -55,7 +55,6 @@ def service(source: Reader, target: Writer, configs: ConfigMaps, namespace: str)
         remedy = "leave it out, and restrict the clients with a NetworkPolicy"
         spec.refuse("loadBalancerSourceRanges", "not supported: the ports would be open to every address", remedy)
     _other_namespaces(source, target, configs, namespace)
-    spec.close()
     return True
 
 
@@ -109,7 +108,6 @@ def _ports(source: Reader, kind: str, target_ports: dict[str, str]) -> list[Node
     """One port of a Service. That of a LoadBalancer becomes two if it has a node port as well as its own."""
     name, protocol, at = source.word("name"), source.word("protocol"), source.place("nodePort")
     port, node_port, stated = integer(source, "port"), integer(source, "nodePort"), source.word("targetPort")
-    source.close()
     first, second = Writer(source.at), Writer(source.at)
     for row in (first, second):
         row.number("port", port, source.place("port"))
@@ -141,7 +139,7 @@ def _balancing(spec: Reader, target: Writer, *, has_address: bool) -> None:
         target.switch("spec.preferClose", on=True, at=spec.place("trafficDistribution"))
 
 
-def _other_namespaces(source: Reader, target: Writer, configs: ConfigMaps, namespace: str) -> None:
+def _other_namespaces(source: Reader, target: Writer, configs: ObjectIndex, namespace: str) -> None:
     """Namespaces are isolated here and open in Kubernetes. Opening one is the user's decision."""
     at = source.place("metadata")
     allowed = text_below(source.node, "metadata", "annotations", ALLOW_FROM).replace(",", " ").split()
@@ -152,7 +150,7 @@ def _other_namespaces(source: Reader, target: Writer, configs: ConfigMaps, names
         source.translation.warn(at, "metadata", message, f"to allow it, add the annotation {ALLOW_FROM}: NAMESPACE")
 
 
-def endpoints(source: Reader, _target: Writer, configs: ConfigMaps, namespace: str) -> bool:
+def endpoints(source: Reader, _target: Writer, configs: ObjectIndex, namespace: str) -> bool:
     """Checks an Endpoints or EndpointSlice object. Its Service takes the addresses."""
     assert source.node is not None
     name = service_of(source.node)
@@ -164,15 +162,10 @@ def endpoints(source: Reader, _target: Writer, configs: ConfigMaps, namespace: s
     for subset in source.items("subsets"):
         for address in subset.items("addresses"):
             address.word("ip")
-            address.close()
         _endpoint_ports(subset)
-        subset.close()
     for endpoint in source.items("endpoints"):
         words(endpoint, "addresses")
-        conditions = endpoint.inner("conditions")
-        switch(conditions, "ready")
-        conditions.close()
-        endpoint.close()
+        switch(endpoint.inner("conditions"), "ready")
     _endpoint_ports(source)
     return False
 
@@ -181,4 +174,3 @@ def _endpoint_ports(source: Reader) -> None:
     for port in source.items("ports"):
         port.word("name")
         port.number("port")
-        port.close()

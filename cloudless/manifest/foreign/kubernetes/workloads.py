@@ -9,7 +9,7 @@ from typing import Final
 from cloudless.core.rules.job import HISTORY_MAX
 from cloudless.core.spec import NO_RETRIES
 from cloudless.core.translated.config_digest import CONFIG_DIGEST, KUBERNETES_KIND, config_digest
-from cloudless.manifest.foreign.kubernetes.containers import ConfigMaps
+from cloudless.manifest.foreign.kubernetes.objects import ObjectIndex
 from cloudless.manifest.foreign.kubernetes.pod_volumes import claim_size
 from cloudless.manifest.foreign.kubernetes.pods import own_only, pod
 from cloudless.manifest.foreign.kubernetes_values import (
@@ -27,10 +27,10 @@ from cloudless.manifest.foreign.kubernetes_values import (
     texts_below,
 )
 from cloudless.manifest.foreign.reading import Reader, Writer
-from cloudless.manifest.loader import Mapping as MappingNode
-from cloudless.manifest.loader import Node, Scalar
+from cloudless.yamlfile.loader import Mapping as MappingNode
+from cloudless.yamlfile.loader import Node, Scalar
 
-Make = Callable[[Reader, Writer, ConfigMaps, str], bool]
+Converter = Callable[[Reader, Writer, ObjectIndex, str], bool]
 
 _PERCENT: Final = re.compile(r"([0-9]{1,6})%")
 _DEFAULT_SHARE_PERCENT: Final = 25
@@ -40,10 +40,10 @@ _UNBOUNDED_RETRIES: Final = 1_000_000
 _SHORT_DEADLINE_S: Final = 300
 
 
-def running(kind: str, spec: Callable[[Reader, Writer], None]) -> Make:
+def running(kind: str, spec: Callable[[Reader, Writer], None]) -> Converter:
     """A kind whose Pods run until it is deleted."""
 
-    def make(source: Reader, target: Writer, configs: ConfigMaps, namespace: str) -> bool:
+    def make(source: Reader, target: Writer, configs: ObjectIndex, namespace: str) -> bool:
         _begin(source, target, kind)
         inner = source.inner("spec")
         labels = _template(source, inner, target, configs, namespace)
@@ -55,7 +55,6 @@ def running(kind: str, spec: Callable[[Reader, Writer], None]) -> Make:
             target.number("spec.replicas", integer(inner, "replicas"), inner.place("replicas"))
         put_seconds(target, "spec.rollout.minReady", inner, "minReadySeconds")
         spec(inner, target)
-        inner.close()
         return True
 
     return make
@@ -66,7 +65,7 @@ def _begin(source: Reader, target: Writer, kind: str) -> None:
     target.text("spec.type", kind, source.place("spec"))
 
 
-def bare_pod(source: Reader, target: Writer, configs: ConfigMaps, namespace: str) -> bool:
+def bare_pod(source: Reader, target: Writer, configs: ObjectIndex, namespace: str) -> bool:
     spec = source.inner("spec")
     at, policy = spec.place("restartPolicy"), spec.word("restartPolicy") or "Always"
     has_deadline = policy != "Always" and "activeDeadlineSeconds" in spec
@@ -88,12 +87,11 @@ def bare_pod(source: Reader, target: Writer, configs: ConfigMaps, namespace: str
     return True
 
 
-def _template(source: Reader, spec: Reader, target: Writer, configs: ConfigMaps, namespace: str) -> Mapping[str, str]:
+def _template(source: Reader, spec: Reader, target: Writer, configs: ObjectIndex, namespace: str) -> Mapping[str, str]:
     """The Pod template in `spec` of the object `source`. Returns the labels of the replicas."""
     template = spec.inner("template")
     metadata = template.inner("metadata")
     labels, annotations = text_map(metadata, "labels"), text_map(metadata, "annotations")
-    metadata.close()
     # Kubernetes refuses a selector that only the controller's own labels match. Here it has always been accepted.
     own, selected = _own(target, "labels"), texts_below(spec.node, "selector", "matchLabels")
     labels = {key: own[key] for key in selected if key in own} | labels
@@ -111,7 +109,6 @@ def _template(source: Reader, spec: Reader, target: Writer, configs: ConfigMaps,
     elif inner.word("restartPolicy") not in ("", "Always"):
         inner.refuse("restartPolicy", "only Always is allowed here", "use a Job for work that runs to completion")
     _pod(source, inner, target, configs, namespace, labels=labels, annotations=annotations, at=metadata.place("labels"))
-    template.close()
     return {key: value.text for key, value in labels.items()}
 
 
@@ -119,7 +116,7 @@ def _pod(
     source: Reader,
     spec: Reader,
     target: Writer,
-    configs: ConfigMaps,
+    configs: ObjectIndex,
     namespace: str,
     *,
     labels: Mapping[str, Scalar],
@@ -129,7 +126,6 @@ def _pod(
 ) -> None:
     configs.consumed = {}
     pod(spec, target, configs, namespace, {key: value.text for key, value in labels.items()}, name)
-    spec.close()
     at = at or source.place("metadata")
     ours = {KUBERNETES_KIND: text_below(source.node, "kind"), CONFIG_DIGEST: config_digest(configs.consumed)}
     marks = {key: Scalar(*at, "str", text) for key, text in ours.items() if text}
@@ -160,14 +156,11 @@ def deployment(source: Reader, target: Writer) -> None:
             surge, unavailable = (0, 1) if _replicas(target) else (1, 0)
         _put_bounds(rolling, target, surge=surge, unavailable=unavailable)
     rolling.hints(dict.fromkeys(rolling.names(), "remove rollingUpdate, or use the type RollingUpdate"))
-    rolling.close()
 
 
 def stateful_set(source: Reader, target: Writer) -> None:
     target.put("spec.ordinals", Writer(source.at).node, source.place("ordinals"))
-    ordinals = source.inner("ordinals")
-    put_number(target, "spec.ordinals.start", ordinals, "start")
-    ordinals.close()
+    put_number(target, "spec.ordinals.start", source.inner("ordinals"), "start")
     put_word(target, "spec.subdomain", source, "serviceName")
     if text_below(target.node, "spec", "hostname"):
         source.warn("template", "its hostname is ignored, as in Kubernetes: each replica has the name NAME-ORDINAL")
@@ -183,7 +176,6 @@ def stateful_set(source: Reader, target: Writer) -> None:
     put_number(target, "spec.ordinals.partition", rolling, "partition")
     rolling.warn_of_zero("maxUnavailable", outcome="one replica is replaced at a time")
     _put_bounds(rolling, target, surge=0, unavailable=_share(rolling, "maxUnavailable", target, round_up=False) or 1)
-    rolling.close()
     source.inner("persistentVolumeClaimRetentionPolicy").close()
     claims = [_claim_template(each) for each in source.items("volumeClaimTemplates")]
     names = {text_below(claim, "name") for claim in claims}  # they take precedence over the Pod's volumes
@@ -202,8 +194,6 @@ def _claim_template(source: Reader) -> Node:
     source.take("apiVersion")
     source.take("kind")
     metadata.take("namespace")
-    metadata.close()
-    source.close()
     return written.node
 
 
@@ -220,11 +210,10 @@ def daemon_set(source: Reader, target: Writer) -> None:
             bounds[key] = integer(rolling, key) or 0
     surge = bounds["maxSurge"]
     _put_bounds(rolling, target, surge=surge, unavailable=bounds["maxUnavailable"] or int(not surge))
-    rolling.close()
 
 
 def _strategy(source: Reader, key: str, target: Writer) -> Reader:
-    """Writes the strategy's type. Returns its open rollingUpdate."""
+    """Writes the strategy's type. Returns its rollingUpdate."""
     strategy = source.inner(key)
     at, kind = strategy.place("type"), strategy.word("type")
     if kind == "OnDelete":
@@ -233,7 +222,6 @@ def _strategy(source: Reader, key: str, target: Writer) -> Reader:
     else:
         target.text("spec.rollout.strategy", kind, at)
     rolling = strategy.inner("rollingUpdate")
-    strategy.close()
     if kind == "Recreate":  # `kubectl apply` leaves these behind when the type changes
         rolling.take("maxSurge")
         rolling.take("maxUnavailable")
@@ -260,7 +248,7 @@ def _put_bounds(source: Reader, target: Writer, *, surge: int, unavailable: int)
     target.number("spec.rollout.maxUnavailable", unavailable, source.place("maxUnavailable"))
 
 
-def job(source: Reader, target: Writer, configs: ConfigMaps, namespace: str) -> bool:
+def job(source: Reader, target: Writer, configs: ObjectIndex, namespace: str) -> bool:
     _begin(source, target, "job")
     spec = source.inner("spec")
     if (kept_s := integer(spec, "ttlSecondsAfterFinished")) is not None:
@@ -270,7 +258,7 @@ def job(source: Reader, target: Writer, configs: ConfigMaps, namespace: str) -> 
     return True
 
 
-def _run(source: Reader, spec: Reader, target: Writer, configs: ConfigMaps, namespace: str) -> None:
+def _run(source: Reader, spec: Reader, target: Writer, configs: ObjectIndex, namespace: str) -> None:
     """The JobSpec of the Job or CronJob `source`."""
     _template(source, spec, target, configs, namespace)
     parallelism, completions = integer(spec, "parallelism"), integer(spec, "completions")
@@ -286,10 +274,9 @@ def _run(source: Reader, spec: Reader, target: Writer, configs: ConfigMaps, name
         target.text("spec.restartPolicy.policy", "Never", at)  # a restart would be a retry
         retries = NO_RETRIES
     target.number("spec.restartPolicy.maxRetries", retries and min(retries, _UNBOUNDED_RETRIES), at)
-    spec.close()
 
 
-def cron_job(source: Reader, target: Writer, configs: ConfigMaps, namespace: str) -> bool:
+def cron_job(source: Reader, target: Writer, configs: ObjectIndex, namespace: str) -> bool:
     _begin(source, target, "cron")
     spec = source.inner("spec")
     target.text("spec.schedule.concurrency", spec.word("concurrencyPolicy") or "Allow", spec.place("concurrencyPolicy"))
@@ -307,11 +294,8 @@ def cron_job(source: Reader, target: Writer, configs: ConfigMaps, namespace: str
         target.text("spec.schedule.missed", "Skip" if skips else "RunOnce", spec.place("startingDeadlineSeconds"))
         consequence = "is skipped" if skips else "starts once, however late"
         spec.warn("startingDeadlineSeconds", f"the deadline is not measured: a run that was missed {consequence}")
-    template = spec.inner("jobTemplate")
-    run = template.inner("spec")
+    run = spec.inner("jobTemplate").inner("spec")
     if integer(run, "ttlSecondsAfterFinished") is not None:
         run.warn("ttlSecondsAfterFinished", "ignored: finished runs are kept up to the history limit")
     _run(source, run, target, configs, namespace)
-    template.close()
-    spec.close()
     return True

@@ -34,7 +34,7 @@ from cloudless.manifest.foreign.compose import networks as compose_networks
 from cloudless.manifest.foreign.compose import ports as compose_ports
 from cloudless.manifest.foreign.compose import volumes as compose_volumes
 from cloudless.manifest.foreign.reading import Reader, Translation, Writer
-from cloudless.manifest.loader import load
+from cloudless.yamlfile.loader import load
 
 
 def read(document):
@@ -94,7 +94,7 @@ def test_names_that_differ_only_in_punctuation_stay_apart():
     assert len(set(names)) == 4
 
 
-def test_an_alias_that_would_lead_to_the_wrong_service_is_refused():
+def test_an_alias_that_would_resolve_to_the_wrong_service_is_refused():
     links = several(one={}, two={}, a={"links": ["one:db"]}, b={"links": ["two:db"]})
     assert "services.b.links[0]: 'db' is also a name of one" in texts(read(links).problems)
     for networks, count in ((("x", "y"), 1), (("x", "x"), 0)):
@@ -108,7 +108,7 @@ def test_the_users_own_service_replaces_one_without_ports():
     assert (parsed.problems, [each.spec.headless for each in parsed.services]) == ((), [True])
 
 
-def test_what_is_left_out_means_what_it_means_in_docker():
+def test_omitted_fields_have_dockers_defaults():
     spec = spec_of()
     (main,) = spec.containers
     assert (spec.restart_policy.policy, spec.restart_policy.keep_finished) == (RestartPolicyKind.NEVER, True)
@@ -334,7 +334,7 @@ def test_a_harmless_difference_is_a_warning(fields, wanted):
         ),
     ],
 )
-def test_what_cannot_be_honoured_is_refused_in_the_users_terms(fields, wanted):
+def test_unsupported_fields_are_refused_under_their_compose_names(fields, wanted):
     found = texts(read(service(**fields)).problems)
     assert wanted in found
     assert "spec." not in found

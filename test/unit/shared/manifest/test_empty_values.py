@@ -156,7 +156,7 @@ spec:
     ],
     ids=lambda value: "" if "\n" in value else value,
 )
-def test_such_a_file_applies_with_a_warning_and_its_output_without(text: str, key: str, outcome: str) -> None:
+def test_empty_values_warn_on_apply_and_the_exported_manifest_does_not(text: str, key: str, outcome: str) -> None:
     parsed = parse([Source("f", text)])
     (warning,) = parsed.warnings
     assert (parsed.problems, warning.path.rpartition(".")[2], outcome in warning.message) == ((), key, True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cloudless.manifest import Source, parse
-from cloudless.manifest.loader import load
+from cloudless.yamlfile.loader import load
 
 LONG = "x" * 100_000
 TOO_MUCH = "the file expands to more than 16 MiB of text"

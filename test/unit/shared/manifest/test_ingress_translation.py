@@ -71,7 +71,7 @@ def test_protected_routes_are_applied_first():
     assert [each.metadata.name for each in of_kind(read(ingress(), guarded))] == ["x", "web"]
 
 
-def test_unknown_hosts_do_not_lead_around_a_protected_route():
+def test_unknown_hosts_do_not_bypass_a_protected_route():
     guarded = ingress({NGINX + "allowlist-source-range": "10.0.0.0/8"}, "admin", rules=[rule(path="/admin")])
     assert route(read(guarded, ingress(defaultBackend=backend())), "unknown", "/admin") is None
 
@@ -106,7 +106,7 @@ def test_annotations_that_are_honoured():
     assert "proxy-buffer-size: ignored" in said(parsed.warnings)
 
 
-def test_the_service_says_what_its_port_speaks():
+def test_the_service_declares_its_ports_protocol():
     spec = {"selector": {"a": "b"}, "ports": [{"name": "api", "port": 80, "appProtocol": "kubernetes.io/h2c"}]}
     service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec}
     assert route(read(ingress(), service), "a.example.org").protocol == "h2c"

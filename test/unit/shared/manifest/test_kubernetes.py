@@ -81,7 +81,7 @@ def test_shares_of_replicas_are_rounded_as_kubernetes_does(replicas, surge, unav
     assert (rollout.max_surge, rollout.max_unavailable) == wanted
 
 
-def test_checks_hooks_resources_and_rights():
+def test_probes_hooks_resources_and_security_context():
     container = {
         "ports": [{"name": "http", "containerPort": 80, "hostPort": 8080, "protocol": "TCP"}],
         "resources": {"requests": {"cpu": "100m"}, "limits": {"memory": "1Gi", "ephemeral-storage": "2Gi"}},
@@ -116,7 +116,7 @@ def test_checks_hooks_resources_and_rights():
     assert only(read(deployment(pod={"hostNetwork": True}))).spec.security_context.host_network
 
 
-def test_placement_in_kubernetes_words():
+def test_kubernetes_placement_fields():
     term = {"labelSelector": {"matchLabels": {"app": "db"}}, "topologyKey": "topology.kubernetes.io/zone"}
     hard, soft = "requiredDuringSchedulingIgnoredDuringExecution", "preferredDuringSchedulingIgnoredDuringExecution"
     expression = {"key": "kubernetes.io/arch", "operator": "In", "values": ["arm64"]}
@@ -218,7 +218,7 @@ MAIN = f"{POD}.containers[0]"
         (deployment(replicas=-1), "spec.replicas: "),
     ],
 )  # fmt: skip
-def test_what_cannot_be_carried_over_is_named(document, wanted):
+def test_untranslatable_fields_are_reported(document, wanted):
     found = problems(document)
     assert any(wanted in problem for problem in found), found
 
@@ -232,7 +232,7 @@ def test_what_cannot_be_carried_over_is_named(document, wanted):
         ({"ports": [{"port": 80, "protocol": "SCTP"}]}, "spec.ports[0].protocol: 'SCTP' is not one of TCP, UDP"),
     ],
 )
-def test_what_a_service_cannot_be(spec, wanted):
+def test_unsupported_service_fields_are_refused(spec, wanted):
     document = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}}
     found = problems(document | {"spec": {"selector": {"app": "web"}, "ports": [{"port": 80}], **spec}})
     assert any(wanted in problem for problem in found), found
@@ -253,12 +253,12 @@ def job_of(kind="Job", policy="Never", **fields):
 
 @pytest.mark.parametrize("policy", ["Never", "OnFailure"])
 @pytest.mark.parametrize("kind", ["Job", "CronJob"])
-def test_what_is_to_run_once_is_not_retried(kind, policy):
+def test_a_job_without_retries_runs_once(kind, policy):
     restarts = only(read(job_of(kind, policy, backoffLimit=0))).spec.restart_policy
     assert (restarts.policy, restarts.max_retries) == (RestartPolicyKind.NEVER, NO_RETRIES)
 
 
-def test_what_ends_at_once_does_not_stay_for_ever():
+def test_a_zero_ttl_does_not_keep_a_job_forever():
     completion = only(read(job_of(ttlSecondsAfterFinished=0))).spec.completion
     assert completion.ttl_after_finished_ms == 1000, "0 would be never"
     (problem,) = read(job_of(activeDeadlineSeconds=0)).problems
@@ -281,7 +281,7 @@ def test_selectors_that_contradict_each_other_are_named():
 
 
 @pytest.mark.parametrize("word", ["PreferClose", "PreferSameZone", "PreferSameNode"])
-def test_services_that_prefer_what_is_near(word):
+def test_services_that_prefer_close_replicas(word):
     spec = {"selector": {"app": "web"}, "ports": [{"port": 80}], "trafficDistribution": word}
     document = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec}
     assert read(document).services[0].spec.prefer_close

@@ -15,7 +15,7 @@ from cloudless.manifest.foreign import kubernetes
 from cloudless.manifest.foreign.field_table import ANYTHING, Table, Treatment, reachable
 from cloudless.manifest.foreign.kubernetes.fields import KINDS, ROOTS
 from cloudless.manifest.foreign.reading import Translation
-from cloudless.manifest.loader import load
+from cloudless.yamlfile.loader import load
 
 Model = tuple[str, str]  # a module of lightkube-models, which is generated from Kubernetes' OpenAPI document; a class
 MODULES = {

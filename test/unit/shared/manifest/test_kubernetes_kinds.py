@@ -171,7 +171,7 @@ def test_autoscalers_of_both_versions():
     assert second.scale_down == ScalingRules(0, (ScalingPolicy(2, period_ms=60_000),))
 
 
-def test_a_claim_is_a_volume_and_says_what_it_cannot_be():
+def test_a_claim_becomes_a_volume_and_its_unsupported_fields_are_reported():
     spec = "accessModes: [ReadWriteMany], storageClassName: fast, resources: {requests: {storage: 1Gi}}"
     claim = one("PersistentVolumeClaim", f"spec: {{{spec}}}")
     assert (only(claim).kind.name, only(claim).spec.size_bytes) == ("Volume", 2**30)

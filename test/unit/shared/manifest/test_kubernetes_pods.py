@@ -253,7 +253,7 @@ def test_a_reference_to_a_service_variable_gets_a_warning():
     assert "$(DB_SERVICE_HOST) stays as it is" in warnings(pod("args: [--db=$(DB_SERVICE_HOST)]"))
 
 
-def test_an_unknown_field_that_asks_for_nothing_is_only_a_warning():
+def test_an_empty_unknown_field_is_only_a_warning():
     assert "spec.hostNetwrok: unknown field 'hostNetwrok'; did you mean 'hostNetwork'?" in warnings(
         pod(spec="hostNetwrok: false")
     )

@@ -56,7 +56,7 @@ def test_a_namespace_has_no_settings() -> None:
     assert str(problem) == "n.yaml:4: spec.quota: unknown field 'quota'; leave it out"
 
 
-def test_many_files_may_name_the_same_one() -> None:
+def test_many_files_may_declare_the_same_namespace() -> None:
     parsed = parse(
         [Source("a.yaml", OURS + "metadata: {name: team}"), Source("b.yaml", THEIRS + "metadata: {name: team}")]
     )
@@ -67,7 +67,7 @@ def test_many_files_may_name_the_same_one() -> None:
 @pytest.mark.parametrize(
     "line", [("apply",), ("apply", "--dry-run"), ("apply", "--dry-run=server"), ("diff",), ("plan",)], ids=" ".join
 )
-def test_a_file_with_nothing_else_is_in_order(ctl: Ctl, head: str, line: tuple[str, ...]) -> None:
+def test_a_file_with_only_a_namespace_is_valid(ctl: Ctl, head: str, line: tuple[str, ...]) -> None:
     outcome = ctl(*line, "-f", "-", stdin=f"{head}metadata: {{name: team}}\n".encode())
     assert (outcome.code, outcome.err) == (0, f"{NOTE}\n")
     assert ctl.control.calls == []
@@ -84,19 +84,19 @@ def test_a_file_without_a_document_is_an_error(ctl: Ctl) -> None:
 @pytest.mark.parametrize(
     ("command", "end"), [("apply", "; nothing was applied"), ("diff", ""), ("delete", "; nothing was deleted")]
 )
-def test_a_mistake_is_said_to_have_kept_from_what_was_asked(ctl: Ctl, command: str, end: str) -> None:
+def test_the_error_for_an_invalid_namespace_names_the_aborted_action(ctl: Ctl, command: str, end: str) -> None:
     refused = ctl(command, "-f", "-", stdin=f"{OURS}metadata: {{name: team}}\nfoo: 1\n".encode())
     assert (refused.code, refused.err.splitlines()[-1]) == (2, f"error: 1 problem in the manifests{end}")
 
 
-def test_what_is_beside_it_is_applied_and_what_is_not_kept_is_told(ctl: Ctl) -> None:
+def test_other_documents_are_applied_and_dropped_fields_are_reported(ctl: Ctl) -> None:
     more = f"{THEIRS}metadata: {{name: team, labels: {{a: b}}}}\n---\n{OURS}metadata: {{name: team}}\n---\n{WEB}"
     outcome = ctl("apply", "-f", "-", "-o", "json", stdin=more.encode())
     assert outcome.err == f"{NOTE}; its labels and annotations are not kept\n"
     assert [item["name"] for item in json.loads(outcome.out)["items"]] == ["web"]
 
 
-def test_it_is_no_policy(ctl: Ctl, tmp_path: Path) -> None:
+def test_a_namespace_is_not_a_policy(ctl: Ctl, tmp_path: Path) -> None:
     """A test against none would pass whatever it was to find."""
     team = tmp_path / "team.yaml"
     team.write_text(f"{OURS}metadata: {{name: team}}\n")
@@ -105,7 +105,7 @@ def test_it_is_no_policy(ctl: Ctl, tmp_path: Path) -> None:
     assert "there is no policy in the manifests of --policy" in refused.err
 
 
-def test_explain_says_what_it_is(ctl: Ctl) -> None:
+def test_explain_describes_the_namespace_kind(ctl: Ctl) -> None:
     for word in ("namespace", "Namespaces", "ns"):
         shown = ctl("explain", word)
         assert shown.code == 0

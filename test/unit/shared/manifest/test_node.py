@@ -46,18 +46,18 @@ def test_each_mistake_is_one_problem(text: str, problem: str) -> None:
     assert not problem or problem in found[0]
 
 
-def test_what_is_written_reads_back() -> None:
+def test_an_encoded_node_manifest_decodes_to_the_same_spec() -> None:
     (node,) = parse([Source("n.yaml", EXAMPLE.read_bytes())]).nodes
     (again,) = parse([Source("n.yaml", to_yaml(node_manifest(node.metadata, node.spec)))]).nodes
     assert (again.metadata, again.spec) == (node.metadata, node.spec)
 
 
-def test_a_namespace_needs_no_making() -> None:
+def test_a_namespace_need_not_be_created() -> None:
     parsed = parse([Source("n.yaml", "apiVersion: cloudless.dev/v1\nkind: Namespace\nmetadata: {name: team}\n")])
     assert (parsed.problems, parsed.manifests, parsed.others) == ((), (), ())
 
 
-def test_apply_sets_what_is_named_and_leaves_the_rest(ctl: Ctl, control: FakeControl) -> None:
+def test_apply_changes_only_the_listed_labels_and_taints(ctl: Ctl, control: FakeControl) -> None:
     battery = types_pb2.Taint(key="battery", effect=spec_pb2.TAINT_EFFECT_NO_SCHEDULE)
     control.add_node("pi-1", labels={"room": "cellar", "rack": "r1"}, taints=[battery])
     shown = ctl("diff", "-f", str(EXAMPLE))
@@ -74,7 +74,7 @@ def test_apply_sets_what_is_named_and_leaves_the_rest(ctl: Ctl, control: FakeCon
     assert ctl("diff", "-f", str(EXAMPLE)).code == 0
 
 
-def test_a_device_that_never_joined_is_no_node(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
+def test_a_manifest_for_an_unknown_node_is_refused(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
     """Nor is one whose name begins alike; and nothing else in the files is applied."""
     control.add_node("pi-10")
     both = tmp_path / "both.yaml"
@@ -101,7 +101,7 @@ def test_a_manifest_names_a_node_exactly(ctl: Ctl, control: FakeControl, others:
     assert not any(control.nodes[name].node.labels for name in others)
 
 
-def test_the_order_of_taints_is_no_difference(ctl: Ctl, control: FakeControl) -> None:
+def test_the_order_of_taints_is_ignored(ctl: Ctl, control: FakeControl) -> None:
     """The fabric sorts them, a manifest does not."""
     control.add_node("pi-1")
     taints = "[{key: slow, effect: PreferNoSchedule}, {key: battery, effect: NoSchedule}]"
@@ -127,7 +127,7 @@ spec: {{taints: [{{key: maintenance, effect: NoExecute}}, {{key: slow, effect: N
 {WORKLOAD}"""
 
 
-def test_tolerations_arrive_before_the_taint_that_drives_replicas_out(ctl: Ctl, control: FakeControl) -> None:
+def test_tolerations_are_applied_before_an_evicting_taint(ctl: Ctl, control: FakeControl) -> None:
     """What only keeps new replicas away comes before them."""
     control.add_node("pi-1")
     assert ctl("apply", "-f", "-", stdin=TAINTED.encode()).out == "node/pi-1 configured\nworkload/web created\n"
@@ -138,7 +138,7 @@ def test_tolerations_arrive_before_the_taint_that_drives_replicas_out(ctl: Ctl, 
     assert (dict(last.set_labels), [taint.key for taint in last.set_taints]) == ({}, ["maintenance"])
 
 
-def test_where_a_workload_is_refused_nothing_is_driven_out(ctl: Ctl, control: FakeControl) -> None:
+def test_no_replica_is_evicted_if_a_workload_is_refused(ctl: Ctl, control: FakeControl) -> None:
     control.add_node("pi-1", labels={"room": "attic"})
     control.refused["default", "web"] = PermissionDenied("denied by policy mine")
     refused = ctl("apply", "-f", "-", stdin=TAINTED.encode())
@@ -149,7 +149,7 @@ def test_where_a_workload_is_refused_nothing_is_driven_out(ctl: Ctl, control: Fa
     assert [taint.key for taint in control.nodes["pi-1"].node.taints] == ["slow"]
 
 
-def test_what_became_of_workloads_is_told_though_the_node_is_refused_after_them(ctl: Ctl, control: FakeControl) -> None:
+def test_workload_results_are_reported_when_the_node_is_then_refused(ctl: Ctl, control: FakeControl) -> None:
     control.add_node("pi-1")
     text = f"{HEAD}metadata: {{name: pi-1}}\nspec: {{taints: [{{key: maintenance, effect: NoExecute}}]}}\n{WORKLOAD}"
     control.fail("UpdateNode", PermissionDenied("user/ann needs role admin", remedy="ask an administrator"))
@@ -162,7 +162,7 @@ def test_what_became_of_workloads_is_told_though_the_node_is_refused_after_them(
     ("role", "namespace"),
     [(types_pb2.ROLE_VIEWER, "*"), (types_pb2.ROLE_OPERATOR, "*"), (types_pb2.ROLE_ADMIN, "shop")],
 )
-def test_a_server_dry_run_refuses_whom_the_apply_would_refuse(
+def test_a_server_dry_run_checks_permissions_as_apply_does(
     ctl: Ctl, control: FakeControl, role: types_pb2.Role, namespace: str
 ) -> None:
     control.add_node("pi-1")
@@ -177,7 +177,7 @@ def test_a_server_dry_run_refuses_whom_the_apply_would_refuse(
     assert ctl("apply", "-f", str(EXAMPLE), "--dry-run=server").out == "node/pi-1 unchanged (server dry run)\n"
 
 
-def test_who_may_change_nodes_is_what_the_coordinator_says() -> None:
+def test_the_roles_that_may_change_nodes_match_the_coordinators() -> None:
     rule = METHODS["/cloudless.api.v1.NodeService/UpdateNode"].access
     assert (rule.role, rule.scope) == (Role.ADMIN, Scope.CLUSTER)
 
@@ -196,7 +196,7 @@ def test_a_taint_replaces_the_one_of_its_key_and_effect(ctl: Ctl, control: FakeC
     ]
 
 
-def test_deleting_a_manifest_takes_no_device_out_of_the_fabric(ctl: Ctl, control: FakeControl) -> None:
+def test_deleting_a_manifest_does_not_remove_the_node(ctl: Ctl, control: FakeControl) -> None:
     control.add_node("pi-1")
     answer = ctl("delete", "-f", str(EXAMPLE))
     assert (answer.code, answer.out) == (0, "")

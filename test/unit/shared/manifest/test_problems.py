@@ -30,7 +30,7 @@ def read(text: str | bytes, name: str = "web.yaml") -> Parsed:
     return parse([Source(name, text)])
 
 
-def test_the_frame_is_well_formed() -> None:
+def test_the_base_manifest_is_valid() -> None:
     assert problems(FRAME) == []
 
 
@@ -622,7 +622,7 @@ def test_the_namespace_of_the_caller_is_the_default() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "---\n", "# nothing\n", "---\n---\n", "null\n"])
-def test_empty_documents_are_passed_over(text: str) -> None:
+def test_empty_documents_are_skipped(text: str) -> None:
     assert read(text) == Parsed((), ())
 
 
@@ -637,7 +637,7 @@ def test_empty_documents_are_passed_over(text: str) -> None:
         (b"a" * (17 * 2**20), "web.yaml: the file is larger than 16 MiB; split it into several files"),
     ],
 )
-def test_text_that_is_no_manifest(data: bytes, expected: str) -> None:
+def test_text_that_is_not_a_manifest(data: bytes, expected: str) -> None:
     assert [str(problem) for problem in read(data).problems] == [expected]
 
 
@@ -695,19 +695,19 @@ def test_snake_case_is_understood() -> None:
     assert manifest.spec.rollout.min_ready_ms == 5000
 
 
-def test_what_is_left_out_has_the_manifest_s_defaults() -> None:
+def test_omitted_fields_get_their_defaults() -> None:
     [manifest] = read(FRAME.replace("  replicas: 2\n", "")).manifests
     assert (manifest.spec.replicas, manifest.spec.priority) == (1, 50)
     [manifest] = read(FRAME.replace("replicas: 2", "replicas: 0\n  priority: 0")).manifests
     assert (manifest.spec.replicas, manifest.spec.priority) == (0, 0)
 
 
-def test_what_get_writes_beside_the_spec_is_passed_over() -> None:
+def test_read_only_fields_from_get_are_ignored() -> None:
     text = FRAME.replace("{name: web}", "{name: web, generation: 3, createdAt: '2026-01-01T00:00:00Z'}")
     assert problems(text + "status: {phase: Available}\n") == []
 
 
-def test_characters_that_only_json_knows_as_plain_stay() -> None:
+def test_characters_that_only_json_allows_unescaped_are_kept() -> None:
     odd = "a\u0085b\u2028c\x7f\ufeff"
     text = (
         '{"apiVersion": "cloudless.dev/v1", "kind": "Workload", "metadata": {"name": "web"}, "spec": {"containers": ['

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from cloudless.manifest.foreign.compose.files.variables import InterpolationError, Lookup, interpolate
-from cloudless.manifest.loader import EXPANDED_BYTES_MAX
+from cloudless.yamlfile.loader import EXPANDED_BYTES_MAX
 
 ENTRIES_MAX: Final = 10_000
 

@@ -9,7 +9,7 @@ from typing import Final
 from cloudless.manifest.foreign.compose.files.variables import InterpolationError, interpolate
 from cloudless.manifest.foreign.compose.origins import At, Line, Scope, Substitution
 from cloudless.manifest.foreign.reading import Translation
-from cloudless.manifest.loader import Mapping, Node, Scalar, Sequence
+from cloudless.yamlfile.loader import Mapping, Node, Scalar, Sequence
 
 _INTEGER: Final = re.compile(r"[-+]?(?:0[xX][0-9a-fA-F]+|0[oO]?[0-7]+|0[bB][01]+|0|[1-9][0-9]*)")
 _FLOAT: Final = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]{1,2})?")

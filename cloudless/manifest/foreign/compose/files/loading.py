@@ -14,7 +14,6 @@ from typing import Final
 from cloudless.compose_settings import ComposeSettings
 from cloudless.manifest.compose_files import load_compose
 from cloudless.manifest.foreign.compose import fields
-from cloudless.manifest.foreign.compose.files.dotenv import DotenvError, parse_dotenv
 from cloudless.manifest.foreign.compose.files.interpolation import Interpolation
 from cloudless.manifest.foreign.compose.files.merging import merged, without_resets
 from cloudless.manifest.foreign.compose.files.variables import InterpolationError, interpolate
@@ -22,8 +21,8 @@ from cloudless.manifest.foreign.compose.origins import At, Line, Scope, scope_of
 from cloudless.manifest.foreign.compose.project import Project, digest
 from cloudless.manifest.foreign.compose.values import as_list, at_of, is_null, native, strings
 from cloudless.manifest.foreign.reading import Reader, Translation, word
-from cloudless.manifest.loader import Mapping, Node, Scalar, Sequence
 from cloudless.manifest.workstation import Workstation
+from cloudless.yamlfile.loader import Mapping, Node, Scalar, Sequence
 
 FILES_MAX: Final = 500  # most files that `include` and `extends` load for one project
 CHAIN_MAX: Final = 32  # nesting depth of `include`, and of `extends`
@@ -95,17 +94,8 @@ class _Loader:
         """The environment takes precedence over the files, and a later file over an earlier one."""
         found: dict[str, str] = {}
         for path in paths:
-            data = self._project.read(path, at)
-            scope = Scope(self._project.shown(path))
-            unset: list[str] = []
-            try:
-                entries = parse_dotenv(data or b"", ChainMap(dict(environment), found).get, unset=unset.append)
-            except DotenvError as error:
-                self._translation.report((Line(error.line, scope), 1), "", error.message, error.remedy)
-                continue
-            if unset:  # do not name the variable: it may be the end of a password
-                what = "a $ in a value starts a variable that is not set, so that part is empty"
-                self._translation.warn((Line(0, scope), 0), "", what, "put the value in single quotes")
+            data = self._project.read(path, at) or b""
+            entries = self._project.dotenv(path, data, ChainMap(dict(environment), found).get) or {}
             found |= {name: value for name, (value, _) in entries.items()}
         self._variables.append({**found, **environment})
         return self._variables[-1]

@@ -9,7 +9,7 @@ from typing import Final
 
 from cloudless.manifest.compose_files import OVERRIDE, RESET
 from cloudless.manifest.foreign.compose.values import as_list, as_mapping, at_of, is_null, native
-from cloudless.manifest.loader import Mapping, Node, Scalar, Sequence
+from cloudless.yamlfile.loader import Mapping, Node, Scalar, Sequence
 
 # Paths below a service, volume or network.
 _REPLACED: Final = frozenset({"command", "entrypoint", "healthcheck.test"})
