@@ -37,7 +37,7 @@ async def execute(task: Task, outside: Outside) -> Any:
     while True:
         text, usage, ending = await _ask(task, outside, given, talk)
         counts = _count(usage.get("prompt_tokens")), _count(usage.get("completion_tokens"))
-        ended = talk.hear(task.redacted(text), prompt_tokens=counts[0], completion_tokens=counts[1])
+        ended = talk.add_answer(task.redacted(text), prompt_tokens=counts[0], completion_tokens=counts[1])
         _require_whole(task, ending)
         if talk.schema is None and not _REASONING.sub("", text).strip():
             raise Failed(_NO_ANSWER, "the model's answer is empty")

@@ -1,4 +1,4 @@
-"""Tells people about a task, by webhook or by mail."""
+"""Notifies users of a task, by webhook or by mail."""
 
 from __future__ import annotations
 

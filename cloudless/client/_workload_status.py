@@ -18,16 +18,16 @@ def can_complete(workload: Any) -> bool:
 
 
 def newest_run(workload: Any) -> Any | None:
-    """The newest run that was not left out."""
+    """The newest run that was not skipped."""
     return next((run for run in reversed(workload.runs) if run.phase != types_pb2.RUN_PHASE_SKIPPED), None)
 
 
 def is_available(workload: Any) -> bool:
-    """Every replica that is wanted is of the present generation and ready, and none is left of an older one, or beyond
-    what is wanted. Of a job: its run succeeded. A cron is there to be due, whatever its runs do.
+    """Whether exactly the desired replicas exist, all ready and of the current generation. A job is available when its
+    run has succeeded, and a cron always.
 
-    That is for the coordinator to say: its counts mix the generations, so that a ready replica of the old one could
-    stand for a new one that is not.
+    This relies on the coordinator's phase: the counts mix generations, so they could take a ready old replica for a
+    new one.
     """
     if workload.deleting:
         return False
@@ -38,15 +38,15 @@ def is_available(workload: Any) -> bool:
 
 
 def is_complete(workload: Any) -> bool:
-    """Whether the newest run of a job or cron succeeded, and none goes on; or every replica has exited with 0."""
+    """Whether the newest run of a job or cron succeeded, and none is active; or every replica has exited with 0."""
     if not has_runs(workload):
         return 0 < workload.status.desired <= workload.status.completed and is_available(workload)
     run = newest_run(workload)
-    return run is not None and run.phase == types_pb2.RUN_PHASE_SUCCEEDED and _stands(workload)
+    return run is not None and run.phase == types_pb2.RUN_PHASE_SUCCEEDED and _is_settled(workload)
 
 
-def _stands(workload: Any) -> bool:
-    """Whether no run goes on or is to come for what was applied last."""
+def _is_settled(workload: Any) -> bool:
+    """Whether no run of the latest generation is active or pending."""
     return workload.status.phase not in (
         types_pb2.WORKLOAD_PHASE_PENDING,
         types_pb2.WORKLOAD_PHASE_PROGRESSING,
@@ -55,16 +55,16 @@ def _stands(workload: Any) -> bool:
 
 
 def failure(workload: Any, *, since_generation: int = 0, of_runs: bool = False) -> CloudlessError | None:
-    """Why waiting for it makes no sense any more; None while it does.
+    """The error that ends a wait for the workload; None if the wait can continue.
 
-    `since_generation` is what it was when the waiting began: a generation that came later by itself took its place.
-    With `of_runs`, the failed run of a cron is one, too.
+    `since_generation` is the generation when the wait began, so that a later automatic rollback counts as a failure.
+    With `of_runs`, so does a failed run of a cron.
     """
     name = workload.metadata.name
     if has_runs(workload):
         run = newest_run(workload)
         counts = of_runs or workload.spec.type == spec_pb2.WORKLOAD_TYPE_JOB
-        if run is not None and counts and run.phase == types_pb2.RUN_PHASE_FAILED and _stands(workload):
+        if run is not None and counts and run.phase == types_pb2.RUN_PHASE_FAILED and _is_settled(workload):
             return FailedPrecondition(
                 f"workload/{name} failed: {workload.status.message or f'run {run.number} failed'}",
                 reason="RunFailed",
@@ -85,7 +85,7 @@ def failure(workload: Any, *, since_generation: int = 0, of_runs: bool = False) 
 def _rollout_failure(workload: Any, since_generation: int) -> CloudlessError | None:
     name, progress = workload.metadata.name, workload.rollout
     if progress.generation != workload.generation:
-        return None  # of an earlier one: how this one goes is not known yet
+        return None  # the status is still that of an earlier generation
     why = f": {progress.message}" if progress.message else ""
     if progress.phase == types_pb2.ROLLOUT_PHASE_FAILED:
         return FailedPrecondition(
@@ -94,9 +94,9 @@ def _rollout_failure(workload: Any, since_generation: int) -> CloudlessError | N
             remedy=f"`cloudlessctl describe workload {name}` shows details; "
             f"`cloudlessctl rollout undo {name}` rolls it back",
         )
-    goes_on = progress.stable_generation != progress.generation
+    in_progress = progress.stable_generation != progress.generation
     later = bool(since_generation) and workload.generation > since_generation
-    if progress.phase == types_pb2.ROLLOUT_PHASE_ROLLED_BACK and (goes_on or later):
+    if progress.phase == types_pb2.ROLLOUT_PHASE_ROLLED_BACK and (in_progress or later):
         return FailedPrecondition(
             f"workload/{name} was rolled back{why}",
             reason="RolledBack",

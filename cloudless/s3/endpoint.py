@@ -228,7 +228,7 @@ class S3Directory:
                 f"{failed}: the bucket name, region or access key is malformed", reason="BadDestination"
             ) from None
         except (parsers.ResponseParserError, KeyError):
-            raise FailedPrecondition(f"{failed}: the answer is not that of an S3 server", reason="NotS3") from None
+            raise FailedPrecondition(f"{failed}: the response is not from an S3 server", reason="NotS3") from None
         except exceptions.BotoCoreError as error:
             raise Unavailable(f"{failed}: {type(error).__name__}", reason="EndpointUnreachable") from None
 

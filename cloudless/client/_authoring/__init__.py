@@ -3,7 +3,7 @@
 builder, expression   Python that prints a manifest
 scenario              the input, stubs and expectations of one test
 stubs                 answer its tasks
-trial                 runs a scenario through the engine's `advance`, in virtual time
-results               what came of it, and how two results differ
+runner                runs a scenario through the engine's `advance`, in virtual time
+results               its result, and the differences between two results
 tests                 `WorkflowTest`, which `cloudlessctl workflow test` uses too
 """

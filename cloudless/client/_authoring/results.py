@@ -1,4 +1,4 @@
-"""What came of a test, and how it differs from what was expected or from another."""
+"""The result of a test, and its differences from the expectations or from another result."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One test of a workflow: its input, what the world answers, and what must come of it."""
+"""One test of a workflow: its input, stubs and expectations."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Answers the tasks of a test in place of jobs, workers, servers and people."""
+"""Answers the tasks of a test in place of jobs, workers, servers and users."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ ACTOR: Final = "user/test"
 
 
 @dataclass(slots=True)
-class _Facts:
+class _TemplateContext:
     """The `Context` of a stub's template."""
 
     now_ms: int
@@ -83,7 +83,7 @@ class Stubs:
             return delay_ms, events.Fail(token.id, token.attempt, failure)
         facts = {"input": given, "index": token.index, "step": {"name": node.name, "attempt": token.attempt}}
         try:
-            output = evaluation.evaluate(evaluation.value_of(answer.output), _Facts(now_ms + delay_ms, facts))
+            output = evaluation.evaluate(evaluation.value_of(answer.output), _TemplateContext(now_ms + delay_ms, facts))
         except ExpressionError as error:
             raise InvalidArgument(f"the stub of {step}: {error}") from None
         if node.element == "approval" and isinstance(output, dict):

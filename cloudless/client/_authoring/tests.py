@@ -10,9 +10,9 @@ from typing import Any
 from cloudless.client._authoring import results
 from cloudless.client._authoring.builder import WorkflowBuilder
 from cloudless.client._authoring.results import WorkflowTestResult
+from cloudless.client._authoring.runner import ScenarioRunner, step_ids
 from cloudless.client._authoring.scenario import Scenario, scenario_of
 from cloudless.client._authoring.stubs import Stubs
-from cloudless.client._authoring.trial import Trial, step_ids
 from cloudless.core.rules import defaults
 from cloudless.errors import InvalidArgument
 from cloudless.manifest import Source, parse
@@ -72,7 +72,7 @@ class Suite:
         _require_known("workflow", [main], list(self._graphs))
         steps = step_ids(self._graphs, main)
         _require_known("previous", scenario.previous, steps)
-        result = Trial(self._graphs, main, self._namespaces[main], scenario, stubs).run()
+        result = ScenarioRunner(self._graphs, main, self._namespaces[main], scenario, stubs).run()
         if not result.problems:
             result.problems.extend(results.unmet(scenario.expect, result))
         return result

@@ -1,4 +1,4 @@
-"""The asyncio transport: executes the decisions of `_routing` and `_retries` on grpc.aio channels."""
+"""The asyncio transport: executes the decisions of `routing` and `retries` on grpc.aio channels."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ class AsyncTransport(Router):
                     self._calls.add(call)
                     call.add_done_callback(ended.put_nowait)
                 try:
-                    async with asyncio.timeout(round.patience_s(retries.left_ms())):
+                    async with asyncio.timeout(round.wait_s(retries.left_ms())):
                         call = await ended.get()
                 except TimeoutError:
                     if retries.left_ms() <= 0:
@@ -95,7 +95,7 @@ class AsyncTransport(Router):
                     response = await call
                 except grpc.RpcError as error:
                     failure = self._failed(address, error)
-                    retries.attempts.heard(failure)
+                    retries.attempts.record_failure(failure)
                     round.failed(failure)
                 else:
                     self._succeeded(address, await call.trailing_metadata())

@@ -16,12 +16,12 @@ from cloudless.errors import CloudlessError, DeadlineExceeded, ResourceExhausted
 from cloudless.identity.channel import REQUEST_AGE_METADATA, REQUEST_ID_METADATA
 
 CONNECT_GRACE_MS: Final = 5_000
-LEADERLESS_GRACE_MS: Final = 5_000  # that a read waits for a leader
+LEADERLESS_GRACE_MS: Final = 5_000  # how long a read waits for a leader
 # A coordinator that refuses a certificate can only hang up, and so does one that is killed during a handshake.
 HUNG_UP: Final = "CertificateRefused"
 HUNG_UP_GRACE_MS: Final = 1_000
 BACKOFF_MS_FIRST: Final = 100
-BACKOFF_MS_SOON: Final = 200  # at most, while a new leader may be a moment away
+BACKOFF_MS_SOON: Final = 200  # the longest delay while an election may be in progress
 BACKOFF_MS_MAX: Final = 2_000
 NOT_KNOWN: Final = "it is not known whether the write was applied: check, then retry if needed"
 
@@ -29,7 +29,7 @@ Metadata = tuple[tuple[str, str], ...]
 
 
 def was_never_sent(error: CloudlessError) -> bool:
-    """Whether no connection came about at all."""
+    """Whether the connection could not be established."""
     return "failed to connect" in error.message
 
 
@@ -39,15 +39,15 @@ def had_no_effect(error: CloudlessError) -> bool:
 
 
 class Attempts:
-    """Of one call. Without a request id each is a call of its own."""
+    """The attempts of one call. Without a request ID, they are independent."""
 
     def __init__(self, request_id: str, clock: Clock) -> None:
         self.request_id = request_id
         self._clock = clock
-        self._sent: tuple[int, int] | None = None  # the first one that may have arrived, by both clocks
-        self._arrived = False  # one of them, perhaps
-        self._open = 0  # sent, and nothing heard yet
-        self._lost = False  # the answer of one that may have been done
+        self._sent: tuple[int, int] | None = None  # by both clocks: the first attempt that may have arrived
+        self._arrived = False  # whether an attempt may have arrived
+        self._open = 0  # attempts without a result so far
+        self._lost = False  # whether an attempt may have been executed, and its response lost
 
     def continue_from(self, age_ms: int) -> None:
         """The caller first sent this request so long ago, and it may have been executed."""
@@ -56,16 +56,16 @@ class Attempts:
 
     @property
     def in_doubt(self) -> bool:
-        """Whether an earlier one may have done the write: no refusal of a later one says that it was not done."""
+        """Whether an earlier attempt may have applied the write, even if a later one is refused."""
         return bool(self.request_id) and (self._lost or self._open > 0)
 
-    def heard(self, error: CloudlessError) -> None:
-        """One of them failed."""
+    def record_failure(self, error: CloudlessError) -> None:
+        """Records the failure of one attempt."""
         self._open -= 1
         self._lost = self._lost or (isinstance(error, Unavailable | DeadlineExceeded) and not had_no_effect(error))
 
     def metadata(self) -> Metadata:
-        """Of the next one, which is sent now."""
+        """The metadata of the next attempt, which counts as sent."""
         self._open += 1
         if not self.request_id:
             return ()
@@ -74,12 +74,12 @@ class Attempts:
         if self._sent is None:
             self._sent = now
             return named
-        # The monotonic clock stands still while the machine sleeps. Too old is safe, too young is not.
+        # The monotonic clock stops during suspend. Overstating the age is safe; understating it is not.
         age_ms = max(now[0] - self._sent[0], now[1] - self._sent[1], 1)
         return (*named, (REQUEST_AGE_METADATA, str(age_ms)))
 
     def failed(self, error: Unavailable) -> None:
-        """All so far."""
+        """Records that all attempts so far have failed."""
         self._arrived = self._arrived or not was_never_sent(error)
         if not self._arrived:
             self._sent = None
@@ -143,7 +143,7 @@ class Retries:
             self._refusal = error
             if left_ms <= 0 and in_doubt:
                 return self._late(waited_ms)
-            if left_ms <= 0 or not (in_doubt or _is_patient(error, waited_ms, write=self._write)):
+            if left_ms <= 0 or not (in_doubt or _should_retry(error, waited_ms, write=self._write)):
                 return self._unreachable(error)
             self.attempts.failed(error)
             return None
@@ -166,15 +166,15 @@ class Retries:
         )
 
 
-def _is_patient(error: Unavailable, waited_ms: int, *, write: bool) -> bool:
-    """Whether to ask again. What was never sent is not worth a long wait; an election is over soon."""
+def _should_retry(error: Unavailable, waited_ms: int, *, write: bool) -> bool:
+    """A read waits only for an election, and a write that was never sent waits only briefly for a connection."""
     if not write:
         return error.reason == "NoLeader" and waited_ms < LEADERLESS_GRACE_MS
     return not (was_never_sent(error) and waited_ms >= CONNECT_GRACE_MS)
 
 
 def deadline(clock: Clock, timeout_ms: int) -> Callable[[], int]:
-    """A function that says how many ms are left, at least 1; raises DeadlineExceeded when none are."""
+    """A function that returns how many ms are left, at least 1; raises DeadlineExceeded when none are."""
     end_ms = clock.monotonic_ms() + timeout_ms
 
     def left_ms() -> int:

@@ -36,24 +36,24 @@ from cloudless.request_size import check_request_size
 if TYPE_CHECKING:
     from cloudless.identity.credentials import Credentials
 
-# Without a word for so long, the next coordinator is asked as well: this one may be dead without having said so.
+# After this long without a response, the next coordinator is tried as well: the first may have failed silently.
 HEDGE_MS: Final = 1_000
-# A coordinator that no connection came about to is asked last for so long.
+# A coordinator that was unreachable is tried last for this long.
 AVOIDED_MS: Final = 5_000
 HEALTH_CHECK: Final = "/grpc.health.v1.Health/Check"
 
-# What a broken handshake may mean while a coordinator comes up or goes down: another one is asked before it is said.
-_OF_ONE: Final = frozenset({"CoordinatorNotTrusted", "CertificateRefused"})
+# A coordinator that starts or stops can break a handshake, so another one is tried before these are reported.
+_HANDSHAKE_REASONS: Final = frozenset({"CoordinatorNotTrusted", "CertificateRefused"})
 # Refusals that a missed CA rotation can cause.
-_OF_ROTATION: Final = frozenset({HUNG_UP, "CertificateExpired", "CertificateRetired"})
+_ROTATION_REASONS: Final = frozenset({HUNG_UP, "CertificateExpired", "CertificateRetired"})
 FOLLOW_INTERVAL_MS: Final = 2_000  # at least, between attempts to follow a rotation that changed nothing
 # Reasons of errors that no coordinator gave.
-_OF_THE_WAY: Final = ("CoordinatorUnreachable", "Unavailable")
+_TRANSPORT_REASONS: Final = ("CoordinatorUnreachable", "Unavailable")
 
 
-def moves_on(error: CloudlessError) -> bool:
-    """Whether another coordinator may answer better."""
-    return isinstance(error, Unavailable) or (isinstance(error, Unauthenticated) and error.reason in _OF_ONE)
+def can_fail_over(error: CloudlessError) -> bool:
+    """Whether the call may succeed at another coordinator."""
+    return isinstance(error, Unavailable) or (isinstance(error, Unauthenticated) and error.reason in _HANDSHAKE_REASONS)
 
 
 def is_response(error: grpc.RpcError) -> bool:
@@ -89,14 +89,14 @@ class Round:
             raise self._refusal or Unavailable("no coordinator is known")
         return None
 
-    def patience_s(self, left_ms: int) -> float:
+    def wait_s(self, left_ms: int) -> float:
         """How long to wait for a response before calling `next` again."""
         return max(min(HEDGE_MS, left_ms) if self._may_ask else left_ms, 1) / 1000
 
     def failed(self, failure: CloudlessError) -> None:
         """Raises it, unless another coordinator may be asked."""
         self._running -= 1
-        if not moves_on(failure):
+        if not can_fail_over(failure):
             raise failure from None
         if self._at_most_once and isinstance(failure, Unavailable) and not had_no_effect(failure):
             raise Unavailable(
@@ -105,7 +105,7 @@ class Round:
                 remedy="the call was not retried, because it may have been executed",
             ) from None
         if self._refusal is None or not was_never_sent(failure):
-            self._refusal = failure  # the word of one that is there says more than that another is not
+            self._refusal = failure  # a coordinator's own error is more informative than a failed connection
 
     @property
     def _may_ask(self) -> bool:
@@ -115,12 +115,12 @@ class Round:
 class Router:
     """The base of both transports: what a client knows of one fabric's coordinators. Thread-safe.
 
-    `consistency`: `linearizable`, or `stale` for reads that any coordinator may answer from what it has. `on_learnt` is
-    told the coordinators' addresses when they are others than `addresses`, the one that answered first, and the client
-    goes on with those; without it, it asks nobody but `addresses`. `traceparent` (W3C Trace Context) goes along with
-    each call; empty: they shall be in no trace; None: as the coordinators like.
+    `consistency` is `linearizable`, or `stale` for reads that any coordinator may answer from its local state. With
+    `on_learnt`, the client adopts changes of the coordinators' addresses and passes them to it, the responding one
+    first; without it, the client uses only `addresses`. `traceparent` (W3C Trace Context) is sent with each call; if
+    it is empty, the calls are not traced, and if it is None, the coordinators decide.
 
-    The client follows a CA rotation by itself, and passes the new credentials to `on_rotated`.
+    The client follows a CA rotation automatically, and passes the new credentials to `on_rotated`.
     """
 
     timeout_hint = "a larger timeout_s gives it more time"
@@ -155,7 +155,7 @@ class Router:
         self.closed = False  # if so, no channel is opened again
         self._first = self.addresses[0] if self.addresses else ""  # the one that answered last
         self._answered: set[str] = set()
-        self._accepted = False  # this certificate, by any coordinator, ever
+        self._accepted = False  # whether any coordinator has accepted the certificate
         self._avoided_until_ms: dict[str, int] = {}
         self._digest = addresses_digest(self.addresses)
         self._on_rotated = on_rotated
@@ -230,9 +230,9 @@ class Router:
         return self._credentials is not used and (not at_most_once or isinstance(error, Unauthenticated))
 
     def _learn(self, answered: str, now: tuple[str, ...]) -> None:
-        """Takes over the coordinators' addresses as they are now. One that answers at an address that they do not know
-        is reached through a tunnel or a forwarded port: this client's addresses stay then, for theirs may lead nowhere
-        from here, and a single coordinator has nothing to add."""
+        """Adopts the coordinators' current addresses. If the responding address is not among them, the client uses a
+        tunnel or a forwarded port. It then keeps its own addresses, because theirs may be unreachable from here, and
+        adds theirs only if there are several coordinators."""
         others = tuple(address for address in now if address != answered)
         if answered not in now:
             own = tuple(address for address in self.addresses if address != answered and address not in now)
@@ -250,14 +250,14 @@ class Router:
         """What the failure means. A coordinator that cannot be reached is asked last for a while."""
         raised = error_from_rpc(error, credentials=self._credentials, now_ms=self._clock.now_ms())
         code = getattr(error, "code", None)
-        if callable(code) and code() is grpc.StatusCode.CANCELLED and not _is_named(error):
-            # Not by us: a coordinator that stops ends what it has not answered.
+        if callable(code) and code() is grpc.StatusCode.CANCELLED and not _is_from_coordinator(error):
+            # The client did not cancel it: a coordinator that stops cancels its open calls.
             raised = Unavailable(f"the coordinator at {address} ended the call", reason="CoordinatorUnreachable")
-        if moves_on(raised) and not _is_named(error):
+        if can_fail_over(raised) and not _is_from_coordinator(error):
             self._avoid(address)
-        self._outdated = self._outdated or raised.reason in _OF_ROTATION
+        self._outdated = self._outdated or raised.reason in _ROTATION_REASONS
         if raised.reason == HUNG_UP and self._accepted:
-            # With this certificate others answered: it was a coordinator that ended during the handshake.
+            # The certificate was accepted before, so the coordinator stopped during the handshake.
             return Unavailable(f"the coordinator at {address} hung up", reason="CoordinatorUnreachable")
         return raised
 
@@ -315,12 +315,12 @@ class Router:
         raised = self._failed(address, error)
         if raised.reason == "CertificateRetired":  # a watch resumes with the new certificate
             raised = Unavailable(raised.message, reason=raised.reason, remedy=raised.remedy)
-        if begun or once or not waiting or not moves_on(raised):
+        if begun or once or not waiting or not can_fail_over(raised):
             raise self._broke(raised, address, begun=begun, once=once) from None
 
     def _broke(self, error: CloudlessError, address: str, *, begun: bool, once: bool) -> CloudlessError:
-        # A program may run that has printed nothing yet; a request that no coordinator got has started none.
-        sent = begun or (error.reason in _OF_THE_WAY and not was_never_sent(error))
+        # The program may be running without output so far, unless the request never reached a coordinator.
+        sent = begun or (error.reason in _TRANSPORT_REASONS and not was_never_sent(error))
         if sent and once and isinstance(error, Unavailable) and not error.remedy:
             return Unavailable(
                 f"the connection through coordinator {address} broke",
@@ -330,7 +330,7 @@ class Router:
         return self._unreachable(error) if isinstance(error, Unavailable) else error
 
     def _unreachable(self, error: Unavailable) -> CloudlessError:
-        if error.remedy or error.reason not in _OF_THE_WAY:
+        if error.remedy or error.reason not in _TRANSPORT_REASONS:
             return error
         where = " or ".join(self.addresses)
         return Unavailable(
@@ -348,7 +348,7 @@ def _stub_class(service: str) -> Any:
     return getattr(module, f"{service}ServiceStub")
 
 
-def _is_named(error: grpc.RpcError) -> bool:
-    """Whether a coordinator gave the error, not the way to it."""
+def _is_from_coordinator(error: grpc.RpcError) -> bool:
+    """Whether a coordinator returned the error, and not the transport."""
     trailing = getattr(error, "trailing_metadata", None)
     return any(key == ERROR_TRAILER for key, _ in (trailing() if callable(trailing) else None) or ())

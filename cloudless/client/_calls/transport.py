@@ -1,4 +1,4 @@
-"""The blocking transport: executes the decisions of `_routing`, `_retries` and `_resuming` on gRPC channels."""
+"""The blocking transport: executes the decisions of `routing`, `retries` and `resuming` on gRPC channels."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ class Transport(Router):
         def explain(address: str, error: grpc.RpcError) -> CloudlessError:
             self._log(f"{service}.{method} {address}{suffix}", started_ms)
             failure = self._failed(address, error)
-            attempts.heard(failure)
+            attempts.record_failure(failure)
             return failure
 
         started_ms = self._clock.monotonic_ms()
@@ -115,7 +115,7 @@ class Transport(Router):
                     call = running[address] = begin(address)
                     call.add_done_callback(lambda done, asked=address: ended.put((asked, done)))
                 try:
-                    address, call = ended.get(timeout=round.patience_s(retries.left_ms()))
+                    address, call = ended.get(timeout=round.wait_s(retries.left_ms()))
                 except queue.Empty:
                     if retries.left_ms() <= 0:
                         raise DeadlineExceeded("no coordinator answered in time") from None
@@ -137,8 +137,8 @@ class Transport(Router):
         """A call that answers with a stream: its messages, and a function that ends it. `request` may be an iterator
         of messages. The messages raise CloudlessError where the call fails; after being ended they just stop.
 
-        While nothing came yet, a coordinator that fails is replaced by the next, unless `request` is an iterator, which
-        cannot be had twice. A stream that breaks later is not resumed here: its reader knows from where."""
+        Before the first message it fails over to the next coordinator, unless `request` is an iterator, which cannot be
+        replayed. A stream that breaks later is not resumed here, because only its reader knows the position."""
         self._follow_if_outdated()
         once = isinstance(request, Iterator)
         metadata = self._stream_metadata()
@@ -192,7 +192,7 @@ class Transport(Router):
         return pages.items, pages.revision
 
     def _reachable(self, waiting: list[str]) -> str:
-        """Takes the next coordinator that answers; the last one without a look."""
+        """Takes the next coordinator that answers; the last one without a check."""
         while len(waiting) > 1:
             address = waiting.pop(0)
             if address in self._answered or self._answers(address):

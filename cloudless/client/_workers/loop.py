@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from cloudless.api.v1 import task_pb2
 from cloudless.client._calls.resuming import reconnect_delay_ms
-from cloudless.client._calls.routing import moves_on
+from cloudless.client._calls.routing import can_fail_over
 from cloudless.client._run_records import from_json
 from cloudless.client._workers import handlers as _handlers
 from cloudless.client._workers.handlers import Handler, Report, Task, log
@@ -73,7 +73,7 @@ class Consumer:
                 return await self._call(method, request)
             except CloudlessError as error:
                 passes = isinstance(error, Internal) or error.reason == "UpgradeNotFinished"
-                if not (error.retryable or moves_on(error) or passes):
+                if not (error.retryable or can_fail_over(error) or passes):
                     raise
                 log.warning("%s for %s failed, and is retried: %s", method, self._subscription.type, error.message)
             await asyncio.sleep(reconnect_delay_ms(failures) / 1000)

@@ -6,7 +6,7 @@ events, advance   what can happen to a run, and the one function that computes i
 handlers          the effect of each event; `interventions` has those of operators
 moves             how a token passes through a node; with `repetition`, `joins` and `outcomes`
 draft, variables  a run while `advance` changes it, and its scoped variables
-evaluation        expressions; with `templates`, `schemas`, `timers`, and `context`, which is what they can read
+evaluation        expressions; with `timers`, and the templates and schemas in `values`
 calls, hooks      called workflows, and the notifications that accompany a step
 inference         the conversation of an `ai` step; `mock_ai` is its mock provider
 masking           hides the values of named fields

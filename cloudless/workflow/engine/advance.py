@@ -6,11 +6,11 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from cloudless.workflow.engine import events, handlers, interventions, limits, moves, outcomes
-from cloudless.workflow.engine.draft import Advanced, Draft
+from cloudless.workflow.engine.draft import Advanced, RunDraft
 from cloudless.workflow.engine.graph import Graph, Join
 from cloudless.workflow.engine.run import Failure, Header, Role, Run, Stage, Status, Token
 
-_HANDLERS: Final[Mapping[type[events.Event], Callable[[Draft, Any], None]]] = {
+_HANDLERS: Final[Mapping[type[events.Event], Callable[[RunDraft, Any], None]]] = {
     events.Start: handlers.start,
     events.Release: handlers.release,
     events.Tick: handlers.tick,
@@ -41,7 +41,7 @@ def advance(
     crowded: bool = False,
 ) -> Advanced:
     """The run after an event, with its changed parts and new history. `run` is None for `Start`. `room_bytes` is
-    how much the live runs of its namespace may still grow. `crowded`: that room is getting short.
+    how much the live runs of its namespace may still grow. `crowded`: little of that capacity is left.
 
     It is pure, and its work is bounded: a run that could go on is left `paused`, and the next `Tick` continues it.
     Raises a CloudlessError if the event is refused.
@@ -52,17 +52,17 @@ def advance(
     # Any coordinator advances a run. One whose clock is behind would set timers and leases that end early.
     if now_ms < run.header.changed_ms <= now_ms + limits.SKEW_MS_MAX:
         now_ms = run.header.changed_ms
-    draft = Draft(graph, run, now_ms, event.actor, room_bytes)
+    draft = RunDraft(graph, run, now_ms, event.actor, room_bytes)
     _HANDLERS[type(event)](draft, event)
     # Only `Tick` continues a paused run, so that a stream of other events neither shortens nor prolongs a pause.
     if run.header.paused and not isinstance(event, events.Tick) and draft.tokens:
         return draft.finish(paused=True, earliest_ms=run.header.wake_ms)
     paused = _drain(draft, crowded)
-    rests = paused or (isinstance(event, events.Tick) and draft.changed)
-    return draft.finish(paused=paused, earliest_ms=now_ms + limits.PAUSE_MS if rests else 0)
+    throttled = paused or (isinstance(event, events.Tick) and draft.changed)
+    return draft.finish(paused=paused, earliest_ms=now_ms + limits.PAUSE_MS if throttled else 0)
 
 
-def _drain(draft: Draft, crowded: bool) -> bool:
+def _drain(draft: RunDraft, crowded: bool) -> bool:
     """Moves ready tokens. Returns whether the run had to pause."""
     count, under_way = 0, _large_fan_outs(draft) if crowded else set()
     while draft.ready or _pass_joins(draft):
@@ -80,16 +80,16 @@ def _drain(draft: Draft, crowded: bool) -> bool:
     return False
 
 
-def _large_fan_outs(draft: Draft) -> set[int]:
+def _large_fan_outs(draft: RunDraft) -> set[int]:
     """In a large run, the fan-outs of which a task is queued or running. Their other items can wait for that, which is
-    better than an incident for lack of room."""
+    better than an incident for lack of capacity."""
     if draft.header.value_bytes <= limits.BYTES_PER_ADVANCE:
         return set()
     busy = (token for token in draft.tokens.values() if token.status in (Status.QUEUED, Status.RUNNING))
     return {token.parent for token in busy if token.role is Role.ITEM}
 
 
-def _pass_joins(draft: Draft) -> bool:
+def _pass_joins(draft: RunDraft) -> bool:
     """With no token ready, passes one join that waits for tokens which can no longer come. If there is none, raises an
     incident in each scope whose tokens all wait at joins."""
     waiting: dict[tuple[int, str], Token] = {}

@@ -1,4 +1,4 @@
-"""What passes between a `call` step and the run that it starts."""
+"""Passes input, results and errors between a `call` step and the run that it starts."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from cloudless.workflow.engine.values import json_values
 
 
 def calling(run: Run | None, token_id: int, attempt: int) -> Token | None:
-    """The token, if that attempt still wants its called run."""
+    """The token, if that attempt is still waiting for its called run."""
     token = None if run is None else run.tokens.get(token_id)
     return token if token is not None and (token.status, token.attempt) == (Status.RUNNING, attempt) else None
 
@@ -48,7 +48,7 @@ def refusal(token: Token, error: CloudlessError) -> events.Fail:
 
 
 def result_of(child: Run, token: Token) -> events.Event:
-    """What the calling token hears of a finished run."""
+    """The event that reports a finished run to the calling token."""
     header = child.header
     if header.phase is Phase.SUCCEEDED:
         try:

@@ -55,7 +55,7 @@ class Advanced:
     cost: int  # in the unit of `Context.charge`
 
 
-class Draft:
+class RunDraft:
     def __init__(self, graph: Graph, run: Run, now_ms: int, actor: str, room_bytes: int) -> None:
         allowance.spend(_DRAFT_UNITS + len(run.tokens) // 2)
         self.graph, self.now_ms, self.actor = graph, now_ms, actor
@@ -260,6 +260,9 @@ class Draft:
         run = Run(self.header, tokens, self._values, self.outbox)
         removed = tuple(key for key, new in differing if new is None)
         return Advanced(run, changed, removed, tuple(self.history), self.cost)
+
+
+Draft = RunDraft  # its released name
 
 
 def _written_bytes(name: str, text: str) -> int:

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
 from cloudless.workflow.engine import events, limits, moves, outcomes
-from cloudless.workflow.engine.draft import Blocked, Draft
+from cloudless.workflow.engine.draft import Blocked, RunDraft
 from cloudless.workflow.engine.graph import ROOT, Executor, Work
 from cloudless.workflow.engine.history import Type
 from cloudless.workflow.engine.hooks import error_json
@@ -30,7 +30,7 @@ from cloudless.workflow.engine.values.json_values import NULL, encode
 _ACTIVE = (Status.QUEUED, Status.RUNNING, Status.WAITING)
 
 
-def start(draft: Draft, event: events.Start) -> None:
+def start(draft: RunDraft, event: events.Start) -> None:
     root, at = draft.graph.root, event.origin.at
     if unknown := [each for each in at if each not in draft.graph.nodes or draft.graph.nodes[each].scope != ROOT]:
         raise InvalidArgument(f"the workflow has no top-level step {unknown[0][:60]!r}", reason="StepNotFound")
@@ -52,7 +52,7 @@ def start(draft: Draft, event: events.Start) -> None:
         release(draft, events.Release())
 
 
-def release(draft: Draft, event: events.Release) -> None:
+def release(draft: RunDraft, event: events.Release) -> None:
     if draft.header.phase is Phase.QUEUED:
         for node, output in event.previous.items():
             draft.put(ROOT_TOKEN, PREVIOUS + node, output)
@@ -61,13 +61,13 @@ def release(draft: Draft, event: events.Release) -> None:
         draft.update(draft.tokens[ROOT_TOKEN], status=Status.READY)
 
 
-def token_of(draft: Draft, token_id: int) -> Token:
+def token_of(draft: RunDraft, token_id: int) -> Token:
     if token_id not in draft.tokens:
         raise NotFound(f"task {token_id} of run {draft.origin.id} has ended, or never existed", reason="TaskNotFound")
     return draft.tokens[token_id]
 
 
-def _task(draft: Draft, token_id: int, attempt: int, *, any_attempt: bool = False) -> tuple[Token, Work]:
+def _task(draft: RunDraft, token_id: int, attempt: int, *, any_attempt: bool = False) -> tuple[Token, Work]:
     """A work token whose attempt is still wanted."""
     token = token_of(draft, token_id)
     work = draft.node(token).work
@@ -83,7 +83,7 @@ def _task(draft: Draft, token_id: int, attempt: int, *, any_attempt: bool = Fals
     return token, work
 
 
-def lease(draft: Draft, event: events.Lease) -> None:
+def lease(draft: RunDraft, event: events.Lease) -> None:
     token, _ = _task(draft, event.token, 0)
     if token.status is not Status.QUEUED:
         raise FailedPrecondition(f"step {token.node} is not waiting for a worker", reason="TaskTaken")
@@ -91,14 +91,14 @@ def lease(draft: Draft, event: events.Lease) -> None:
     draft.update(token, status=Status.RUNNING, holder=event.worker, due_ms=due_ms, attempt_ms=draft.now_ms)
 
 
-def renew(draft: Draft, event: events.Renew) -> None:
+def renew(draft: RunDraft, event: events.Renew) -> None:
     token, _ = _task(draft, event.token, event.attempt)
     if token.status is not Status.RUNNING or not token.due_ms:
         raise FailedPrecondition(f"step {token.node} is not leased", reason="AttemptEnded")
     draft.update(token, due_ms=draft.now_ms + event.duration_ms)
 
 
-def complete(draft: Draft, event: events.Complete) -> None:
+def complete(draft: RunDraft, event: events.Complete) -> None:
     token, work = _task(draft, event.token, event.attempt, any_attempt=True)
     schema = draft.node(token).schema
     if schema and (why := schemas.violation(schema, event.output)) is not None:
@@ -121,13 +121,13 @@ def complete(draft: Draft, event: events.Complete) -> None:
     _resume(draft, outcomes.stop_attempt(draft, token), event.output)
 
 
-def _resume(draft: Draft, token: Token, output: str) -> None:
+def _resume(draft: RunDraft, token: Token, output: str) -> None:
     draft.put(token.id, OUTPUT, output)
     draft.update(token, status=Status.READY, stage=Stage.COMPLETE, due_ms=0, deadline_ms=0)
     _disarm(draft, token)
 
 
-def _disarm(draft: Draft, token: Token) -> None:
+def _disarm(draft: RunDraft, token: Token) -> None:
     """The result has come first, so no boundary event may interrupt the step while its run pauses."""
     for watch in draft.children(token.id):
         draft.remove(watch)
@@ -137,7 +137,7 @@ def _holder(token: Token) -> str | None:
     return encode(token.holder) if token.holder else None
 
 
-def fail(draft: Draft, event: events.Fail) -> None:
+def fail(draft: RunDraft, event: events.Fail) -> None:
     token, _ = _task(draft, event.token, event.attempt)
     failure = Failure(
         event.failure.code[: limits.NAME_CHARS_MAX],
@@ -153,7 +153,7 @@ def fail(draft: Draft, event: events.Fail) -> None:
         outcomes.fail_attempt(draft, token, failure, delay_ms=event.delay_ms, payload=event.payload)
 
 
-def lose(draft: Draft, event: events.Lose) -> None:
+def lose(draft: RunDraft, event: events.Lose) -> None:
     token, _ = _task(draft, event.token, event.attempt)
     failure = Failure("Lost", event.message[: limits.MESSAGE_CHARS_MAX], node=token.node)
     draft.record(Type.ATTEMPT_LOST, token, holder=_holder(token), info=event.info, error=error_json(failure))
@@ -166,29 +166,29 @@ def lose(draft: Draft, event: events.Lose) -> None:
         draft.update(token, status=Status.READY)
 
 
-def set_retries(draft: Draft, event: events.SetRetries) -> None:
+def set_retries(draft: RunDraft, event: events.SetRetries) -> None:
     token = token_of(draft, event.token)
     if draft.node(token).work is None or token.role is Role.BODY:
         raise FailedPrecondition(f"step {token.node} is not a task", reason="NotATask")
     draft.update(token, retries=event.retries)
 
 
-def assign(draft: Draft, event: events.Assign) -> None:
+def assign(draft: RunDraft, event: events.Assign) -> None:
     token, work = _task(draft, event.token, 0)
     if work.executor is not Executor.HUMAN:
-        raise FailedPrecondition(f"step {token.node} is not a task for a person", reason="NotATask")
+        raise FailedPrecondition(f"step {token.node} is not a human task", reason="NotATask")
     if token.holder != event.assignee:
         draft.record(Type.TASK_ASSIGNED, draft.update(token, holder=event.assignee), holder=encode(event.assignee))
 
 
-def effect_done(draft: Draft, event: events.EffectDone) -> None:
+def effect_done(draft: RunDraft, event: events.EffectDone) -> None:
     effect = draft.outbox.pop(event.effect, None)
     if event.child and isinstance(effect, StartChild):
         token = draft.update(draft.tokens[effect.token], child=event.child)
         draft.record(Type.CHILD_STARTED, token, run=str(event.child))
 
 
-def deliver(draft: Draft, event: events.Deliver) -> None:
+def deliver(draft: RunDraft, event: events.Deliver) -> None:
     token = token_of(draft, event.token)
     wait = draft.node(token).wait
     if token.status is not Status.WAITING or wait is None or wait.message is None:
@@ -206,7 +206,7 @@ def is_due(time_ms: int, now_ms: int) -> bool:
     return 0 < time_ms <= now_ms
 
 
-def tick(draft: Draft, _: events.Tick) -> None:
+def tick(draft: RunDraft, _: events.Tick) -> None:
     """Fires in the order of the due times, and stops when the run must pause. The others are then still due."""
     due = sorted(
         (time_ms, token.id)
@@ -224,7 +224,7 @@ def tick(draft: Draft, _: events.Tick) -> None:
             _time_out(draft, token)
 
 
-def _due(draft: Draft, token: Token) -> None:
+def _due(draft: RunDraft, token: Token) -> None:
     if token.status is Status.BACKOFF:
         draft.update(token, status=Status.READY, due_ms=0)
     elif token.status is Status.RUNNING:
@@ -238,7 +238,7 @@ def _due(draft: Draft, token: Token) -> None:
             _fire(draft, token, NULL)
 
 
-def _time_out(draft: Draft, token: Token) -> None:
+def _time_out(draft: RunDraft, token: Token) -> None:
     node = draft.node(token)
     failure = Failure("Timeout", f"it did not finish within {node.timeout_ms / 1000:g} s", node=token.node)
     if node.work is not None:
@@ -246,13 +246,13 @@ def _time_out(draft: Draft, token: Token) -> None:
     outcomes.fail_attempt(draft, token, failure)
 
 
-def _require_room_to_fire(draft: Draft, token: Token) -> None:
+def _require_room_to_fire(draft: RunDraft, token: Token) -> None:
     if token.role is Role.WATCH and not draft.node(token).interrupting:
         moves.require_budget(draft)
         draft.require_tokens(1)
 
 
-def _fire(draft: Draft, token: Token, payload: str) -> None:
+def _fire(draft: RunDraft, token: Token, payload: str) -> None:
     if token.role is not Role.WATCH:
         _resume(draft, token, payload)
         return

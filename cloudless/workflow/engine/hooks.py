@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from cloudless.workflow.engine import limits
-from cloudless.workflow.engine.draft import Blocked, Draft
+from cloudless.workflow.engine.draft import Blocked, RunDraft
 from cloudless.workflow.engine.graph import Node
 from cloudless.workflow.engine.history import Type
 from cloudless.workflow.engine.run import INPUT, ROOT_TOKEN, Failure, Role, Stage, Token, step_key
@@ -23,7 +23,7 @@ def error_json(failure: Failure | None) -> str | None:
     return json_values.encode({"code": failure.code, "message": failure.message, "step": failure.node})
 
 
-def fire(draft: Draft, token: Token, event: str, failure: Failure | None = None) -> None:
+def fire(draft: RunDraft, token: Token, event: str, failure: Failure | None = None) -> None:
     """`offered` concerns each task, so also each item of a fan-out. The other events concern the whole step."""
     if token.role in (Role.WATCH, Role.HOOK) or (token.role is Role.ITEM and event != "offered"):
         return
@@ -39,7 +39,7 @@ def fire(draft: Draft, token: Token, event: str, failure: Failure | None = None)
                 failed(draft, token, draft.graph.nodes[hook.node], blocked.failure)
 
 
-def failed(draft: Draft, token: Token, hook: Node, cause: Failure) -> None:
+def failed(draft: RunDraft, token: Token, hook: Node, cause: Failure) -> None:
     """Notes that a hook was given up. The id of a notification's node begins with that of its step."""
     failure = Failure(cause.code, cause.message[:_MESSAGE_CHARS_MAX], node=hook.id.rpartition(":")[0])
     draft.record(Type.HOOK_FAILED, token, error=error_json(failure))
@@ -47,7 +47,7 @@ def failed(draft: Draft, token: Token, hook: Node, cause: Failure) -> None:
     draft.set_header(warnings=draft.header.warnings + 1, undelivered=(*others, failure)[-UNDELIVERED_MAX:])
 
 
-def _start(draft: Draft, node: Node, scope: Scope) -> None:
+def _start(draft: RunDraft, node: Node, scope: Scope) -> None:
     assert node.work is not None
     # A cancellation fires the hooks of all steps at once, and must still fit into one log entry.
     if draft.hooks >= limits.HOOKS_MAX or draft.written_bytes > limits.CHANGE_BYTES_MAX // 2:
@@ -59,7 +59,7 @@ def _start(draft: Draft, node: Node, scope: Scope) -> None:
     draft.put(token.id, INPUT, text)
 
 
-def _fact(draft: Draft, token: Token, event: str, failure: Failure | None) -> dict[str, Any]:
+def _fact(draft: RunDraft, token: Token, event: str, failure: Failure | None) -> dict[str, Any]:
     node = draft.node(token)
     return {
         "type": event,

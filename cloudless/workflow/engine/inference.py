@@ -39,7 +39,7 @@ def task_of(given: Mapping[str, Any]) -> Mapping[str, Any]:
 
 
 class Conversation:
-    """`task` is the input of an `ai` task. Send `messages` and pass the answer to `hear`, until it returns True."""
+    """`task` is the input of an `ai` task. Send `messages` and call `add_answer`, until it returns True."""
 
     def __init__(self, task: Mapping[str, Any]) -> None:
         self.schema = task.get("schema")
@@ -58,7 +58,7 @@ class Conversation:
         self.info: dict[str, Any] = {key: value for key, value in names.items() if value}
         self.info |= {"tries": 0, "promptTokens": 0, "completionTokens": 0}
 
-    def hear(self, text: str, *, prompt_tokens: int, completion_tokens: int) -> bool:
+    def add_answer(self, text: str, *, prompt_tokens: int, completion_tokens: int) -> bool:
         """Whether the conversation has ended, with an `output` or after the last try."""
         self.info["tries"] += 1
         self.info["promptTokens"] += prompt_tokens
@@ -102,6 +102,6 @@ def mocked(task: Mapping[str, Any], *, attempt: int, mode: str = "") -> MockOutc
         reply = mock_ai.reply(mode, talk.prompt, talk.schema, attempt=attempt)
         if reply.unavailable:
             return MockOutcome(None, UNAVAILABLE, "the mock provider fails the first attempt", 0, talk.info)
-        if talk.hear(reply.text, prompt_tokens=reply.prompt_tokens, completion_tokens=reply.completion_tokens):
+        if talk.add_answer(reply.text, prompt_tokens=reply.prompt_tokens, completion_tokens=reply.completion_tokens):
             code, message = (OFF_SCHEMA, talk.rejection) if talk.output is None else ("", "")
             return MockOutcome(talk.output, code, message, reply.delay_ms, talk.info)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
 from cloudless.workflow.engine import events, limits, moves, outcomes
-from cloudless.workflow.engine.draft import Blocked, Draft
+from cloudless.workflow.engine.draft import Blocked, RunDraft
 from cloudless.workflow.engine.graph import ROOT, Node, OnError
 from cloudless.workflow.engine.handlers import token_of
 from cloudless.workflow.engine.history import Type
@@ -31,7 +31,7 @@ from cloudless.workflow.engine.variables import assign, fields_of
 _PARTS = (Role.WATCH, Role.ITEM)  # of their parent's step
 
 
-def cancel(draft: Draft, event: events.Cancel) -> None:
+def cancel(draft: RunDraft, event: events.Cancel) -> None:
     if draft.header.phase is event.phase:
         return
     _require_unfinished(draft)
@@ -39,18 +39,18 @@ def cancel(draft: Draft, event: events.Cancel) -> None:
     outcomes.end_run(draft, event.phase, None if event.phase is Phase.SUCCEEDED else Failure("Cancelled", reason))
 
 
-def _require_unfinished(draft: Draft) -> None:
+def _require_unfinished(draft: RunDraft) -> None:
     if draft.header.phase.finished:
         raise FailedPrecondition(f"run {draft.origin.id} has ended: {draft.header.phase}", reason="RunFinished")
 
 
-def _require_started(draft: Draft) -> None:
+def _require_started(draft: RunDraft) -> None:
     root = draft.tokens.get(ROOT_TOKEN)
     if root is not None and root.status is not Status.OPEN:
         raise FailedPrecondition(f"run {draft.origin.id} is {root.status}, not running steps", reason="RunNotRunning")
 
 
-def resolve(draft: Draft, event: events.Resolve) -> None:
+def resolve(draft: RunDraft, event: events.Resolve) -> None:
     token = token_of(draft, event.token)
     if token.status is not Status.INCIDENT or token.failure is None:
         raise FailedPrecondition(f"step {token.node} has no incident", reason="NoIncident")
@@ -79,7 +79,7 @@ def resolve(draft: Draft, event: events.Resolve) -> None:
         draft.update(outcomes.stop_attempt(draft, token), stage=Stage.LEAVE)
 
 
-def set_variables(draft: Draft, event: events.SetVariables) -> None:
+def set_variables(draft: RunDraft, event: events.SetVariables) -> None:
     if not event.variables.startswith("{"):
         raise InvalidArgument("the variables must be a JSON object", reason="InvalidVariables")
     if event.token != ROOT_TOKEN and token_of(draft, event.token).role is Role.HOOK:
@@ -93,14 +93,14 @@ def set_variables(draft: Draft, event: events.SetVariables) -> None:
     draft.record(Type.VARIABLES_SET, draft.tokens.get(event.token), names=encode(sorted(variables)[:100]))
 
 
-def _node(draft: Draft, node_id: str) -> Node:
+def _node(draft: RunDraft, node_id: str) -> Node:
     node = draft.graph.nodes.get(node_id)
     if node is None or node.hidden or node.id == ROOT:
         raise NotFound(f"the run's workflow has no step {node_id[:60]!r}", reason="StepNotFound")
     return node
 
 
-def move(draft: Draft, event: events.Move) -> None:
+def move(draft: RunDraft, event: events.Move) -> None:
     _require_unfinished(draft)
     _require_started(draft)
     cancelled = [token_of(draft, each) for each in event.cancel]
@@ -126,7 +126,7 @@ def move(draft: Draft, event: events.Move) -> None:
             _cancel_upwards(draft, draft.tokens[token.id])
 
 
-def _scope_for(draft: Draft, node: Node, chosen: int) -> Token:
+def _scope_for(draft: RunDraft, node: Node, chosen: int) -> Token:
     """The token of the node's scope. One is opened if there is none."""
     scope = draft.graph.nodes[node.scope]
     found = [
@@ -148,7 +148,7 @@ def _scope_for(draft: Draft, node: Node, chosen: int) -> Token:
     return moves.visit(draft, draft.update(token, attempt=1, attempt_ms=draft.now_ms))
 
 
-def _cancel_upwards(draft: Draft, token: Token) -> None:
+def _cancel_upwards(draft: RunDraft, token: Token) -> None:
     """A scope that loses its last token to an operator is cancelled too: it has not done its work."""
     parent = draft.tokens[token.parent]
     if token.role is not Role.ITEM and draft.node(parent).dag:
@@ -161,7 +161,7 @@ def _cancel_upwards(draft: Draft, token: Token) -> None:
         _cancel_upwards(draft, parent)
 
 
-def rerun(draft: Draft, event: events.Rerun) -> None:
+def rerun(draft: RunDraft, event: events.Rerun) -> None:
     root = draft.graph.root
     _require_started(draft)
     nodes = [_node(draft, each) for each in dict.fromkeys(event.nodes)]
@@ -196,7 +196,7 @@ def rerun(draft: Draft, event: events.Rerun) -> None:
             draft.spawn(node.id, ROOT_TOKEN)
 
 
-def _unsuccessful(draft: Draft) -> list[Node]:
+def _unsuccessful(draft: RunDraft) -> list[Node]:
     graph, failure = draft.graph, draft.header.failure
     if graph.root.dag:
         settled = (StepState.SUCCEEDED, StepState.SKIPPED, StepState.RUNNING)
@@ -210,7 +210,7 @@ def _unsuccessful(draft: Draft) -> list[Node]:
     return [next(node for node in (failed, *graph.scopes_of(failed)) if node.scope == ROOT)]
 
 
-def _with_downstream(draft: Draft, nodes: Sequence[Node]) -> list[Node]:
+def _with_downstream(draft: RunDraft, nodes: Sequence[Node]) -> list[Node]:
     found, todo = {node.id: node for node in nodes}, list(nodes)
     while todo:
         new = [each for each in draft.graph.dependents.get(todo.pop().id, ()) if each.id not in found]
@@ -219,7 +219,7 @@ def _with_downstream(draft: Draft, nodes: Sequence[Node]) -> list[Node]:
     return list(found.values())
 
 
-def _revive(draft: Draft) -> Token:
+def _revive(draft: RunDraft) -> Token:
     timeout_ms, now_ms = draft.graph.root.timeout_ms, draft.now_ms
     draft.set_header(phase=Phase.RUNNING, ended_ms=0, failure=None)
     draft.put(ROOT_TOKEN, OUTPUT, None)
@@ -228,7 +228,7 @@ def _revive(draft: Draft) -> Token:
     return draft.update(token, deadline_ms=now_ms + timeout_ms if timeout_ms else 0)
 
 
-def _remaining_failure(draft: Draft) -> Failure | None:
+def _remaining_failure(draft: RunDraft) -> Failure | None:
     """That of a step which is not run again, and still fails the run."""
     values = draft.values(ROOT_TOKEN)
     for node in draft.graph.members[ROOT]:

@@ -20,7 +20,7 @@ MESSAGE_CHARS_MAX: Final = 2000  # of an error; a longer one is cut
 CANDIDATES_MAX: Final = 100
 LOSSES_MAX: Final = 100  # lost attempts of one step, which use no retry
 
-# Both count from the start of a run, and again from each resolved incident. They end a loop without end.
+# Both count from the start of a run, and again from each resolved incident. They stop an endless loop.
 STEPS_MAX: Final = 100_000
 HISTORY_BYTES_MAX: Final = 64 * 2**20
 
@@ -33,7 +33,7 @@ PAUSE_MS: Final = 20  # also the least time between two ticks, so that short tim
 # What one call may write at all. With what a transaction adds, it stays below etcd's limit of 1.5 MB for an entry.
 CHANGE_BYTES_MAX: Final = 2**20
 
-SKEW_MS_MAX: Final = 60_000  # a run's time does not go back by less than this; more is a clock that was corrected
+SKEW_MS_MAX: Final = 60_000  # a clock that is behind by up to this is ignored; by more, it has been corrected
 
 LIVE_RUNS_MAX: Final = 100_000
 LIVE_BYTES_MAX: Final = 256 * 2**20

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from cloudless.workflow.engine import hooks, joins, limits, outcomes, repetition, timers
-from cloudless.workflow.engine.draft import Blocked, Draft
+from cloudless.workflow.engine.draft import Blocked, RunDraft
 from cloudless.workflow.engine.graph import Executor, Join, Kind, Node, Split, Value, Wait, Work, edge_key
 from cloudless.workflow.engine.history import Type
 from cloudless.workflow.engine.run import (
@@ -34,9 +34,9 @@ from cloudless.workflow.engine.run import (
     step_key,
 )
 from cloudless.workflow.engine.values import schemas
-from cloudless.workflow.engine.values.context import ExpressionError
 from cloudless.workflow.engine.values.json_values import NULL, encode, size
 from cloudless.workflow.engine.variables import Scope, as_name, assign, fields_of
+from cloudless.workflow.expressions.context import ExpressionError
 
 _STAGE_COST: Final = 5
 _OFFERED_AS: Final = {
@@ -48,7 +48,7 @@ _OFFERED_AS: Final = {
 }
 
 
-def move(draft: Draft, token_id: int) -> None:
+def move(draft: RunDraft, token_id: int) -> None:
     while (token := draft.tokens.get(token_id)) is not None and token.status is Status.READY:
         draft.cost += _STAGE_COST
         try:
@@ -60,13 +60,13 @@ def move(draft: Draft, token_id: int) -> None:
             return
 
 
-def _join(draft: Draft, token: Token) -> None:
+def _join(draft: RunDraft, token: Token) -> None:
     draft.update(token, status=Status.JOINING)
     if draft.node(token).join is Join.ALL:  # another join depends on all tokens, so it waits until none is ready
         pass_join(draft, token)
 
 
-def pass_join(draft: Draft, token: Token) -> bool:
+def pass_join(draft: RunDraft, token: Token) -> bool:
     siblings = draft.steps_in(token.parent)
     draft.cost += len(siblings) // 4
     passing = joins.joined(draft.graph, draft.node(token), siblings)
@@ -80,13 +80,13 @@ def pass_join(draft: Draft, token: Token) -> bool:
     return bool(passing)
 
 
-def require_budget(draft: Draft) -> None:
+def require_budget(draft: RunDraft) -> None:
     if draft.steps >= limits.STEPS_MAX or draft.history_bytes >= limits.HISTORY_BYTES_MAX:
         message = f"the run has taken {limits.STEPS_MAX} steps or written 64 MiB of history; it may loop without end"
         raise Blocked("TooManySteps", message, incident=True)
 
 
-def visit(draft: Draft, token: Token) -> Token:
+def visit(draft: RunDraft, token: Token) -> Token:
     """Numbers the token among those of its node, and records its start."""
     number = int(draft.values(ROOT_TOKEN).get(VISITS + token.node, 0)) + 1
     draft.put(ROOT_TOKEN, VISITS + token.node, str(number))
@@ -99,7 +99,7 @@ def visit(draft: Draft, token: Token) -> Token:
     return token
 
 
-def arm_boundaries(draft: Draft, token: Token, *, every: bool = True) -> None:
+def arm_boundaries(draft: RunDraft, token: Token, *, every: bool = True) -> None:
     """Those that are not armed; without `every`, only the interrupting ones."""
     armed = {each.node for each in draft.children(token.id)}
     for boundary in draft.graph.boundaries.get(token.node, ()):
@@ -107,7 +107,7 @@ def arm_boundaries(draft: Draft, token: Token, *, every: bool = True) -> None:
             draft.spawn(boundary.id, token.id, role=Role.WATCH, stage=Stage.ATTEMPT)
 
 
-def _enter(draft: Draft, token: Token) -> None:
+def _enter(draft: RunDraft, token: Token) -> None:
     node = draft.node(token)
     require_budget(draft)
     draft.steps += 1
@@ -126,7 +126,7 @@ def _enter(draft: Draft, token: Token) -> None:
     arm_boundaries(draft, visit(draft, token))
 
 
-def _begin(draft: Draft, token: Token) -> None:
+def _begin(draft: RunDraft, token: Token) -> None:
     node, scope = draft.node(token), Scope(draft, token)
     if token.id == ROOT_TOKEN and draft.hidden_entry:  # its input is not the workflow's
         draft.update(token, stage=Stage.ATTEMPT)
@@ -138,7 +138,7 @@ def _begin(draft: Draft, token: Token) -> None:
     draft.update(token, stage=Stage.ATTEMPT)
 
 
-def _attempt(draft: Draft, token: Token) -> None:
+def _attempt(draft: RunDraft, token: Token) -> None:
     node = draft.node(token)
     if token.attempt and token.role is not Role.HOOK:
         require_budget(draft)
@@ -170,7 +170,7 @@ def _attempt(draft: Draft, token: Token) -> None:
             hooks.fire(draft, token, "offered")
 
 
-def _offer(draft: Draft, token: Token, work: Work) -> Token:
+def _offer(draft: RunDraft, token: Token, work: Work) -> Token:
     task_type, holder, candidates = token.task_type, "", token.candidates
     if token.role is not Role.HOOK:
         scope = Scope(draft, draft.update(token, attempt=token.attempt + 1))
@@ -204,12 +204,12 @@ def _offer(draft: Draft, token: Token, work: Work) -> Token:
 def _names(scope: Scope, values: Sequence[Value]) -> list[str]:
     results = [scope.value(value, "assignees") for value in values]
     names = [as_name(name, "assignees") for each in results for name in (each if isinstance(each, list) else [each])]
-    if len(names) > limits.CANDIDATES_MAX or (values and not names):  # nobody must not come to mean everybody
+    if len(names) > limits.CANDIDATES_MAX or (values and not names):  # an empty list would allow every user
         raise Blocked("ExpressionFailed", f"assignees: name 1 to {limits.CANDIDATES_MAX}")
     return names
 
 
-def arm(draft: Draft, token: Token, wait: Wait) -> Token:
+def arm(draft: RunDraft, token: Token, wait: Wait) -> Token:
     """Sets a timer or a subscription. A boundary timer that will not fire again is removed."""
     scope = Scope(draft, token)
     if wait.timer is None or wait.time is None:
@@ -227,7 +227,7 @@ def arm(draft: Draft, token: Token, wait: Wait) -> Token:
     return token
 
 
-def _open(draft: Draft, token: Token, node: Node) -> Token:
+def _open(draft: RunDraft, token: Token, node: Node) -> Token:
     starts = (token.id == ROOT_TOKEN and draft.origin.at) or node.starts
     draft.require_tokens(len(starts))
     members = draft.graph.members.get(node.id, ())
@@ -241,13 +241,13 @@ def _open(draft: Draft, token: Token, node: Node) -> Token:
     return token
 
 
-def forget_steps(draft: Draft, scope: int, nodes: Sequence[Node]) -> None:
+def forget_steps(draft: RunDraft, scope: int, nodes: Sequence[Node]) -> None:
     for node in nodes:
         for prefix in (STEP_STATE, STEP_OUTPUT, STEP_ERROR):
             draft.put(scope, prefix + node.id, None)
 
 
-def _close(draft: Draft, token: Token) -> None:
+def _close(draft: RunDraft, token: Token) -> None:
     node = draft.node(token)
     if node.dag and token.failure is not None:
         outcomes.fail_attempt(draft, token, token.failure)
@@ -261,7 +261,7 @@ def _close(draft: Draft, token: Token) -> None:
     draft.update(token, stage=Stage.COMPLETE, deadline_ms=0)
 
 
-def _complete(draft: Draft, token: Token) -> None:
+def _complete(draft: RunDraft, token: Token) -> None:
     node = draft.node(token)
     if token.id == ROOT_TOKEN:
         outcomes.end_run(draft, Phase.SUCCEEDED)
@@ -300,7 +300,7 @@ def _complete(draft: Draft, token: Token) -> None:
     draft.update(token, stage=Stage.LEAVE, failure=None)
 
 
-def _check(draft: Draft, token: Token, node: Node) -> bool:
+def _check(draft: RunDraft, token: Token, node: Node) -> bool:
     if not node.checks:
         return True
     scope, first = Scope(draft, token), PREVIOUS + node.id not in draft.values(ROOT_TOKEN)
@@ -325,7 +325,7 @@ def _check(draft: Draft, token: Token, node: Node) -> bool:
     return not results["failed"]
 
 
-def _leave(draft: Draft, token: Token) -> None:
+def _leave(draft: RunDraft, token: Token) -> None:
     """A token without an output was skipped, or has a failure that its scope tolerates."""
     node, output = draft.node(token), draft.values(token.id).get(OUTPUT)
     state = StepState.SUCCEEDED if output else StepState.FAILED if token.failure else StepState.SKIPPED
@@ -353,7 +353,7 @@ def _leave(draft: Draft, token: Token) -> None:
         outcomes.finish(draft, token, state, token.failure)
 
 
-def _taken(draft: Draft, token: Token, node: Node) -> list[int]:
+def _taken(draft: RunDraft, token: Token, node: Node) -> list[int]:
     taken: list[int] = []
     for position, edge in enumerate(node.edges):
         if edge.default or (taken and node.split is not Split.ALL):
@@ -366,7 +366,7 @@ def _taken(draft: Draft, token: Token, node: Node) -> list[int]:
     return taken
 
 
-_STAGES: Final[Mapping[Stage, Callable[[Draft, Token], None]]] = {
+_STAGES: Final[Mapping[Stage, Callable[[RunDraft, Token], None]]] = {
     Stage.JOIN: _join,
     Stage.ENTER: _enter,
     Stage.REPEAT: repetition.repeat,

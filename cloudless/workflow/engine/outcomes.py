@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from cloudless.workflow.engine import hooks, joins, limits
-from cloudless.workflow.engine.draft import Blocked, Draft
+from cloudless.workflow.engine.draft import Blocked, RunDraft
 from cloudless.workflow.engine.graph import ANY_CODE, Catch, Join, Node, OnError, Retry, catch_key
 from cloudless.workflow.engine.history import Type
 from cloudless.workflow.engine.hooks import error_json
@@ -43,7 +43,7 @@ _RECORDED_AS = {
 }
 
 
-def stop_attempt(draft: Draft, token: Token) -> Token:
+def stop_attempt(draft: RunDraft, token: Token) -> Token:
     """Ends what the current attempt has started. Boundary events stay armed."""
     for child in draft.children(token.id):
         if child.role is not Role.WATCH or not draft.node(child).host:
@@ -53,7 +53,7 @@ def stop_attempt(draft: Draft, token: Token) -> Token:
     return draft.update(token, child=0, due_ms=0, deadline_ms=0)
 
 
-def discard(draft: Draft, token: Token, state: StepState, failure: Failure | None = None) -> None:
+def discard(draft: RunDraft, token: Token, state: StepState, failure: Failure | None = None) -> None:
     """Records how a token ended, and removes it with its descendants. Its scope does not react."""
     for child in draft.children(token.id):
         discard(draft, child, StepState.CANCELLED)
@@ -69,18 +69,18 @@ def discard(draft: Draft, token: Token, state: StepState, failure: Failure | Non
     draft.remove(token)
 
 
-def keeps_result(draft: Draft, token: Token) -> bool:
+def keeps_result(draft: RunDraft, token: Token) -> bool:
     return token.role in (Role.STEP, Role.BODY) and draft.node(draft.tokens[token.parent]).keeps_steps
 
 
-def keep_result(draft: Draft, token: Token, state: StepState, output: str | None, failure: Failure | None) -> None:
+def keep_result(draft: RunDraft, token: Token, state: StepState, output: str | None, failure: Failure | None) -> None:
     if keeps_result(draft, token):
         draft.put(token.parent, STEP_STATE + token.node, state.value)
         draft.put(token.parent, STEP_OUTPUT + token.node, None if output == json_values.NULL else output)
         draft.put(token.parent, STEP_ERROR + token.node, error_json(failure))
 
 
-def finish(draft: Draft, token: Token, state: StepState, failure: Failure | None = None) -> None:
+def finish(draft: RunDraft, token: Token, state: StepState, failure: Failure | None = None) -> None:
     """Ends a token whose successors on edges exist already, and lets its parent go on."""
     discard(draft, token, state, failure)
     if token.role in (Role.HOOK, Role.WATCH):
@@ -95,12 +95,12 @@ def finish(draft: Draft, token: Token, state: StepState, failure: Failure | None
     close_if_empty(draft, parent)
 
 
-def close_if_empty(draft: Draft, scope: Token) -> None:
+def close_if_empty(draft: RunDraft, scope: Token) -> None:
     if draft.tokens[scope.id].status is Status.OPEN and draft.is_empty(scope.id):
         draft.update(scope, status=Status.READY, stage=Stage.CLOSE)
 
 
-def start_triggered(draft: Draft, scope: Token, nodes: Iterable[Node]) -> None:
+def start_triggered(draft: RunDraft, scope: Token, nodes: Iterable[Node]) -> None:
     """Starts or skips those of the nodes whose trigger rule is decided, and so on downstream."""
     todo = deque(nodes)
     while todo:
@@ -119,7 +119,7 @@ def start_triggered(draft: Draft, scope: Token, nodes: Iterable[Node]) -> None:
             todo += draft.graph.dependents.get(node.id, ())
 
 
-def end_run(draft: Draft, phase: Phase, failure: Failure | None = None) -> None:
+def end_run(draft: RunDraft, phase: Phase, failure: Failure | None = None) -> None:
     root = draft.tokens[ROOT_TOKEN]
     for child in draft.children(ROOT_TOKEN):
         discard(draft, child, StepState.CANCELLED)
@@ -144,7 +144,7 @@ def may_retry(token: Token, failure: Failure) -> bool:
 
 
 def fail_attempt(
-    draft: Draft, token: Token, failure: Failure, *, delay_ms: int | None = None, payload: str = json_values.NULL
+    draft: RunDraft, token: Token, failure: Failure, *, delay_ms: int | None = None, payload: str = json_values.NULL
 ) -> None:
     """Retries the token if it may, and otherwise gives up."""
     failure = _located(failure, token)
@@ -160,7 +160,7 @@ def fail_attempt(
     give_up(draft, token, failure, payload)
 
 
-def blocked(draft: Draft, token: Token, cause: Blocked) -> None:
+def blocked(draft: RunDraft, token: Token, cause: Blocked) -> None:
     """The engine itself could not move the token. A retry would fail in the same way."""
     token = draft.tokens[token.id]
     failure = _located(cause.failure, token)
@@ -177,7 +177,7 @@ def blocked(draft: Draft, token: Token, cause: Blocked) -> None:
         give_up(draft, token, failure)
 
 
-def give_up(draft: Draft, token: Token, failure: Failure, payload: str = json_values.NULL) -> None:
+def give_up(draft: RunDraft, token: Token, failure: Failure, payload: str = json_values.NULL) -> None:
     failure, node = _located(failure, token), draft.node(token)
     if token.role is Role.HOOK:
         hooks.failed(draft, token, node, failure)
@@ -195,7 +195,7 @@ def give_up(draft: Draft, token: Token, failure: Failure, payload: str = json_va
         raise_incident(draft, token, failure)
 
 
-def propagate(draft: Draft, token: Token, failure: Failure, payload: str = json_values.NULL) -> None:
+def propagate(draft: RunDraft, token: Token, failure: Failure, payload: str = json_values.NULL) -> None:
     """Fails the token and its parent. In a `dag`, the other steps finish first."""
     if token.id == ROOT_TOKEN:
         end_run(draft, Phase.FAILED, failure)
@@ -209,7 +209,7 @@ def propagate(draft: Draft, token: Token, failure: Failure, payload: str = json_
         fail_attempt(draft, parent, failure, payload=payload)
 
 
-def raise_incident(draft: Draft, token: Token, failure: Failure) -> None:
+def raise_incident(draft: RunDraft, token: Token, failure: Failure) -> None:
     failure = _located(failure, token)
     sequence = draft.record(Type.INCIDENT_RAISED, token, error=error_json(failure))
     draft.update(token, status=Status.INCIDENT, failure=failure, incident=sequence, due_ms=0, deadline_ms=0)
@@ -219,14 +219,14 @@ def _located(failure: Failure, token: Token) -> Failure:
     return replace(failure, node=failure.node or token.node, message=failure.message[: limits.MESSAGE_CHARS_MAX])
 
 
-def _catch_of(draft: Draft, token: Token, failure: Failure) -> Catch | None:
+def _catch_of(draft: RunDraft, token: Token, failure: Failure) -> Catch | None:
     if token.role is Role.ITEM or token.stage is Stage.LEAVE:  # the body catches; a caught step cannot catch again
         return None
     catches = [each for each in draft.node(token).catches if failure.business or not each.business_only]
     return next((each for code in (failure.code, ANY_CODE) for each in catches if code in each.codes), None)
 
 
-def _take(draft: Draft, token: Token, catch: Catch, failure: Failure, payload: str) -> None:
+def _take(draft: RunDraft, token: Token, catch: Catch, failure: Failure, payload: str) -> None:
     if catch.to:
         discard(draft, token, StepState.FAILED, failure)
         caught = draft.spawn(catch.to, token.parent)
@@ -242,7 +242,7 @@ def _take(draft: Draft, token: Token, catch: Catch, failure: Failure, payload: s
         propagate(draft, token, _located(cause.failure, token))
 
 
-def _throw(draft: Draft, token: Token, failure: Failure, payload: str) -> bool:
+def _throw(draft: RunDraft, token: Token, failure: Failure, payload: str) -> bool:
     """Passes a business error to the nearest scope or caller that catches it. False: there is none."""
     for outer in [draft.tokens[each] for each in ancestry(draft.tokens, token.parent)]:
         if (catch := _catch_of(draft, outer, failure)) is not None:

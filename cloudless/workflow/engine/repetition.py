@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from cloudless.workflow.engine import limits, outcomes
-from cloudless.workflow.engine.draft import Blocked, Draft
+from cloudless.workflow.engine.draft import Blocked, RunDraft
 from cloudless.workflow.engine.graph import Each, Loop
 from cloudless.workflow.engine.run import (
     ITEM_OUTPUT,
@@ -25,7 +25,7 @@ from cloudless.workflow.engine.variables import Scope, assign, stored
 _SPARE_TOKENS: Final = 100  # that a fan-out leaves to the rest of the run
 
 
-def repeat(draft: Draft, body: Token) -> None:
+def repeat(draft: RunDraft, body: Token) -> None:
     """Starts the next items, or completes the body."""
     node = draft.node(body)
     if node.each is not None:
@@ -34,7 +34,7 @@ def repeat(draft: Draft, body: Token) -> None:
         _loop(draft, body, node.loop)
 
 
-def _items(draft: Draft, body: Token, each: Each) -> list[Any]:
+def _items(draft: RunDraft, body: Token, each: Each) -> list[Any]:
     if (text := draft.values(body.id).get(ITEMS)) is not None:
         return list(json_values.decode(text))
     value = Scope(draft, body).value(each.items, "the list to repeat over")
@@ -48,7 +48,7 @@ def _items(draft: Draft, body: Token, each: Each) -> list[Any]:
     return items
 
 
-def _fan_out(draft: Draft, body: Token, each: Each) -> None:
+def _fan_out(draft: RunDraft, body: Token, each: Each) -> None:
     items, live = _items(draft, body, each), len(draft.steps_in(body.id))
     draft.cost += live // 8 + len(items) // 128
     body = draft.update(body, total=len(items))
@@ -76,7 +76,7 @@ def _fan_out(draft: Draft, body: Token, each: Each) -> None:
     draft.update(body, stage=Stage.LEAVE, failure=None)
 
 
-def _room(draft: Draft, body: Token) -> int:
+def _room(draft: RunDraft, body: Token) -> int:
     """How many more items fit. An item of a scope counts with the tokens that its steps may still need."""
     graph, taken = draft.graph, draft.live_tokens
     if graph.repeats_scopes:
@@ -89,7 +89,7 @@ def _room(draft: Draft, body: Token) -> int:
     return (limits.TOKENS_MAX - _SPARE_TOKENS - taken) // graph.width(draft.node(body))
 
 
-def _loop(draft: Draft, body: Token, loop: Loop) -> None:
+def _loop(draft: RunDraft, body: Token, loop: Loop) -> None:
     scope = Scope(draft, body, index=body.count)
     scope.extra = {loop.counter: body.count} if loop.counter else {}
     again = not loop.rounds_max or body.count < loop.rounds_max
@@ -102,7 +102,7 @@ def _loop(draft: Draft, body: Token, loop: Loop) -> None:
         draft.update(body, stage=Stage.LEAVE, failure=None)
 
 
-def _start_item(draft: Draft, body: Token, variables: dict[str, Any]) -> Token:
+def _start_item(draft: RunDraft, body: Token, variables: dict[str, Any]) -> Token:
     texts = {VARIABLE + name: json_values.encode(value) for name, value in variables.items() if name}
     draft.require_room([(0, name, text) for name, text in texts.items()])
     item = draft.spawn(body.node, body.id, role=Role.ITEM, index=body.count)
@@ -111,7 +111,7 @@ def _start_item(draft: Draft, body: Token, variables: dict[str, Any]) -> Token:
     return draft.update(body, count=body.count + 1)
 
 
-def leave(draft: Draft, item: Token, state: StepState) -> None:
+def leave(draft: RunDraft, item: Token, state: StepState) -> None:
     """Hands an item's output to its body."""
     body, each = draft.tokens[item.parent], draft.node(item).each
     output = draft.values(item.id).get(OUTPUT, json_values.NULL)

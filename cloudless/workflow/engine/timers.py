@@ -11,8 +11,8 @@ from cronsim import CronSim, CronSimError
 from cloudless.core.spec import Schedule
 from cloudless.core.syntax import cron, quantity
 from cloudless.workflow.engine.graph import Timer
-from cloudless.workflow.engine.values.context import ExpressionError
 from cloudless.workflow.expressions import iso8601
+from cloudless.workflow.expressions.context import ExpressionError
 from cloudless.workflow.expressions.iso8601 import EPOCH, Duration
 
 _CHARS_MAX: Final = 256

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from typing import Any, Final
 
 from cloudless.errors import InvalidArgument
 from cloudless.workflow.engine import evaluation, limits
-from cloudless.workflow.engine.draft import Blocked, Draft
+from cloudless.workflow.engine.draft import Blocked, RunDraft
 from cloudless.workflow.engine.graph import Assignment, Node, Value
 from cloudless.workflow.engine.run import (
     INPUT,
@@ -27,9 +27,9 @@ from cloudless.workflow.engine.run import (
     step_key,
 )
 from cloudless.workflow.engine.values import json_values
-from cloudless.workflow.engine.values.context import ExpressionError
+from cloudless.workflow.expressions.context import ExpressionError
+from cloudless.workflow.expressions.iso8601 import EPOCH
 
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _BYTES_PER_COST: Final = 64
 _EVALUATION_COST: Final = 10
 
@@ -37,7 +37,7 @@ _EVALUATION_COST: Final = 10
 class Scope:
     """The `Context` of a token. `extra` hides its variables, and `facts` its facts."""
 
-    def __init__(self, draft: Draft, token: Token, **facts: Any) -> None:
+    def __init__(self, draft: RunDraft, token: Token, **facts: Any) -> None:
         self.now_ms = draft.now_ms
         self.extra: dict[str, Any] = {}
         self._draft, self._token, self._facts = draft, token, facts
@@ -184,7 +184,7 @@ def run_facts(origin: Origin) -> dict[str, Any]:
 
 
 def timestamp(time_ms: int) -> str:
-    return (_EPOCH + timedelta(milliseconds=time_ms)).isoformat(timespec="seconds").replace("+00:00", "Z")
+    return (EPOCH + timedelta(milliseconds=time_ms)).isoformat(timespec="seconds").replace("+00:00", "Z")
 
 
 def as_name(value: Any, what: str) -> str:
@@ -204,7 +204,7 @@ def stored(value: Any, what: str) -> str:
         raise Blocked(error.reason, error.message, incident=error.reason != "InvalidJson") from None
 
 
-def assign(draft: Draft, token_id: int, variables: Mapping[str, Any], *, local: bool, other_bytes: int = 0) -> None:
+def assign(draft: RunDraft, token_id: int, variables: Mapping[str, Any], *, local: bool, other_bytes: int = 0) -> None:
     """Sets all or none: on the token if `local`, else on the nearest token that has the variable, or on the root."""
     chain = [token_id] if local else list(ancestry(draft.tokens, token_id))
     writes = []

@@ -58,7 +58,7 @@ def test_a_costly_answer_of_an_endpoint_is_refused(answer, monkeypatch):
     monkeypatch.setattr(fake, "_error", lambda _: answer)
     with fake.served(fake.MemoryObjects()) as location:
         bucket = s3_endpoint.S3Directory(location)
-        with pytest.raises(FailedPrecondition, match="not that of an S3 server"):
+        with pytest.raises(FailedPrecondition, match="not from an S3 server"):
             bucket.sizes()
         with pytest.raises(FailedPrecondition, match="404"):
             bucket.get("absent", bytes_max=1)

@@ -13,7 +13,7 @@ from cloudless.core import allowance
 from cloudless.errors import InvalidArgument
 from cloudless.workflow.engine.values import json_values
 from cloudless.workflow.engine.values.budget import Budget
-from cloudless.workflow.engine.values.context import ExpressionError
+from cloudless.workflow.expressions.context import ExpressionError
 from cloudless.workflow.expressions.meter import LimitExceeded, Meter
 
 BYTES_MAX: Final = 64 * 2**10

@@ -1,4 +1,4 @@
-"""CEL's functions and strict operators. Each pays before it works."""
+"""CEL's functions and strict operators. Each charges its cost before it runs."""
 
 from __future__ import annotations
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from typing import Any, Final
 
 from cloudless.core import allowance
@@ -12,9 +12,9 @@ from cloudless.workflow.expressions.cel.compiler import compiled, field_of
 from cloudless.workflow.expressions.cel.syntax import Tree
 from cloudless.workflow.expressions.cel.values import NUMBERS, Maybe, key_of, sorted_keys, type_name
 from cloudless.workflow.expressions.context import Context, ExpressionError
+from cloudless.workflow.expressions.iso8601 import EPOCH
 from cloudless.workflow.expressions.meter import LimitExceeded, Meter
 
-_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _ABSENT: Final = object()
 _ACCUMULATOR: Final = Tree("local", "@result")  # of the macros; no expression can name it
 _ERROR_COST: Final = 10
@@ -213,5 +213,5 @@ _SPECIAL: Final[dict[str, _Rule]] = {
     "_?_:_": Interpreter._choice,
     "_+_": Interpreter._add,
     "@not_strictly_false": lambda self, tree: self._attempt(tree.parts[0]) is not False,
-    "now": lambda self, _: _EPOCH + timedelta(milliseconds=self._context.now_ms),
+    "now": lambda self, _: EPOCH + timedelta(milliseconds=self._context.now_ms),
 }

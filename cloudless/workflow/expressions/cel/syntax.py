@@ -7,6 +7,9 @@ import struct
 from functools import cache
 from typing import Any, Final, NamedTuple
 
+from google.protobuf.empty_pb2 import Empty
+from google.protobuf.unknown_fields import UnknownFieldSet
+
 from cloudless.workflow.expressions.cel.values import UInt
 from cloudless.workflow.expressions.context import ExpressionError
 
@@ -55,28 +58,11 @@ def parse(text: str) -> Tree:
     return _tree(_message(_message(data)[2][0])[2][0], 0)
 
 
-def _varint(data: bytes, at: int) -> tuple[int, int]:
-    value = shift = 0
-    while True:
-        value |= (data[at] & 0x7F) << shift
-        at, shift = at + 1, shift + 7
-        if data[at - 1] < 0x80:
-            return value, at
-
-
 def _message(data: bytes) -> _Message:
-    """The fields by number. The library ships no Python classes for its messages."""
+    """The fields by number. The library ships no Python classes for its messages, so all fields are unknown ones."""
     fields: _Message = {}
-    at = 0
-    while at < len(data):
-        tag, at = _varint(data, at)
-        value: Any
-        if tag & 7 == 0:
-            value, at = _varint(data, at)
-        else:
-            length, at = _varint(data, at) if tag & 7 == 2 else (8, at)
-            value, at = data[at : at + length], at + length
-        fields.setdefault(tag >> 3, []).append(value)
+    for field in UnknownFieldSet(Empty.FromString(data)):
+        fields.setdefault(field.field_number, []).append(field.data)
     return fields
 
 
@@ -124,7 +110,7 @@ def _constant(fields: _Message) -> Any:
         case 4:
             return UInt(value)
         case 5:
-            return struct.unpack("<d", value)[0]
+            return struct.unpack("<d", struct.pack("<Q", value))[0]
         case 6:
             return value.decode(errors="replace")
     return value

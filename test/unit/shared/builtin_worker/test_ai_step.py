@@ -143,6 +143,6 @@ def test_the_modes_of_the_mock() -> None:
     assert (mocked("slow").output, mocked("slow").delay_ms) == (good.output, mock_ai.SLOW_MS)
 
 
-def test_a_schema_cannot_make_the_mock_build_without_end() -> None:
+def test_the_mock_bounds_its_output_for_any_schema() -> None:
     huge = {"type": "array", "minItems": 10**9, "items": {"type": "array", "minItems": 10**9}}
     assert len(mock_ai.reply("good", "p", huge, attempt=1).text) < 200_000

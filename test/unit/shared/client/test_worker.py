@@ -149,7 +149,7 @@ def raising(error: BaseException) -> Any:
         (lambda task: "x" * 2**18, "failed", 1, "ValueTooLarge", None),
     ],
 )
-def test_what_a_handler_does_decides_the_outcome(
+def test_a_handlers_result_or_error_decides_the_outcome(
     handler: Any, state: str, attempts: int, code: str, output: Any
 ) -> None:
     worker = Worker()

@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from cloudless.client import BusinessError, Expression, TaskError, WorkflowBuilder, WorkflowTest
-from cloudless.client._authoring import scenario, trial
+from cloudless.client._authoring import runner, scenario
 from cloudless.errors import InvalidArgument
 from cloudless.testing.workflow import bpmn
 
@@ -161,8 +161,8 @@ def test_called_workflows_messages_and_functions() -> None:
     assert "give its file too" in WorkflowTest(parent).run().problems[0]
 
 
-def test_a_loop_without_end_fails_the_test(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(trial, "EVENTS_MAX", 50)
+def test_an_endless_loop_fails_the_test(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(runner, "EVENTS_MAX", 50)
     flow = WorkflowBuilder("endless")
     flow.wait("pause", after="1d", loop={"while": "true"})
     assert "may loop without end" in WorkflowTest(flow).run().problems[0]

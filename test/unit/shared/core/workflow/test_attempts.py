@@ -75,7 +75,7 @@ def test_the_first_result_counts_even_from_a_lost_attempt():
     assert [record.attempt for record in run.records(Type.ATTEMPT_SUCCEEDED, "a")] == [1]
 
 
-def test_a_result_that_failed_its_check_neither_counts_again_nor_gives_its_number_back():
+def test_a_result_that_failed_its_check_is_not_accepted_again_and_its_attempt_number_is_not_reused():
     run = one(checks=POSITIVE, on_error=INCIDENT)
     first = run.token("a")
     run.send(events.Lose(first.id, 1, "gone")).complete(first, 0).send(events.Resolve(first.id))
@@ -98,7 +98,7 @@ def test_a_check_warns_or_fails_without_a_retry():
     assert one(checks=checks, retry=Retry(2)).complete("a", None).run.header.failure.code == "CheckFailed"
 
 
-def test_an_output_off_its_schema_fails_the_attempt_but_a_person_may_correct_it():
+def test_an_invalid_output_fails_the_attempt_but_a_user_may_correct_a_form():
     assert one(schema='{"type":"string"}', retry=Retry(1)).complete("a", 1).token("a").attempt == 2
     run = one(schema='{"type":"string"}', executor=Executor.HUMAN)
     with pytest.raises(InvalidArgument, match="schema"):

@@ -57,7 +57,7 @@ def test_too_many_tokens_and_too_many_items_are_incidents():
 
 
 @pytest.mark.parametrize("name", ENDLESS)
-def test_a_loop_without_end_rests_between_bounded_turns_and_becomes_an_incident(name, monkeypatch):
+def test_an_endless_loop_is_throttled_and_becomes_an_incident(name, monkeypatch):
     monkeypatch.setattr(limits, "STEPS_MAX", 20 if name == "timer" else 3000)
     run = unsettled(ENDLESS[name])
     for _ in range(2):  # to resolve the incident renews the budget

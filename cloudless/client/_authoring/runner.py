@@ -1,4 +1,4 @@
-"""Runs one scenario through `advance`. It plays the parts of the clock, the executors and the message broker."""
+"""Runs one scenario through `advance`. It simulates the clock, the executors and the message broker."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ _ACTIVE: Final = (Status.QUEUED, Status.RUNNING, Status.WAITING)
 
 
 @dataclass(frozen=True, slots=True)
-class _Mail:
+class _Message:
     name: str
     key: str
     payload: str
@@ -55,7 +55,7 @@ class _Mail:
     taken_by: set[str] = field(default_factory=set)  # each workflow takes it once
 
 
-class Trial:
+class ScenarioRunner:
     def __init__(self, graphs: Mapping[str, Graph], main: str, namespace: str, scenario: Scenario, stubs: Stubs):
         self._graphs, self._main, self._namespace = graphs, main, namespace
         self._scenario, self._stubs = scenario, stubs
@@ -66,7 +66,7 @@ class Trial:
         self._replies: list[tuple[int, int, int, events.Event]] = []  # a heap of time, order, run and event
         self._order = itertools.count()
         self._events = 0
-        self._mail: list[_Mail] = []
+        self._messages: list[_Message] = []
         self._published: list[dict[str, Any]] = []
         self._warnings: list[str] = []
         self._steps = {name: _pending() for name in step_ids(graphs, main) if "/" not in name}
@@ -76,8 +76,8 @@ class Trial:
         scenario, problems = self._scenario, []
         for each in scenario.messages:
             payload = json_values.checked(each.payload, f"message {each.name}")
-            self._mail.append(
-                _Mail(each.name, str(each.key), payload, self._now_ms + timers.duration_ms(each.after), math.inf)
+            self._messages.append(
+                _Message(each.name, str(each.key), payload, self._now_ms + timers.duration_ms(each.after), math.inf)
             )
         self._start(self._main, json_values.checked(scenario.input, "the input"), None)
         try:
@@ -148,7 +148,7 @@ class Trial:
             state = detail.get("state") or record.type.removeprefix("step.")
             step |= {"state": state, "output": detail.get("output"), "error": detail.get("error")}
 
-    # Each of these does one thing, and says whether there was one to do.
+    # Each of these takes one action, and returns whether there was one to take.
 
     def _effect(self) -> bool:
         run = next((self._runs[number] for number in self._live if self._runs[number].outbox), None)
@@ -172,7 +172,7 @@ class Trial:
                 self._send(parent.run, calls.result_of(run, token))
         else:
             self._published.append({"name": effect.name, "key": effect.key, "payload": json.loads(effect.payload)})
-            self._mail.append(_Mail(effect.name, effect.key, effect.payload, 0, self._now_ms + effect.ttl_ms))
+            self._messages.append(_Message(effect.name, effect.key, effect.payload, 0, self._now_ms + effect.ttl_ms))
         return 0
 
     def _start_child(self, run: Run, effect: StartChild) -> int:
@@ -213,28 +213,28 @@ class Trial:
         return True
 
     def _deliver(self) -> bool:
-        self._mail = [each for each in self._mail if each.until_ms >= self._now_ms]
-        for mail, number in itertools.product(self._mail, self._live):
+        self._messages = [each for each in self._messages if each.until_ms >= self._now_ms]
+        for message, number in itertools.product(self._messages, self._live):
             run = self._runs[number]
             workflow = run.header.origin.workflow
-            if mail.from_ms > self._now_ms or workflow in mail.taken_by:
+            if message.from_ms > self._now_ms or workflow in message.taken_by:
                 continue
-            if token := next((each for each in run.tokens.values() if self._awaits(workflow, each, mail)), None):
-                mail.taken_by.add(workflow)
-                self._send(number, events.Deliver(token.id, mail.payload))
+            if token := next((each for each in run.tokens.values() if self._awaits(workflow, each, message)), None):
+                message.taken_by.add(workflow)
+                self._send(number, events.Deliver(token.id, message.payload))
                 return True
         return False
 
-    def _awaits(self, workflow: str, token: Token, mail: _Mail) -> bool:
+    def _awaits(self, workflow: str, token: Token, message: _Message) -> bool:
         waits = token.status is Status.WAITING and self._graphs[workflow].nodes[token.node].wait is not None
-        return waits and (token.task_type, token.key) == (mail.name, mail.key)
+        return waits and (token.task_type, token.key) == (message.name, message.key)
 
     def _wait(self) -> bool:
         """Moves the clock to what comes next. Of a result and a timer at the same time, the result is first."""
         wakes = [(self._runs[number].header.wake_ms, 1, number) for number in self._live]
         coming = [each for each in wakes if 0 < each[0] < _LEASE_MS]
         coming += [(each[0], 0, each[2]) for each in self._replies[:1]]
-        coming += [(each.from_ms, 2, 0) for each in self._mail if each.from_ms > self._now_ms]
+        coming += [(each.from_ms, 2, 0) for each in self._messages if each.from_ms > self._now_ms]
         if not coming or not self._live:
             return False
         time_ms, what, number = min(coming)
