@@ -269,8 +269,11 @@ class Agent:
 
         @contextlib.asynccontextmanager
         async def open_volume(asked: session_pb2.CopyOpen) -> AsyncIterator[Path]:
-            async with supervisor.volumes.copying(asked.volume_uid, asked.volume, upload=asked.upload):
-                yield await asyncio.to_thread(runtimes.volume_store.open, asked.volume_uid, name=asked.volume)
+            async with (
+                supervisor.volumes.copying(asked.volume_uid, asked.volume, upload=asked.upload),
+                runtimes.volume_store.pinned(asked.volume_uid, name=asked.volume) as data,
+            ):
+                yield data
 
         volume_tasks = VolumeTasks(
             supervisor.volumes,

@@ -69,7 +69,7 @@ def main() -> None:
         _checked(_libc.prctl(_PR_SET_PDEATHSIG, signal.SIGTERM), "prctl")
         resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
         os.umask(0o022)
-        root = os.open(plan.root, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
+        root = _open_root(plan)
         os.write(2, b"opened\n")
         if os.read(0, 1) != b"g":
             return
@@ -86,6 +86,14 @@ def main() -> None:
     if failure is not None:
         said |= {"error": failure.code, "message": failure.message, "reason": failure.reason, "remedy": failure.remedy}
     os.write(2, json.dumps(said).encode() + b"\n")
+
+
+def _open_root(plan: Plan) -> int:
+    try:
+        return os.open(plan.root, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
+    except OSError as error:
+        what = f"cannot open the root of the container or volume: {error.strerror}"
+        raise FailedPrecondition(what, reason="CannotRead", remedy="retry when it is ready") from None
 
 
 def _stop(_number: int, _frame: object) -> None:

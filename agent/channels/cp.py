@@ -208,6 +208,7 @@ async def _until_opened(process: asyncio.subprocess.Process) -> None:
     assert process.stdin
     first = await process.stderr.readline()
     if first != b"opened\n":
+        _parse_report(first)  # raises the error that it reports
         raise _failure(first)
     process.stdin.write(b"g")
     await process.stdin.drain()
@@ -271,6 +272,10 @@ async def _report(process: asyncio.subprocess.Process) -> pb.CopyReport:
         said = (said + data)[-_REPORT_BYTES_MAX:]
     async with asyncio.timeout(_END_TIMEOUT_S):
         await process.wait()
+    return _parse_report(said, code=process.returncode)
+
+
+def _parse_report(said: bytes, *, code: int | None = None) -> pb.CopyReport:
     try:
         values: dict[str, Any] = json.loads(said.splitlines()[-1])
         if values.get("error"):
@@ -284,7 +289,7 @@ async def _report(process: asyncio.subprocess.Process) -> pb.CopyReport:
             left_out_count=values["left_out_count"],
         )
     except (ValueError, LookupError, TypeError):
-        raise _failure(said, code=process.returncode) from None
+        raise _failure(said, code=code) from None
 
 
 async def _tell(stream: Stream, report: pb.CopyReport) -> None:

@@ -156,12 +156,12 @@ class VolumeTasks:
                 await launcher.run_worker(task, location, key, mount, progress)
                 await _finished(store.finish_restore, uid, task.restore.snapshot.root)
         elif task.capture is not None:
-            data = await asyncio.to_thread(store.open, uid, name=store.describe(uid))
-            command = task.capture.hook
-            if command is not None and (found := hook.place(command, uid, self._volumes.replicas())) is not None:
-                progress.begin("running the hook")
-                await hook.run(command, self._runtime, replica_id=found[0], container=found[1])
-            await launcher.run_worker(task, location, key, data.parent, progress)
+            async with store.pinned(uid, name=store.describe(uid)) as data:
+                command = task.capture.hook
+                if command is not None and (found := hook.place(command, uid, self._volumes.replicas())) is not None:
+                    progress.begin("running the hook")
+                    await hook.run(command, self._runtime, replica_id=found[0], container=found[1])
+                await launcher.run_worker(task, location, key, data.parent, progress)
         else:
             raise FailedPrecondition("this agent does not know the task", reason="FeatureMissing", remedy="upgrade it")
 

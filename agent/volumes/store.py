@@ -26,7 +26,7 @@ import struct
 import threading
 import time
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Final
@@ -79,7 +79,7 @@ class VolumeStore:
         self.root = Path(os.path.realpath(data_dir)) / DIRECTORY
         self.lent_bytes: Callable[[], int] = lambda: 2**63
         self._floor_bytes = floor_bytes
-        self._locks: defaultdict[str, threading.Lock] = defaultdict(threading.Lock)
+        self._locks: defaultdict[str, threading.RLock] = defaultdict(threading.RLock)
         self._records: dict[str, _Record] = {}
         self._reserve_at_s: dict[str, float] = {}
         self._failed: dict[str, tuple[str, int]] = {}  # by uid: why it did not mount, and scans until the next attempt
@@ -141,6 +141,19 @@ class VolumeStore:
                 return directory / _MOUNT / _DATA
         except OSError as error:
             raise FailedPrecondition(f"cannot open volume {name}: {_cause(error)}", reason=VOLUME_UNAVAILABLE) from None
+
+    @contextlib.asynccontextmanager
+    async def pinned(self, uid: str, *, name: str) -> AsyncIterator[Path]:
+        """As `open`, and keeps it mounted: growth may unmount a volume in which nothing is open."""
+
+        def pin() -> tuple[Path, contextlib.AbstractContextManager[object]]:
+            with self._locks[uid]:
+                data = self.open(uid, name=name)
+                return data, os.scandir(data)  # unlike a bare descriptor, it is closed if the caller was cancelled
+
+        data, handle = await asyncio.to_thread(pin)
+        with handle:
+            yield data
 
     def begin_restore(self, uid: str, digest: str) -> Path | None:
         """Where the file system is mounted; None: it has this snapshot already. Raises OSError."""

@@ -151,6 +151,23 @@ async def test_growth_keeps_the_data(disk: Disk, kind: str) -> None:
     assert (data / "rows").read_bytes() == b"kept"
 
 
+async def test_growth_does_not_unmount_a_volume_before_a_copy_has_opened_it(
+    disk: Disk, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_: object) -> None:
+        raise PermissionError(errno.EPERM, "as without CAP_SYS_RESOURCE")
+
+    monkeypatch.setattr(filesystems, "grow_mounted", refuse)
+    store = disk.store()
+    await create(store, SIZES["ext4"])
+    async with store.pinned("v1", name="data") as data:
+        with pytest.raises(OSError, match="cannot grow while in use"):
+            await store.grow("v1", 64 * MIB, in_use=False)
+        assert data.is_dir()
+    await store.grow("v1", 64 * MIB, in_use=False)
+    assert (await store.scan())[0].size_bytes == 64 * MIB
+
+
 async def test_a_volume_that_a_container_still_has_is_not_attached_twice(disk: Disk, tmp_path: Path) -> None:
     data = await create(disk.store(), SIZES["ext4"])
     elsewhere = disk.root / "container"

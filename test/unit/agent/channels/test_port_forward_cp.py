@@ -15,7 +15,7 @@ import pytest
 
 from cloudless.agent.channels.server import ChannelServer
 from cloudless.agent.logs.watcher import LogWatcher
-from cloudless.agent.runtime_api import ContainerStats, Sandbox
+from cloudless.agent.runtime_api import ContainerStats, FileAccess, Sandbox
 from cloudless.aio.clock import SystemClock
 from cloudless.aio.flow import WINDOW_BYTES
 from cloudless.api.v1 import session_pb2 as pb
@@ -325,6 +325,15 @@ async def test_copy_with_an_invalid_target_is_refused_with_a_reason(node: Node) 
     node.device.exit("r1", "main", code=1)
     order = pb.CopyOpen(replica_id="r1", path="/")
     assert (await node.open(copy=order).until("end"))[-1].end.error_reason == "ContainerNotRunning"
+
+
+async def test_a_root_that_cannot_be_opened_is_no_internal_error(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def files(replica_id: str, container: str) -> FileAccess:
+        return FileAccess(root=str(node.files / "gone"))
+
+    monkeypatch.setattr(node.runtime, "files", files)
+    end = (await node.open(copy=pb.CopyOpen(replica_id="r1", path="/db")).until("end"))[-1].end
+    assert (end.error_code, end.error_reason) == ("failed_precondition", "CannotRead")
 
 
 # Usage -----------------------------------------------------------------------------------------------------
