@@ -1,4 +1,4 @@
-"""Most coordinators are lost for good, or believed to be; and members that come back as copies of what they were."""
+"""Recovery from the loss of a quorum, and members that restart from a copy of their data directory."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from cloudless.backups import file_format as backup
 from cloudless.backups import recovery
 from cloudless.coordinator.backup import quorum_recovery
 from cloudless.coordinator.backup.restore import REVISION_GAP
-from cloudless.coordinator.cluster import membership
+from cloudless.coordinator.cluster import join, membership
 from cloudless.coordinator.main import EXIT_DAMAGED, EXIT_DIRECTORY_IN_USE, EXIT_REMOVED, exit_code
 from cloudless.core.model import DeviceInfo
 from cloudless.core.spec import ResourceAmounts
@@ -23,10 +23,14 @@ from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
 from cloudless.testing.coordinator import Cluster, eventually, running_coordinator, running_coordinators
 
 
-@pytest.fixture
-async def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Cluster]:
+@pytest.fixture(autouse=True)
+def frequent_checks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(membership, "_BEHIND_INTERVAL_S", 0.1)
     monkeypatch.setattr(membership, "_STANDING_INTERVAL_S", 0.1)
+
+
+@pytest.fixture
+async def cluster(tmp_path: Path) -> AsyncIterator[Cluster]:
     async with running_coordinators(tmp_path, 3) as running:
         yield running
 
@@ -46,7 +50,7 @@ async def _end_of(cluster: Cluster, name: str) -> CloudlessError:
     return caught.value
 
 
-async def test_a_survivor_goes_on_alone_with_everything_that_its_log_has(cluster: Cluster) -> None:
+async def test_quorum_recovery_keeps_the_survivors_whole_log(cluster: Cluster) -> None:
     for number in range(3):
         await (await cluster.leader()).put_workload(f"w{number}", replicas=0)
     await cluster.applied((await cluster.leader()).store.snapshot.index)
@@ -84,7 +88,7 @@ async def test_a_survivor_goes_on_alone_with_everything_that_its_log_has(cluster
     assert survivor.store.leading
 
 
-async def test_nobody_begins_anew_while_others_run(cluster: Cluster) -> None:
+async def test_quorum_recovery_is_refused_while_other_members_run(cluster: Cluster) -> None:
     await (await cluster.leader()).put_workload("kept", replicas=0)
     data_dir = cluster.members["c3"].config.data_dir
     await cluster.stop("c3")
@@ -110,23 +114,30 @@ async def test_nobody_begins_anew_while_others_run(cluster: Cluster) -> None:
     assert not (data_dir / backup.FORCE_FILE).exists(), "it is good for once"
 
 
-async def test_a_member_that_is_set_back_is_noticed(cluster: Cluster, tmp_path: Path) -> None:
-    leader = await cluster.leader()
-    name = next(other for other in cluster.members if other != leader.config.id)
-    data_dir = cluster.members[name].config.data_dir
-    await cluster.stop(name)
-    shutil.copytree(data_dir, tmp_path / "snapshot")
-    await cluster.start(name)
-    for number in range(5):
-        await leader.put_workload(f"w{number}", replicas=0)
-    await cluster.applied(leader.store.snapshot.index)
-    await cluster.kill(name)
-    shutil.rmtree(data_dir)
-    shutil.copytree(tmp_path / "snapshot", data_dir)
-    await cluster.start(name)
-    end = await _end_of(cluster, name)
+async def test_a_member_restored_from_an_old_copy_exits_with_log_outdated(tmp_path: Path) -> None:
+    """Only the leader that got the acknowledgements can tell, so no stall of this machine may cause an election."""
+    async with running_coordinators(tmp_path, 3, raft__election_ms=60_000) as cluster:
+        await cluster.members["c1"].store.membership.transfer("c2")
+        leader, config = cluster.members["c2"], cluster.members["c1"].config
+        await eventually(lambda: leader.store.leading, what="c2 to lead")
+        # The founder learns the addresses of the others only after they have joined.
+        await eventually(lambda: len(join.remembered_others(config)) == 2, what="c1 to store the others' addresses")
+        await cluster.stop("c1")
+        shutil.copytree(config.data_dir, tmp_path / "snapshot")
+        await cluster.start("c1")
+        await leader.put_workload("later", replicas=0)
+        written = leader.store.snapshot.index
+        await eventually(
+            lambda: all(member.match_index >= written for member in leader.store.status().members),
+            what="c1 to acknowledge the write",
+        )
+        await cluster.kill("c1")
+        shutil.rmtree(config.data_dir)
+        shutil.copytree(tmp_path / "snapshot", config.data_dir)
+        await cluster.start("c1")
+        end = await _end_of(cluster, "c1")
     assert (end.reason, exit_code(end)) == ("LogOutdated", EXIT_DAMAGED)
-    assert f"cluster remove {name}" in end.remedy
+    assert "cluster remove c1" in end.remedy
 
 
 async def test_a_copy_does_not_start_beside_its_original(cluster: Cluster, tmp_path: Path) -> None:
@@ -138,7 +149,7 @@ async def test_a_copy_does_not_start_beside_its_original(cluster: Cluster, tmp_p
     assert (caught.value.reason, exit_code(caught.value)) == ("CoordinatorIdInUse", EXIT_DIRECTORY_IN_USE)
 
 
-async def test_a_log_that_was_set_back_is_noticed_by_the_nodes_work_and_recovers(tmp_path: Path) -> None:
+async def test_a_nodes_newer_revision_reveals_a_rolled_back_log(tmp_path: Path) -> None:
     """Nodes ignore assignments that are older than those that they have."""
     known = 10**6
     async with running_coordinator(tmp_path) as running:
@@ -161,7 +172,7 @@ async def test_a_log_that_was_set_back_is_noticed_by_the_nodes_work_and_recovers
         assert "n1" in running.state.nodes
 
 
-def test_only_a_coordinators_folder_can_be_asked(tmp_path: Path) -> None:
+def test_quorum_recovery_needs_a_coordinators_data_directory(tmp_path: Path) -> None:
     with pytest.raises(NotFound) as caught:
         recovery.ask(tmp_path)
     assert caught.value.reason == "LogMissing"
