@@ -57,7 +57,7 @@ async def remove_all(config: AgentConfig, *, delete_volumes: bool = False, keep_
         skipped.append(error.message)
     finally:
         await client.close()
-        fifos.let_go()
+        fifos.close()
     await asyncio.to_thread(remove_runtime_state, runtime.containerd_namespace)
     if os.geteuid() == 0:  # only root can have created networks
         networks = ReplicaNetworks(bridge=runtime.bridge, subnet=runtime.subnet, directory=folders.network)

@@ -30,6 +30,7 @@ from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.runtime_api import ExecRequest, ExecSession, Image, Runtime
 from cloudless.aio.streams import MessageStream
 from cloudless.aio.tasks import TaskSet, cancel_all
+from cloudless.aio.waiting import wait_for_event
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.core.model import Assignment, ReplicaPhase
@@ -134,9 +135,7 @@ class ChannelServer:
                 )
             if kind in _TO_A_REPLICA and not self._replicas.ready.is_set():
                 # The session begins before adoption, and the coordinator still has the replicas' last status.
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(_ADOPTION_S):
-                        await self._replicas.ready.wait()
+                await wait_for_event(self._replicas.ready, _ADOPTION_S)
             match kind:
                 case "logs":
                     await self._logs(order.logs, stream)

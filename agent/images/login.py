@@ -82,10 +82,7 @@ class Login:
         one. Raises FailedPrecondition(RegistryUnauthorized), Unavailable, and the errors of `Credentials.find`."""
         repository = reference.repository
         key = (host.url, repository, reference.secrets)
-        lock = self._locks.get(key)
-        if lock is None:
-            lock = self._locks[key] = asyncio.Lock()
-        async with lock:
+        async with self._locks.setdefault(key, asyncio.Lock()):
             known = self.header(host, reference)
             if known and known != refused:
                 return

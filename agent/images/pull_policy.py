@@ -10,6 +10,7 @@ import asyncio
 import dataclasses
 import time
 from collections.abc import Callable, Sequence
+from dataclasses import KW_ONLY, dataclass
 from typing import Final, Protocol
 
 import structlog
@@ -58,25 +59,23 @@ class Store(Protocol):
         ...
 
 
+@dataclass(eq=False)
 class Keeper:
-    """Event loop only."""
+    """Pulls and verifies images as their containers require. Event loop only. `now_s` is monotonic."""
 
-    def __init__(
-        self,
-        store: Store,
-        registry: Registry,
-        pulls: Pulls,
-        trust: Trust,
-        *,
-        now_s: Callable[[], float] = time.monotonic,
-    ) -> None:
-        """`now_s` is monotonic."""
+    store: Store
+    registry: Registry
+    pulls: Pulls
+    trust: Trust
+    _: KW_ONLY
+    now_s: Callable[[], float] = time.monotonic
+
+    def __post_init__(self) -> None:
         self._away: dict[str, tuple[float, Unavailable]] = {}  # by registry: skipped until when, and why
-        self._now_s = now_s
-        self._store = store
-        self._registry = registry
-        self._pulls = pulls
-        self._trust = trust
+
+    async def close(self) -> None:
+        await self.pulls.close()
+        await self.registry.close()
 
     async def prepare(
         self,
@@ -96,15 +95,15 @@ class Keeper:
         policy, name = pull_policy(container), container.image or container.module
         demands = [demand for demand in demands if demand.reference == name]
         note = await self._bring(name, policy, demands, tell, secrets)
-        if demands and await self._store.made_of(name) != ran:
+        if demands and await self.store.made_of(name) != ran:
             ask = policy is not ImagePullPolicy.NEVER
-            await self._trust.verify(name, await self._store.target(name), demands, ask=ask, secrets=secrets)
+            await self.trust.verify(name, await self.store.target(name), demands, ask=ask, secrets=secrets)
         return note
 
     async def verify(self, name: str, target: str, demands: Sequence[SignatureDemand]) -> None:
         """Verifies with cached signatures only that `target`, the name's digest, is signed as required. Raises
         FailedPrecondition."""
-        await self._trust.verify(name, target, demands, ask=False)
+        await self.trust.verify(name, target, demands, ask=False)
 
     async def _bring(
         self,
@@ -114,7 +113,7 @@ class Keeper:
         tell: Tell,
         secrets: PullSecrets | None,
     ) -> str:
-        present = await self._store.present(name)
+        present = await self.store.present(name)
         if policy is ImagePullPolicy.NEVER or (present and policy is ImagePullPolicy.IF_NOT_PRESENT):
             if not present:
                 raise FailedPrecondition(
@@ -127,9 +126,9 @@ class Keeper:
         try:
             if present and await self._is_current(reference, name):
                 return ""
-            if demands and (digest := await self._registry.digest(reference)):
-                await self._trust.verify(name, digest, demands, secrets=secrets)  # before downloading anything
-            image = await self._pulls.get(reference, tell=tell)
+            if demands and (digest := await self.registry.digest(reference)):
+                await self.trust.verify(name, digest, demands, secrets=secrets)  # before downloading anything
+            image = await self.pulls.get(reference, tell=tell)
         except CloudlessError as error:
             if present and error.reason in (NOT_FOUND, UNAUTHORIZED):
                 # For example, an archive imported as `web`. Users see only the message of a waiting replica.
@@ -147,7 +146,7 @@ class Keeper:
         FailedPrecondition. Unavailable always refers to this node, never the registry, as a remote caller would retry
         it immediately."""
         try:
-            return await self._pulls.get(references.parse(text), tell=tell, every_s=every_s, patient=False)
+            return await self.pulls.get(references.parse(text), tell=tell, every_s=every_s, patient=False)
         except Unavailable as error:
             if error.reason != UNAVAILABLE:
                 raise
@@ -155,15 +154,15 @@ class Keeper:
 
     async def _is_current(self, reference: Reference, text: str) -> bool:
         """Whether the cached image is the one that the registry resolves the name to. Raises Unavailable."""
-        here = await self._store.target(text)
+        here = await self.store.target(text)
         if reference.digest:
             return here == reference.digest
         until_s, why = self._away.get(reference.registry, (0.0, None))
-        if why is not None and self._now_s() < until_s:
+        if why is not None and self.now_s() < until_s:
             raise why.copy()
         try:
             async with asyncio.timeout(_ASK_TIMEOUT_S):
-                current = await self._registry.digest(reference) == here
+                current = await self.registry.digest(reference) == here
         except TimeoutError:
             error = Unavailable(
                 f"the registry {reference.registry} did not respond within {_ASK_TIMEOUT_S:.0f} s", reason=UNAVAILABLE
@@ -178,5 +177,5 @@ class Keeper:
         if len(self._away) >= _AWAY_MAX:
             self._away.clear()
         away = Unavailable(error.message, reason=error.reason, remedy=error.remedy)
-        self._away[reference.registry] = (self._now_s() + _AWAY_S, away)
+        self._away[reference.registry] = (self.now_s() + _AWAY_S, away)
         return error

@@ -12,6 +12,7 @@ from typing import Final
 
 from cloudless.agent.logs import files, run_index
 from cloudless.agent.logs.watcher import LogWatcher, WatchedLog
+from cloudless.aio.waiting import wait_for_event
 
 _CHUNK_BYTES: Final = 64 * 1024
 # The longest that a follower waits before checking that the container still exists.
@@ -92,9 +93,7 @@ class LogReader:
                 yield chunk
             if last_round:
                 break
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_UNWATCHED_CHECK_S if log is None else _FOLLOW_CHECK_S):
-                    await change.wait()
+            await wait_for_event(change, _UNWATCHED_CHECK_S if log is None else _FOLLOW_CHECK_S)
             await self._extend()
         if self._pending:
             last = self._finish_line(b"")

@@ -10,7 +10,6 @@ microseconds, once per `max_bytes` of output.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import ctypes
 import os
 from collections.abc import Iterable
@@ -22,6 +21,7 @@ import structlog
 
 from cloudless.agent.logs import run_index
 from cloudless.agent.logs.files import INDEX_ENTRY, index_of, read_base, rotated, write_base
+from cloudless.aio.waiting import wait_for_event
 
 log = structlog.get_logger(__name__)
 
@@ -89,10 +89,8 @@ class LogWatcher:
                     pending = any(held.watch < 0 for held in self._watched.values())
                 else:
                     pending = bool(self._watched)
-                with contextlib.suppress(TimeoutError):
-                    # A log that does not exist yet cannot be watched, so poll until it does.
-                    async with asyncio.timeout(_POLL_INTERVAL_S if pending else None):
-                        await self._wake.wait()
+                # A log that does not exist yet cannot be watched, so poll until it does.
+                await wait_for_event(self._wake, _POLL_INTERVAL_S if pending else None)
                 if self._inotify is not None:
                     loop.remove_reader(self._inotify.file)
                 await asyncio.sleep(_SETTLE_DELAY_S)  # bounds the cost of a log that is written all the time

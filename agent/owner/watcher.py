@@ -25,6 +25,7 @@ from cloudless.agent.device import Conditions
 from cloudless.agent.device.power import Power
 from cloudless.agent.owner import terms_file
 from cloudless.aio.clock import Clock
+from cloudless.aio.waiting import wait_for_event
 from cloudless.config import AgentConfig, OwnerConfig
 from cloudless.core.model import OwnerTerms
 from cloudless.errors import CloudlessError, InvalidArgument
@@ -94,9 +95,7 @@ class OwnerWatch:
     async def run(self, on_change: Callable[[], None]) -> None:
         """Evaluates the terms until cancelled."""
         while True:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_INTERVAL_S):
-                    await self._poked.wait()
+            await wait_for_event(self._poked, _INTERVAL_S)
             self._poked.clear()
             before = self._all()
             await self.look()

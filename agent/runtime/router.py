@@ -56,7 +56,7 @@ class RouterRuntime:
         self._holders: dict[str, Runtime] = {}
         # by replica: a runtime whose sandbox creation failed, but may have taken effect
         self._tried: dict[str, Runtime] = {}
-        self._told: set[Runtime] = set()  # runtimes that have answered `list` at least once
+        self._listed: set[Runtime] = set()  # runtimes that have answered `list` at least once
         self._listeners: set[asyncio.Queue[RuntimeEvent | Exception | None]] = set()
 
     def add(self, runtime: Runtime) -> None:
@@ -131,7 +131,7 @@ class RouterRuntime:
             if isinstance(answer, CloudlessError):
                 silent[runtime] = answer
                 continue
-            self._told.add(runtime)
+            self._listed.add(runtime)
             for view in answer:
                 self._holders[view.replica_id] = runtime
                 views.append(view)
@@ -145,7 +145,7 @@ class RouterRuntime:
         error.views = views
         known = self._tried | self._holders
         error.answered = frozenset(replica for replica, runtime in known.items() if runtime not in silent)
-        if silent.keys() <= self._told:
+        if silent.keys() <= self._listed:
             error.hidden = frozenset(known) - error.answered
         raise error
 

@@ -8,7 +8,6 @@ later ones rarely, to limit flash wear.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import time
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Final
@@ -20,6 +19,7 @@ from cloudless.agent.core import leases as rules
 from cloudless.agent.core.leases import Lease, TimePoint
 from cloudless.agent.state.signed_assignments import Granted
 from cloudless.aio.clock import Clock
+from cloudless.aio.waiting import wait_for_event
 from cloudless.core.model import Assignment
 
 log = structlog.get_logger(__name__)
@@ -119,9 +119,7 @@ class Tenure:
                 self._changed.clear()
                 self._look(assignments(), on_change)
                 await self._save_if_due(save)
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(self._delay_s(assignments())):
-                        await self._changed.wait()
+                await wait_for_event(self._changed, self._delay_s(assignments()))
         finally:
             await self._save(save)
 

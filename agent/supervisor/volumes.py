@@ -15,6 +15,7 @@ import structlog
 from cloudless.agent.core import model as m
 from cloudless.agent.core import volumes as rules
 from cloudless.agent.core.volumes import Action, StoredVolume
+from cloudless.aio.waiting import wait_for_event
 from cloudless.core.model import AssignedVolume, Assignment, VolumeObservation
 from cloudless.core.storage.volume_tasks import VolumeTask
 from cloudless.errors import FailedPrecondition
@@ -195,9 +196,7 @@ class Volumes:
             self._report()
             if any([await self._act(disk, uid) for uid in sorted(self._assigned)]):
                 continue
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(self._interval_s(disk)):
-                    await self._assigned_changed.wait()
+            await wait_for_event(self._assigned_changed, self._interval_s(disk))
 
     def _interval_s(self, disk: VolumeDisk) -> float | None:
         if not self._assigned and not self._stored:

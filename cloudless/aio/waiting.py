@@ -1,8 +1,9 @@
-"""Waits for work that continues when the waiter is cancelled."""
+"""Waits for futures without cancelling them, for events, and for file descriptors."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -49,3 +50,21 @@ def _seen(work: asyncio.Future[Any]) -> None:
     """Retrieves the exception, so that asyncio does not log it."""
     if not work.cancelled():
         work.exception()
+
+
+async def wait_for_event(event: asyncio.Event, timeout_s: float | None) -> None:
+    """Waits until the event is set or the time has passed, whichever comes first."""
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(timeout_s):
+            await event.wait()
+
+
+async def ready(descriptor: int, *, writing: bool = False) -> None:
+    """Waits until a file descriptor is readable, or writable."""
+    loop, event = asyncio.get_running_loop(), asyncio.Event()
+    add, remove = (loop.add_writer, loop.remove_writer) if writing else (loop.add_reader, loop.remove_reader)
+    add(descriptor, event.set)
+    try:
+        await event.wait()
+    finally:
+        remove(descriptor)

@@ -11,30 +11,31 @@ from typing import Final
 _PIDFD_SEND_SIGNAL: Final = 424
 _PIDFD_OPEN: Final = 434
 _MFD_CLOEXEC: Final = 1
+MNT_DETACH: Final = 2
 
-_libc = ctypes.CDLL(None, use_errno=True)
+libc = ctypes.CDLL(None, use_errno=True)
 
 
 def open_process(pid: int) -> int:
     """Opens a pidfd (pidfd_open(2)), which refers to this process even if its pid is reused. It becomes readable when
     the process exits; the caller closes it. Raises ProcessLookupError, or another OSError if the kernel (before 5.3) or
     a seccomp filter does not support the call."""
-    return _result(_libc.syscall(ctypes.c_long(_PIDFD_OPEN), ctypes.c_long(pid), ctypes.c_long(0)))
+    return checked(libc.syscall(ctypes.c_long(_PIDFD_OPEN), ctypes.c_long(pid), ctypes.c_long(0)))
 
 
 def send_signal(process: int, number: int) -> None:
     """Signals the process of a pidfd. Raises ProcessLookupError if it has exited."""
     words = map(ctypes.c_long, (_PIDFD_SEND_SIGNAL, process, number, 0, 0))
-    _result(_libc.syscall(*words))
+    checked(libc.syscall(*words))
 
 
 def memory_file(name: str) -> int:
     """Creates an empty in-memory file (memfd_create(2)) that is closed on exec. `name` is only for display. Raises
     OSError if the system does not support it."""
-    create = getattr(_libc, "memfd_create", None)
+    create = getattr(libc, "memfd_create", None)
     if create is None:
         raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
-    return _result(create(os.fsencode(name), ctypes.c_uint(_MFD_CLOEXEC)))
+    return checked(create(os.fsencode(name), ctypes.c_uint(_MFD_CLOEXEC)))
 
 
 def sync_filesystem(folder: str) -> None:
@@ -42,13 +43,20 @@ def sync_filesystem(folder: str) -> None:
     OSError, since Linux 5.8 also for failed writes."""
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        _result(_libc.syncfs(ctypes.c_int(descriptor)))
+        checked(libc.syncfs(ctypes.c_int(descriptor)))
     finally:
         os.close(descriptor)
 
 
-def _result(value: int) -> int:
-    if value < 0:
-        error = ctypes.get_errno()
-        raise OSError(error, os.strerror(error))
-    return int(value)
+def detach_mounts(path: os.PathLike[str]) -> None:
+    """Lazily unmounts everything that is stacked on `path`. No effect if nothing is mounted there."""
+    while libc.umount2(os.fsencode(path), MNT_DETACH) == 0:
+        pass
+
+
+def checked(result: int, what: str = "") -> int:
+    """Returns the result of a libc call. Raises OSError if it is negative; `what` prefixes the error's text."""
+    if result < 0:
+        number = ctypes.get_errno()
+        raise OSError(number, f"{what}: {os.strerror(number)}" if what else os.strerror(number))
+    return int(result)

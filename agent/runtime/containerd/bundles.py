@@ -7,7 +7,6 @@ core/runtime/v2/binary.go). The old process may still run.
 
 from __future__ import annotations
 
-import ctypes
 import os
 import re
 import shutil
@@ -15,13 +14,12 @@ import subprocess
 from pathlib import Path
 
 from cloudless.errors import FailedPrecondition
+from cloudless.host import linux
 
 # Anchored, because the OCI runtime's errors quote text from the workload.
 _EXISTS = re.compile(r"containerd: (?:failed to start shim: )?mkdir (/.+): file exists(?:: unknown)?")
 _TASKS = "io.containerd.runtime.v2.task"
 _DELETE_TIMEOUT_S = 60
-_MNT_DETACH = 2
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 def stale(message: str, *, namespace: str, container_id: str) -> Path | None:
@@ -38,8 +36,7 @@ def remove(bundle: Path, *, address: str) -> None:
         if (bundle / "runtime").exists():  # the shim writes this before it calls the OCI runtime
             _delete_container(bundle, address)
         rootfs = bundle / "rootfs"
-        while _libc.umount2(os.fsencode(rootfs), _MNT_DETACH) == 0:
-            pass
+        linux.detach_mounts(rootfs)
         if rootfs.exists():
             rootfs.rmdir()  # fails rather than delete the files of a mount
         shutil.rmtree(bundle)

@@ -17,6 +17,7 @@ from typing import Any
 
 import grpc
 import grpc.aio
+import structlog
 
 from cloudless.agent.runtime.containerd.api import (
     containers_pb2_grpc,
@@ -24,6 +25,7 @@ from cloudless.agent.runtime.containerd.api import (
     diff_pb2_grpc,
     events_pb2_grpc,
     images_pb2_grpc,
+    introspection_pb2,
     introspection_pb2_grpc,
     leases_pb2,
     leases_pb2_grpc,
@@ -45,6 +47,8 @@ from cloudless.errors import (
     ResourceExhausted,
     Unavailable,
 )
+
+log = structlog.get_logger(__name__)
 
 CALL_TIMEOUT_S = 10.0
 # Creating a task forks, mounts and sets up cgroups; a stalled SD card must not make it time out.
@@ -179,10 +183,7 @@ class Client:
             yield
         finally:
             _current_lease.reset(token)
-            with contextlib.suppress(NotFound):
-                await self.call(
-                    self.leases.Delete, leases_pb2.DeleteRequest(id=request.id, sync=True), timeout=TASK_TIMEOUT_S
-                )
+            await self.drop_lease(request.id)
 
     @contextlib.asynccontextmanager
     async def kept_lease(self, name: str) -> AsyncIterator[None]:
@@ -199,9 +200,25 @@ class Client:
         await self.drop_lease(name)
 
     async def drop_lease(self, name: str) -> None:
-        """Deletes a `kept_lease`. Unreferenced content is collected before this returns."""
+        """Deletes a lease. Unreferenced content is collected before this returns."""
         with contextlib.suppress(NotFound):
             await self.call(self.leases.Delete, leases_pb2.DeleteRequest(id=name, sync=True), timeout=TASK_TIMEOUT_S)
+
+    async def snapshotters(self) -> list[str]:
+        """The names of the snapshotters that the daemon has loaded."""
+        request = introspection_pb2.PluginsRequest(filters=["type==io.containerd.snapshotter.v1"])
+        answer = await self.call(self.introspection.Plugins, request)
+        return [plugin.id for plugin in answer.plugins if not plugin.HasField("init_err")]
+
+    async def choose_snapshotter(self, wanted: str) -> str:
+        """The wanted snapshotter if containerd has it, else `native`, which works everywhere."""
+        usable = await self.snapshotters()
+        if wanted in usable:
+            return wanted
+        if "native" in usable:
+            log.warning("runtime.snapshotter_replaced", wanted=wanted, used="native")
+            return "native"
+        raise FailedPrecondition(f"containerd has no snapshotter {wanted}", reason="RuntimeUnavailable")
 
     async def close(self) -> None:
         self.is_closed = True

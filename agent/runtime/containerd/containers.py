@@ -15,6 +15,7 @@ import structlog
 
 from cloudless.agent.runtime.containerd import labels
 from cloudless.agent.runtime.containerd.api import containers_pb2, process_pb2
+from cloudless.agent.runtime.containerd.client import Client
 from cloudless.agent.runtime.containerd.oci import cgroups, spec
 from cloudless.agent.runtime.containerd.tasks import Tasks
 from cloudless.agent.runtime_api import ContainerView, ReplicaVolume
@@ -38,6 +39,13 @@ def _volumes(record: containers_pb2.Container, replica_id: str) -> tuple[Replica
             marker = Path(replica, "seeded", f"{container}.{name}" if container else name)
             found.append(ReplicaVolume(mount["destination"], Path(match[0]), marker, of_image=bool(container)))
     return tuple(found)
+
+
+async def list_records(client: Client, replica_id: str = "") -> Sequence[containers_pb2.Container]:
+    """The records of the sandboxes and containers of one replica, or of all."""
+    filters = [f'{labels.FILTER}=="{replica_id}"' if replica_id else labels.FILTER]
+    request = containers_pb2.ListContainersRequest(filters=filters)
+    return [message.container async for message in client.stream(client.containers.ListStream, request)]
 
 
 class Containers:

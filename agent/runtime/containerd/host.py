@@ -46,11 +46,6 @@ def detect(*, architecture: str, cgroup_prefix: str) -> Host:
     )
 
 
-def find_program(name: str) -> str:
-    """Its path; empty: it is not installed."""
-    return shutil.which(name) or ""
-
-
 def kernel_version(release: str) -> tuple[int, int]:
     """The first two numbers of `uname -r`; (0, 0) where there are none."""
     match = re.match(r"([0-9]+)\.([0-9]+)", release)
@@ -109,58 +104,49 @@ def features(
     its AppArmor profile.
     """
     version = "2" if cgroups.unified() else "1"
-    without_services = _why_no_services()
+    no_isolation = isolation.why_not()
+    no_egress = egress.why_not() or no_isolation
+    no_resolver = "" if resolves else "replicas on this node do not use the agent's resolver"
     found = [
         _feature("seccomp", host.seccomp_profiles is not None, "default and strict", "the kernel has no seccomp"),
         *_app_armor(host, app_armor_failure),
         _feature("selinux", bool(host.selinux_label), host.selinux_label, _why_no_selinux()),
         _feature("containerd.network", _NET_ADMIN in host.capabilities, "bridge and veth", "no CAP_NET_ADMIN"),
-        _feature("containerd.host-ports", bool(find_program("nft")), "nftables", "nft is not installed"),
+        _feature("containerd.host-ports", bool(shutil.which("nft")), "nftables", "nft is not installed"),
         _feature("containerd.shared-host-ports", ports.can_share(), "nftables numgen", "the kernel has no nft_numgen"),
-        _feature("containerd.services", not without_services, "nftables", without_services),
+        _unless("containerd.services", _why_no_services(), "nftables"),
         _feature("containerd.ipv6", ipv6, "beside IPv4", families.why_no_ipv6() or "mesh.mtu is below 1280"),
-        _feature("containerd.isolation", not (cause := isolation.why_not()), "nftables", cause),
-        _feature("containerd.egress", not (cause := egress.why_not() or isolation.why_not()), "nftables", cause),
-        _feature(
-            "containerd.egress-names",
-            not (cause := cause or ("" if resolves else "replicas on this node do not use the agent's resolver")),
-            "nftables",
-            cause,
-        ),
-        _feature(
-            "containerd.network-policy", not (cause := isolation.why_not() or policies.why_not()), "nftables", cause
-        ),
+        _unless("containerd.isolation", no_isolation, "nftables"),
+        _unless("containerd.egress", no_egress, "nftables"),
+        _unless("containerd.egress-names", no_egress or no_resolver, "nftables"),
+        _unless("containerd.network-policy", no_isolation or policies.why_not(), "nftables"),
         _privileged(host),
     ]
     found += [
         _feature(f"containerd.{name}-limit", name in host.controllers, f"cgroup v{version}", f"no {name} controller")
         for name in ("cpu", "memory", "pids")
     ]
-    without_room, without_shape = storage.why_no_limits(), _why_no_shaping()
-    held = f"measured periodically: {without_room}" if without_room else "ext4 on loop devices"
+    no_limits, no_volumes = storage.why_no_limits(), filesystems.why_unavailable()
+    held = f"measured periodically: {no_limits}" if no_limits else "ext4 on loop devices"
     found += [
-        _feature("containerd.volumes", True, "per-replica directories", ""),
-        _feature("containerd.volume-files", True, "from the manifest and from secrets", ""),
-        _feature("containerd.secret-variables", True, "from memory", ""),
-        _feature("containerd.volume-from-image", True, "copied at the first start", ""),
-        _feature(
-            filesystems.FEATURE,
-            not (cause := filesystems.why_unavailable()),
-            f"{' and '.join(filesystems.available())} on loop devices",
-            cause,
-        ),
-        _feature(volume_tasks.FEATURE, not (cause := cause or _why_no_snapshots()), "into S3 buckets", cause),
-        _feature(builtin.FEATURE, not (cause := builtin_worker.why_unavailable()), "assembled on this node", cause),
-        _feature("containerd.shm-size", True, "tmpfs shared by the replica", ""),
+        Feature("containerd.volumes", True, "per-replica directories"),
+        Feature("containerd.volume-files", True, "from the manifest and from secrets"),
+        Feature("containerd.secret-variables", True, "from memory"),
+        Feature("containerd.volume-from-image", True, "copied at the first start"),
+        _unless(filesystems.FEATURE, no_volumes, f"{' and '.join(filesystems.available())} on loop devices"),
+        _unless(volume_tasks.FEATURE, no_volumes or _why_no_snapshots(), "into S3 buckets"),
+        _unless(builtin.FEATURE, builtin_worker.why_unavailable(), "assembled on this node"),
+        Feature("containerd.shm-size", True, "tmpfs shared by the replica"),
         _feature("containerd.init", bool(host.init_program), host.init_program, _NO_INIT),
-        _feature("containerd.volume-limit", True, held, ""),
+        Feature("containerd.volume-limit", True, held),
         _feature("containerd.storage-limit", overlay, held, "the snapshotter is not overlayfs"),
-        _feature("containerd.hard-storage-limits", not without_room, held, without_room),
-        _feature("containerd.egress-limit", not without_shape, "token bucket", without_shape),
+        _unless("containerd.hard-storage-limits", no_limits, held),
+        _unless("containerd.egress-limit", _why_no_shaping(), "token bucket"),
     ]
     why_no_users = idmap.why_not(folder, state=state) if overlay else "the snapshotter is not overlayfs"
-    found.append(_feature(USER_NAMESPACES_FEATURE, not why_no_users, "id-mapped layers", why_no_users))
-    found += [_local_profile(name, cause) for name, cause in profiles.local_names(seccomp_dir).items()]
+    found.append(_unless(USER_NAMESPACES_FEATURE, why_no_users, "id-mapped layers"))
+    for name, cause in profiles.local_names(seccomp_dir).items():
+        found.append(_unless(f"seccomp.{name}", cause, "provided by the device's owner"))
     found += classes.features()
     return tuple(found)
 
@@ -194,8 +180,9 @@ def _why_no_services() -> str:
     return load_balancer.why_not()
 
 
-def _local_profile(name: str, cause: str) -> Feature:
-    return Feature(f"seccomp.{name}", not cause, cause or "provided by the device's owner")
+def _unless(name: str, why_not: str, detail: str) -> Feature:
+    """A feature that is available unless there is a reason against it."""
+    return Feature(name, not why_not, why_not or detail)
 
 
 def _why_no_selinux() -> str:

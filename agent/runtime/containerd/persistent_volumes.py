@@ -9,17 +9,14 @@ import asyncio
 import contextlib
 import os
 import stat
-import uuid
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import structlog
 
 from cloudless.agent.core.volumes import VOLUME_MISSING, VOLUME_UNAVAILABLE
-from cloudless.agent.runtime.containerd.api import snapshots_pb2
-from cloudless.agent.runtime.containerd.client import Client
 from cloudless.agent.runtime.containerd.oci import idmap
 from cloudless.agent.runtime.containerd.plans import fs_group_of
 from cloudless.agent.runtime.containerd.volumes import image_volumes, storage
@@ -27,8 +24,9 @@ from cloudless.agent.runtime.containerd.volumes.rootfs import Entry, RootFilesys
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.agent.volumes import copy_from, filesystems, fs_group
 from cloudless.agent.volumes.store import NEW_ROOT_MODE, VolumeStore
+from cloudless.core.model import VolumeAttachment
 from cloudless.core.spec import Container, Volume, all_containers
-from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument, NotFound
+from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.host import linux
 
 log = structlog.get_logger(__name__)
@@ -37,7 +35,7 @@ log = structlog.get_logger(__name__)
 _COPYING, _COPIED, _SEEDED = "seed.partial", "seed", "seeded"
 _FILES: Final = "..data"  # of a file volume: the directory with its real files
 
-OpenImage = Callable[[], contextlib.AbstractAsyncContextManager[RootFilesystem]]
+OpenImage = Callable[[], contextlib.AbstractAsyncContextManager[Sequence[Any]]]  # yields the mounts of its snapshot
 
 
 class PersistentVolumes:
@@ -71,7 +69,7 @@ class PersistentVolumes:
                 raise FailedPrecondition(f"volume {volume.name} is not attached", reason=VOLUME_MISSING)
             uid, name = attachment.uid, attachment.volume
             # Shielded: a start that times out must not release the lock while its thread is still writing.
-            work = self._prepare(sandbox, container, volume, uid, name, sources, open_image, user)
+            work = self._prepare(sandbox, container, volume, attachment, sources, open_image, user)
             try:
                 data = await asyncio.shield(work)
                 if users is not None:
@@ -94,13 +92,12 @@ class PersistentVolumes:
         sandbox: Sandbox,
         container: Container,
         volume: Volume,
-        uid: str,
-        name: str,
+        attachment: VolumeAttachment,
         sources: Mapping[str, Path],
         open_image: OpenImage,
         user: tuple[int, int],
     ) -> Path:
-        source = volume.persistent
+        uid, name, source = attachment.uid, attachment.volume, volume.persistent
         assert source is not None
         async with self._locks[uid]:
             data = await asyncio.to_thread(self._store.open, uid, name=name)
@@ -110,8 +107,8 @@ class PersistentVolumes:
                 m for m in container.volume_mounts if m.name == volume.name and not (m.sub_path or m.sub_path_expr)
             ]
             if whole and not source.start_empty and not await asyncio.to_thread((data.parent / _SEEDED).exists):
-                async with open_image() as image:
-                    changed |= await asyncio.to_thread(seed, data, image, whole[0].mount_path)
+                async with open_image() as mounts:
+                    changed |= await asyncio.to_thread(seed, data, RootFilesystem(mounts), whole[0].mount_path)
             group = fs_group_of(sandbox.spec) if _is_written(sandbox, volume) else None
             if source.copy_from:
                 files = sources[source.copy_from] / _FILES
@@ -130,28 +127,6 @@ class PersistentVolumes:
                 marker = self._storage.seed_marker(sandbox.replica_id, f"_group-{volume.name}")
                 await asyncio.to_thread(apply_group_once, data, group, marker, force=changed)
             return data
-
-
-@contextlib.asynccontextmanager
-async def image_files(client: Client, *, snapshotter: str, chain_id: str) -> AsyncIterator[RootFilesystem]:
-    """Raises FailedPrecondition (ImageMissing)."""
-    if not chain_id:  # an image without layers
-        yield RootFilesystem(())
-        return
-    key = f"seed-{uuid.uuid4()}"
-    async with client.lease():
-        view = snapshots_pb2.ViewSnapshotRequest(snapshotter=snapshotter, key=key, parent=chain_id)
-        try:
-            mounts = (await client.call(client.snapshots.View, view)).mounts
-        except NotFound:
-            raise FailedPrecondition("the image is not unpacked", reason="ImageMissing") from None
-        try:
-            yield RootFilesystem(mounts)
-        finally:
-            with contextlib.suppress(CloudlessError):  # the end of the lease removes it anyway
-                await client.call(
-                    client.snapshots.Remove, snapshots_pb2.RemoveSnapshotRequest(snapshotter=snapshotter, key=key)
-                )
 
 
 def seed(data: Path, image: RootFilesystem, path: str) -> bool:

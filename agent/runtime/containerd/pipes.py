@@ -13,6 +13,8 @@ import select
 import shutil
 from pathlib import Path
 
+from cloudless.aio.waiting import ready
+
 _CHUNK = 1 << 16
 _READER_POLL_S = 0.005
 
@@ -39,7 +41,7 @@ class FifoReader:
             try:
                 return os.read(self._reader, _CHUNK)
             except BlockingIOError:
-                await _ready(self._reader, writing=False)
+                await ready(self._reader)
         return b""
 
     def close(self) -> None:
@@ -79,7 +81,7 @@ class FifoWriter:
             try:
                 view = view[os.write(self._writer, view[:_CHUNK]) :]
             except BlockingIOError:
-                await _ready(self._writer, writing=True)
+                await ready(self._writer, writing=True)
 
     async def finish(self) -> None:
         """Closes the stream for writing. Idempotent."""
@@ -115,7 +117,7 @@ class FifoWriter:
 
 class AbandonedFifos:
     """Unblocks shims that wait on the FIFOs of a killed agent. A shim that is starting an exec waits half a minute for
-    their other end, and answers no other call meanwhile. This opens that end; `let_go` closes it, which gives EOF."""
+    their other end, and answers no other call meanwhile. This opens that end; `close` closes it, which gives EOF."""
 
     def __init__(self, folder: Path) -> None:
         """Opens and removes the FIFOs. Everything under `folder` must belong to the agent."""
@@ -126,18 +128,7 @@ class AbandonedFifos:
         for directory in folder.glob("*"):
             shutil.rmtree(directory, ignore_errors=True)
 
-    def let_go(self) -> None:
+    def close(self) -> None:
         """Closes the FIFOs. Idempotent. Call only after any shim that found one has had time to open it."""
         while self._descriptors:
             os.close(self._descriptors.pop())
-
-
-async def _ready(descriptor: int, *, writing: bool) -> None:
-    loop = asyncio.get_running_loop()
-    ready = asyncio.Event()
-    add, remove = (loop.add_writer, loop.remove_writer) if writing else (loop.add_reader, loop.remove_reader)
-    add(descriptor, ready.set)
-    try:
-        await ready.wait()
-    finally:
-        remove(descriptor)

@@ -3,21 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from cloudless.agent.core import health_checks
 from cloudless.agent.runtime import environment, sources
-from cloudless.agent.runtime.containerd import host
-from cloudless.agent.runtime.containerd.client import Client
+from cloudless.agent.runtime.containerd import host, labels
 from cloudless.agent.runtime.containerd.image_store.images import ImageStore, ResolvedImage
 from cloudless.agent.runtime.containerd.mounts import Rooms
-from cloudless.agent.runtime.containerd.oci import spec
+from cloudless.agent.runtime.containerd.oci import classes, profiles, spec
 from cloudless.agent.runtime.containerd.oci.devices import with_devices
 from cloudless.agent.runtime.containerd.oci.shared_namespaces import Shared
-from cloudless.agent.runtime.containerd.persistent_volumes import PersistentVolumes, image_files
-from cloudless.agent.runtime.containerd.plans import Room, fabric_variables, make_plan, user_of
+from cloudless.agent.runtime.containerd.persistent_volumes import PersistentVolumes
+from cloudless.agent.runtime.containerd.plans import Room, fabric_variables, user_of
 from cloudless.agent.runtime.containerd.sandbox.sandbox_files import Folders
+from cloudless.agent.runtime.containerd.sandbox.sandbox_names import hostname
 from cloudless.agent.runtime.containerd.sandbox.sandboxes import Sandboxes
 from cloudless.agent.runtime.containerd.secret_env import Process, Starter, with_secrets
 from cloudless.agent.runtime.containerd.tasks import Plan
@@ -33,7 +34,9 @@ from cloudless.agent.runtime_api import Sandbox
 from cloudless.aio.clock import Clock
 from cloudless.config import RuntimeConfig
 from cloudless.core.downward import NodeFacts, ReplicaFacts
+from cloudless.core.rules import security as security_rules
 from cloudless.core.spec import Container
+from cloudless.errors import FailedPrecondition
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,43 +45,64 @@ class Draft:
 
     owner: int
     facts: ReplicaFacts
+    variables: Mapping[str, str]  # those that the fabric defines
     resolved: environment.Resolved
     room: Room
     shared: Shared | None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(eq=False, kw_only=True)
 class Planner:
-    """Callers hold the replica's lock. `host` and `client` are functions because the runtime replaces both."""
+    """Callers hold the replica's lock. `host` is a function because the runtime detects it again."""
 
     config: RuntimeConfig
     clock: Clock
     node_name: str
     node: Callable[[], NodeFacts]
     host: Callable[[], spec.Host]
-    client: Callable[[], Client]
     host_access: HostAccess
     folders: Folders
     storage: Storage
-    sub_paths: SubPaths
-    rooms: Rooms
     secrets: ReplicaSecrets
     persistent: PersistentVolumes
     accounts: ServiceAccounts
     sandboxes: Sandboxes
-    starter: Starter
-    parent: ParentCgroup
+
+    def __post_init__(self) -> None:
+        self.sub_paths = SubPaths(self.folders.sub_paths)
+        self.rooms = Rooms(self.storage, self.sub_paths)
+        self.starter = Starter(self.folders.starts)
+        self.parent = ParentCgroup(self.config.cgroup_prefix)
+
+    def outdated(self, sandbox: Sandbox) -> bool:
+        """Whether `update_files` has work to do. Needs no lock."""
+        return sandbox.replica_id in self.sandboxes and bool(
+            self.rooms.outdated(sandbox) or self.accounts.outdated(sandbox)
+        )
+
+    async def update_files(self, sandbox: Sandbox) -> None:
+        if (known := self.sandboxes.get(sandbox.replica_id)) is not None:
+            await self.rooms.update_files(sandbox, self.facts(sandbox), owner=known.first_user)
+            await self.prepare_account(sandbox)
+
+    async def release(self, replica_id: str) -> None:
+        """Undoes the preparations for a replica whose containers are gone."""
+        self.accounts.release(replica_id)
+        await self.rooms.forget(replica_id)
+        await self.persistent.release(keep=lambda other: other != replica_id)
 
     async def draft(self, sandbox: Sandbox, container: Container) -> Draft:
         owner = self.sandboxes[sandbox.replica_id].first_user
         facts = self.facts(sandbox)
         account = await self.prepare_account(sandbox)
-        resolved = await self._resolve(sandbox, container, facts)
-        container = resolved.container
-        room = replace(await self.rooms.make(sandbox, container, facts, owner=owner), secrets=resolved.secrets)
-        room = replace(room, account=account, account_variables=self.accounts.variables(sandbox, CONTAINER_PATH))
-        shared = await self.sandboxes.share(sandbox)
-        return Draft(owner, facts, resolved, room, shared)
+        address = self.config.process_address if self.sandboxes[sandbox.replica_id].host_network else ""
+        variables = fabric_variables(sandbox, node_name=self.node_name, address=address)
+        variables |= self.accounts.variables(sandbox, CONTAINER_PATH)
+        secrets = await self.secrets.variables(sandbox.replica_id, container)
+        resolved = environment.resolve(sandbox, container, facts=facts, known=variables, secrets=secrets)
+        room = await self.rooms.make(sandbox, resolved.container, facts, owner=owner)
+        room = replace(room, secrets=resolved.secrets, account=account)
+        return Draft(owner, facts, variables, resolved, room, await self.sandboxes.share(sandbox))
 
     async def plan(
         self, sandbox: Sandbox, draft: Draft, images: ImageStore, image: ResolvedImage, *, attempt: int
@@ -90,23 +114,9 @@ class Planner:
         of_host = await self._host_paths(sandbox, container)
         room = replace(room, volumes={**room.volumes, **of_host})
         room = await self.rooms.with_mounts(room, sandbox, container, facts, owner=owner)
-        plan = make_plan(
-            sandbox,
-            container,
-            image=image,
-            accounts=await images.account_files(image),
-            host=replace(self.host(), bounds=await asyncio.to_thread(self.parent.bounds)),
-            network_namespace=self.sandboxes.network_namespace(sandbox.replica_id),
-            host_address=self.config.process_address,
-            own_users=self.sandboxes.users(sandbox.replica_id),
-            shared=shared,
-            folders=self.folders,
-            seccomp_dir=self.config.seccomp_dir,
-            room=room,
-            node_name=self.node_name,
-            attempt=attempt,
-            now_ms=self.clock.now_ms(),
-        )
+        accounts = await images.account_files(image)
+        here = replace(self.host(), bounds=await asyncio.to_thread(self.parent.bounds))
+        plan = self._make_plan(sandbox, container, replace(draft, room=room), image, accounts, here, attempt=attempt)
         if container.devices:
             plan = await self._with_devices(plan, container)
         if label := plan.spec["linux"].get("mountLabel"):
@@ -119,6 +129,79 @@ class Planner:
         if plan.secrets:
             plan, process = await asyncio.to_thread(self._with_secrets, plan, sandbox.replica_id, resolved)
         return plan, process
+
+    def _make_plan(
+        self,
+        sandbox: Sandbox,
+        container: Container,
+        draft: Draft,
+        image: ResolvedImage,
+        accounts: tuple[str, str],
+        here: spec.Host,
+        *,
+        attempt: int,
+    ) -> Plan:
+        """`accounts`: the image's passwd and group. Raises InvalidArgument if the container can never start, and
+        FailedPrecondition if another node could start it."""
+        replica, room = sandbox.replica_id, draft.room
+        context = security_rules.merged(sandbox.spec.security_context, container.security_context)
+        chosen = classes.choose(context.runtime_class_name)
+        user = user_of(sandbox, container, image, accounts)
+        container_id = labels.container_id(replica, container.name)
+        if room.secrets and chosen.shim != classes.RUNC_SHIM:
+            what = f"the runtime class {context.runtime_class_name} does not support secrets in environment variables"
+            raise FailedPrecondition(what, reason="FeatureMissing", remedy="mount them as a volume")
+        profile = None
+        if (wanted := context.seccomp_profile) and wanted.type == "Localhost" and not context.privileged:
+            profile = profiles.local(self.config.seccomp_dir, wanted.path)  # at each start: its owner may change it
+        surroundings = spec.Surroundings(
+            network_namespace=self.sandboxes.network_namespace(replica),
+            hostname=hostname(sandbox),
+            files={**self.folders.mounted_files(replica), **room.account},
+            environment=draft.variables,
+            seccomp_profile=profile,
+            volumes=room.volumes,
+            mounts=room.mounts,
+            image_volumes=room.image_volumes,
+            users=self.sandboxes.users(replica),
+            # the other shims run each container on a kernel of its own
+            shared=draft.shared if chosen.shim == classes.RUNC_SHIM else None,
+        )
+        document = spec.build(
+            sandbox,
+            container,
+            image_config=image.config,
+            user=user,
+            container_id=container_id,
+            host=here,
+            surroundings=surroundings,
+        )
+        written = labels.container_labels(
+            replica,
+            container.name,
+            attempt=attempt,
+            image_digest=image.digest,
+            started_at_ms=self.clock.now_ms(),
+            stop_signal=container.stop_signal or str(image.config.get("StopSignal") or ""),
+        )
+        if container.health_check is not None:
+            written |= labels.health_check_labels(health_checks.of_image(image.config))
+        return Plan(
+            container_id=container_id,
+            labels=written,
+            image=image.name,
+            chain_id=image.chain_id,
+            spec=document,
+            log=self.folders.log(replica, container.name),
+            runtime=chosen.shim,
+            binary=chosen.binary,
+            attempt=attempt,
+            upper=room.layer,
+            seeds=room.seeds,
+            users=surroundings.users,
+            secrets=room.secrets,
+            stdin=container.stdin,
+        )
 
     async def prepare_account(self, sandbox: Sandbox) -> dict[str, Path]:
         """What to mount, by mount path. Needs the replica's lock."""
@@ -133,13 +216,6 @@ class Planner:
         node, known = self.node(), self.sandboxes[sandbox.replica_id]
         return sources.facts_of(sandbox, node, address=(known.host_network and node.address) or known.address)
 
-    async def _resolve(self, sandbox: Sandbox, container: Container, facts: ReplicaFacts) -> environment.Resolved:
-        address = self.config.process_address if self.sandboxes[sandbox.replica_id].host_network else ""
-        known = fabric_variables(sandbox, node_name=self.node_name, address=address)
-        known |= self.accounts.variables(sandbox, CONTAINER_PATH)
-        secrets = await self.secrets.variables(sandbox.replica_id, container)
-        return environment.resolve(sandbox, container, facts=facts, known=known, secrets=secrets)
-
     async def _with_persistent(
         self, room: Room, sandbox: Sandbox, container: Container, images: ImageStore, image: ResolvedImage
     ) -> Room:
@@ -150,7 +226,7 @@ class Planner:
             sandbox,
             container,
             sources=room.volumes,
-            open_image=lambda: image_files(self.client(), snapshotter=images.snapshotter, chain_id=image.chain_id),
+            open_image=lambda: images.view(image),
             user=(user.uid, user.gid),
             users=self.sandboxes.users(sandbox.replica_id),
         )

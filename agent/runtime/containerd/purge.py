@@ -11,7 +11,6 @@ from cloudless.agent.runtime.containerd.api import (
     containers_pb2,
     content_pb2,
     images_pb2,
-    introspection_pb2,
     leases_pb2,
     namespaces_pb2,
     snapshots_pb2,
@@ -49,7 +48,7 @@ async def purge_namespace(client: Client) -> bool:
     for lease in leases.leases:
         with contextlib.suppress(NotFound):
             await client.call(client.leases.Delete, leases_pb2.DeleteRequest(id=lease.id))
-    for snapshotter in await _snapshotters(client):
+    for snapshotter in await client.snapshotters():
         await _remove_snapshots(client, tasks, snapshotter)
     await _remove_content(client)
     request = namespaces_pb2.DeleteNamespaceRequest(name=client.namespace)
@@ -64,12 +63,6 @@ def remove_runtime_state(namespace: str) -> None:
     for directory in (_RUNTIME_STATE / namespace, _RUNTIME_STATE, _RUNTIME_STATE.parent):
         with contextlib.suppress(OSError):
             directory.rmdir()
-
-
-async def _snapshotters(client: Client) -> list[str]:
-    request = introspection_pb2.PluginsRequest(filters=["type==io.containerd.snapshotter.v1"])
-    answer = await client.call(client.introspection.Plugins, request)
-    return [plugin.id for plugin in answer.plugins if not plugin.HasField("init_err")]
 
 
 async def _remove_snapshots(client: Client, tasks: Tasks, snapshotter: str) -> None:

@@ -29,17 +29,15 @@ from cloudless.agent.runtime import step_variables
 from cloudless.agent.runtime.containerd import files, host, labels, stats
 from cloudless.agent.runtime.containerd.api import (
     containers_pb2,
-    introspection_pb2,
     process_pb2,
     tasks_pb2,
 )
 from cloudless.agent.runtime.containerd.client import Client
-from cloudless.agent.runtime.containerd.containers import Containers
+from cloudless.agent.runtime.containerd.containers import Containers, list_records
 from cloudless.agent.runtime.containerd.events import subscribe
 from cloudless.agent.runtime.containerd.execs import ContainerdExec
 from cloudless.agent.runtime.containerd.image_store.image_service import ImageService
 from cloudless.agent.runtime.containerd.image_store.images import ImageStore, this_platform
-from cloudless.agent.runtime.containerd.mounts import Rooms
 from cloudless.agent.runtime.containerd.oci import apparmor, spec
 from cloudless.agent.runtime.containerd.persistent_volumes import PersistentVolumes
 from cloudless.agent.runtime.containerd.pipes import AbandonedFifos
@@ -47,13 +45,11 @@ from cloudless.agent.runtime.containerd.planner import Planner
 from cloudless.agent.runtime.containerd.plans import signal_number
 from cloudless.agent.runtime.containerd.sandbox.sandbox_files import Folders
 from cloudless.agent.runtime.containerd.sandbox.sandboxes import Sandboxes
-from cloudless.agent.runtime.containerd.secret_env import Process, Starter
+from cloudless.agent.runtime.containerd.secret_env import Process
 from cloudless.agent.runtime.containerd.tasks import Tasks
 from cloudless.agent.runtime.containerd.volumes.replica_secrets import ReplicaSecrets
 from cloudless.agent.runtime.containerd.volumes.storage import Storage
-from cloudless.agent.runtime.containerd.volumes.sub_paths import SubPaths
 from cloudless.agent.runtime.host_access import HostAccess
-from cloudless.agent.runtime.parent_cgroup import ParentCgroup
 from cloudless.agent.runtime.secret_source import ReadSecret, no_secrets
 from cloudless.agent.runtime.service_accounts import ServiceAccounts
 from cloudless.agent.runtime_api import (
@@ -90,8 +86,8 @@ log = structlog.get_logger(__name__)
 tracer = trace.get_tracer("cloudless.agent.runtime")
 
 _CREATES_MAX = 8  # concurrent creates; more would only wait for the disk and the kernel
-_SHIM_PATIENCE_S = 30.0  # how long a shim tries to open the output of an exec
-_PULL_WORDS_S = 0.5  # the interval of a pull's progress messages
+_SHIM_OPEN_TIMEOUT_S = 30.0  # how long a shim tries to open the output of an exec
+_PULL_PROGRESS_S = 0.5  # the interval of a pull's progress messages
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,12 +139,6 @@ class ContainerdRuntime:
         self._clock = clock
         self._folders = Folders(data_dir)
         self._storage = Storage(self._folders.volumes)
-        self._accounts = accounts or ServiceAccounts()
-        self._sub_paths = SubPaths(self._folders.sub_paths)
-        self._rooms = Rooms(self._storage, self._sub_paths)
-        self._secrets = ReplicaSecrets(self._storage, read_secret)
-        self._persistent = PersistentVolumes(volume_store or VolumeStore(data_dir), self._storage)
-        self._starter = Starter(self._folders.starts)
         self._host = self._detect()
         self._app_armor = apparmor.DefaultProfile()
         self._creating = asyncio.Semaphore(_CREATES_MAX)
@@ -167,18 +157,13 @@ class ContainerdRuntime:
             node_name=node_name,
             node=node,
             host=lambda: self._host,
-            client=lambda: self._client,
             host_access=host_access or HostAccess(),
             folders=self._folders,
             storage=self._storage,
-            sub_paths=self._sub_paths,
-            rooms=self._rooms,
-            secrets=self._secrets,
-            persistent=self._persistent,
-            accounts=self._accounts,
+            secrets=ReplicaSecrets(self._storage, read_secret),
+            persistent=PersistentVolumes(volume_store or VolumeStore(data_dir), self._storage),
+            accounts=accounts or ServiceAccounts(),
             sandboxes=self._sandboxes,
-            starter=self._starter,
-            parent=ParentCgroup(config.cgroup_prefix),
         )
         self._processes: dict[str, Process] = {}  # by container id
         self._listeners: set[asyncio.Task[Any]] = set()
@@ -203,14 +188,14 @@ class ContainerdRuntime:
         try:
             await client.ensure_namespace()
             images = ImageStore(client, now_ms=self._clock.now_ms)
-            images.snapshotter = await self._snapshotter(client)
+            images.snapshotter = await client.choose_snapshotter(self._config.containerd_snapshotter)
             await asyncio.to_thread(self._folders.prepare)
             await asyncio.to_thread(self._storage.adopt_secrets)
-            await asyncio.to_thread(self._sub_paths.release_all)
-            self._let_go_of_fifos()
+            await asyncio.to_thread(self._planner.sub_paths.release_all)
+            self._close_fifos()
             self._abandoned = await asyncio.to_thread(AbandonedFifos, self._folders.fifos)
-            asyncio.get_running_loop().call_later(_SHIM_PATIENCE_S, self._abandoned.let_go)
-            records = await self._records(client)
+            asyncio.get_running_loop().call_later(_SHIM_OPEN_TIMEOUT_S, self._abandoned.close)
+            records = await list_records(client)
             await self._sandboxes.adopt(records)
         except BaseException:
             await client.close()
@@ -242,15 +227,15 @@ class ContainerdRuntime:
     async def close(self) -> None:
         connection, self._connection = self._connection, None
         await cancel_all(self._listeners)
-        self._let_go_of_fifos()
+        self._close_fifos()
         if connection is not None:
-            await connection.images.close()
+            await connection.images.keeper.close()
             await connection.client.close()
             await self._sandboxes.close()
 
-    def _let_go_of_fifos(self) -> None:
+    def _close_fifos(self) -> None:
         if self._abandoned is not None:
-            self._abandoned.let_go()
+            self._abandoned.close()
             self._abandoned = None
 
     async def describe(self) -> tuple[RuntimeInfo, tuple[Feature, ...]]:
@@ -279,7 +264,7 @@ class ContainerdRuntime:
 
     async def list(self) -> Sequence[SandboxView]:
         client = self._client
-        records = await self._records(client)
+        records = await list_records(client)
         tasks = await client.call(client.tasks.List, tasks_pb2.ListTasksRequest())
         running = {task.id: task for task in tasks.tasks}
         known = self._containers
@@ -308,16 +293,14 @@ class ContainerdRuntime:
             if replica_id not in self._sandboxes:
                 return
             own = labels.sandbox_id(replica_id)
-            mine = [record for record in await self._records(client, replica_id) if record.id != own]
+            mine = [record for record in await list_records(client, replica_id) if record.id != own]
             await asyncio.gather(*(self._tasks.remove(record.id) for record in mine))
             for record in mine:
                 self._containers.forget(record.id)
                 self._processes.pop(record.id, None)
-                self._starter.forget(record.id)
-            await self._images.store.let_go(record.image for record in mine)
-            self._accounts.release(replica_id)
-            await self._rooms.forget(replica_id)
-            await self._persistent.release(keep=lambda other: other != replica_id)
+                self._planner.starter.forget(record.id)
+            await self._images.store.mark_released(record.image for record in mine)
+            await self._planner.release(replica_id)
             await self._sandboxes.remove(self._tasks, replica_id)
 
     async def set_serving(self, replica_ids: frozenset[str]) -> None:
@@ -339,18 +322,14 @@ class ContainerdRuntime:
                     try:
                         return await self._start(sandbox, container, container_id, attempt)
                     finally:
-                        await self._rooms.started(replica, container)
+                        await self._planner.rooms.started(replica, container)
 
     async def update_files(self, sandbox: Sandbox) -> None:
-        if sandbox.replica_id in self._sandboxes and (
-            self._rooms.outdated(sandbox) or self._accounts.outdated(sandbox)
-        ):
-            lock = self._lock(sandbox.replica_id)
-            if not lock.locked():  # a slow start must not delay the files of other replicas; the call is repeated
-                async with lock:
-                    if (known := self._sandboxes.get(sandbox.replica_id)) is not None:
-                        await self._rooms.update_files(sandbox, self._planner.facts(sandbox), owner=known.first_user)
-                        await self._planner.prepare_account(sandbox)
+        lock = self._lock(sandbox.replica_id)
+        # A slow start must not delay the files of other replicas; the call is repeated.
+        if self._planner.outdated(sandbox) and not lock.locked():
+            async with lock:
+                await self._planner.update_files(sandbox)
 
     async def stop_container(self, replica_id: str, container: str, *, grace_ms: int) -> None:
         record = await self._containers.record(replica_id, container)
@@ -369,7 +348,7 @@ class ContainerdRuntime:
         # Cached for each run, because health checks exec every few seconds.
         if (own := self._processes.get(container_id)) is None:
             record = await self._containers.record(request.replica_id, request.container)
-            own = await asyncio.to_thread(self._starter.process, container_id)
+            own = await asyncio.to_thread(self._planner.starter.process, container_id)
             own = self._processes[container_id] = own or Process(json.loads(record.spec.value)["process"])
         return await ContainerdExec.start(client, container_id, own, request, self._folders.fifos)
 
@@ -383,12 +362,9 @@ class ContainerdRuntime:
 
     async def over_limit(self, sandbox: Sandbox) -> str:
         spec = sandbox.spec
-        return await asyncio.to_thread(
-            self._storage.over_limit,
-            sandbox.replica_id,
-            layers={each.name: each.resources.limits.storage_bytes for each in all_containers(spec)},
-            volumes={each.name: each.ephemeral.size_limit_bytes for each in spec.volumes if each.ephemeral},
-        )
+        layers = {each.name: each.resources.limits.storage_bytes for each in all_containers(spec)}
+        volumes = {each.name: each.ephemeral.size_limit_bytes for each in spec.volumes if each.ephemeral}
+        return await asyncio.to_thread(self._storage.over_limit, sandbox.replica_id, layers=layers, volumes=volumes)
 
     async def files(self, replica_id: str, container: str) -> FileAccess:
         record, task = await self._containers.running(replica_id, container)
@@ -398,12 +374,11 @@ class ContainerdRuntime:
         async with self._lock(sandbox.replica_id):
             if (known := self._sandboxes.get(sandbox.replica_id)) is None:
                 raise NotFound(f"replica {sandbox.replica_id} has no sandbox on this node")
-            path = await self._rooms.step_volume(sandbox, owner=known.first_user)
+            path = await self._planner.rooms.step_volume(sandbox, owner=known.first_user)
         return StepDirectory(path, step_variables.MOUNT_PATH)
 
     async def events(self) -> AsyncIterator[RuntimeEvent]:
-        client = self._client
-        async for container_id, kind in subscribe(client, self._listeners):
+        async for container_id, kind in subscribe(self._client, self._listeners):
             if kind == "oom":
                 self._containers.ran_out_of_memory(container_id)
             names = self._containers.names(container_id)
@@ -415,7 +390,7 @@ class ContainerdRuntime:
     async def prepare_image(self, sandbox: Sandbox, container: Container, *, tell: Callable[[str, str], None]) -> str:
         if not container.image:
             return ""
-        await self._bring_secrets(sandbox, container)
+        await self._fetch_secrets(sandbox, container)
         if container.image == builtin.IMAGE:
             await self._images.worker.ensure()
         record = None
@@ -427,26 +402,24 @@ class ContainerdRuntime:
             container, tell=tell, secrets=secrets, demands=sandbox.signatures, ran=ran
         )
 
-    async def _bring_secrets(self, sandbox: Sandbox, container: Container) -> None:
+    async def _fetch_secrets(self, sandbox: Sandbox, container: Container) -> None:
         """Fetches before taking the replica's lock, so that the lock is not held while waiting for the coordinator."""
-        if fetched := await self._secrets.fetch(sandbox, container):
+        if fetched := await self._planner.secrets.fetch(sandbox, container):
             async with self._lock(sandbox.replica_id):
                 if sandbox.replica_id in self._sandboxes:
-                    await self._secrets.keep(sandbox.replica_id, fetched)
-        if self._accounts.outdated(sandbox):
+                    await self._planner.secrets.keep(sandbox.replica_id, fetched)
+        if self._planner.accounts.outdated(sandbox):
             async with self._lock(sandbox.replica_id):
                 if sandbox.replica_id in self._sandboxes:
                     await self._planner.prepare_account(sandbox)
 
     async def pull_image(self, reference: str, *, tell: Callable[[str, str], None]) -> Image:
-        return await self._images.keeper.pull(reference, tell=tell, every_s=_PULL_WORDS_S)
+        return await self._images.keeper.pull(reference, tell=tell, every_s=_PULL_PROGRESS_S)
 
     async def prune_images(
         self, keep: frozenset[str], *, unused_for_ms: int, enough: Callable[[], bool] | None = None
     ) -> Sequence[Image]:
-        client = self._client
-        records = await self._records(client)
-        used = frozenset(record.image for record in records if record.image)
+        used = frozenset(record.image for record in await list_records(self._client) if record.image)
         used_before_ms = self._clock.now_ms() - unused_for_ms
         return await self._images.prune(keep | used, used_before_ms=used_before_ms, enough=enough)
 
@@ -482,24 +455,6 @@ class ContainerdRuntime:
     def _images(self) -> ImageService:
         return self._connected().images
 
-    async def _snapshotter(self, client: Client) -> str:
-        """The configured snapshotter if containerd has it, else `native`, which works everywhere."""
-        wanted = self._config.containerd_snapshotter
-        request = introspection_pb2.PluginsRequest(filters=["type==io.containerd.snapshotter.v1"])
-        answer = await client.call(client.introspection.Plugins, request)
-        usable = {plugin.id for plugin in answer.plugins if not plugin.HasField("init_err")}
-        if wanted in usable:
-            return wanted
-        if "native" in usable:
-            log.warning("runtime.snapshotter_replaced", wanted=wanted, used="native")
-            return "native"
-        raise FailedPrecondition(f"containerd has no snapshotter {wanted}", reason="RuntimeUnavailable")
-
-    async def _records(self, client: Client, replica_id: str = "") -> Sequence[containers_pb2.Container]:
-        filters = [f'{labels.FILTER}=="{replica_id}"' if replica_id else labels.FILTER]
-        request = containers_pb2.ListContainersRequest(filters=filters)
-        return [message.container async for message in client.stream(client.containers.ListStream, request)]
-
     async def _remove_strays(self, records: Sequence[containers_pb2.Container]) -> None:
         """Removes what a killed agent left partly created or removed. A failure does not block the node; it is retried
         at the next start."""
@@ -512,7 +467,7 @@ class ContainerdRuntime:
                     continue
                 self._containers.forget(record.id)
                 log.info("container.stray_removed", container=record.id)
-        await self._persistent.release(keep=frozenset(self._sandboxes).__contains__)
+        await self._planner.persistent.release(keep=frozenset(self._sandboxes).__contains__)
         await self._sandboxes.remove_strays()
 
     async def _start(self, sandbox: Sandbox, container: Container, container_id: str, attempt: int) -> ContainerView:
@@ -552,7 +507,4 @@ class ContainerdRuntime:
         return labels.container_view(plan.labels, pid=pid)
 
     def _lock(self, replica_id: str) -> asyncio.Lock:
-        lock = self._locks.get(replica_id)
-        if lock is None:
-            lock = self._locks[replica_id] = asyncio.Lock()
-        return lock
+        return self._locks.setdefault(replica_id, asyncio.Lock())

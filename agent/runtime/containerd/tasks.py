@@ -28,10 +28,9 @@ from cloudless.agent.runtime.containerd.api import (
     runc_options_pb2,
     snapshots_pb2,
     tasks_pb2,
-    types_pb2,
 )
 from cloudless.agent.runtime.containerd.client import TASK_TIMEOUT_S, Client
-from cloudless.agent.runtime.containerd.oci.idmap import Users, release, shifted
+from cloudless.agent.runtime.containerd.oci.idmap import Users, release, shifted, with_overlay_options
 from cloudless.agent.runtime.containerd.volumes.image_volumes import Seed, fill
 from cloudless.agent.runtime.containerd.volumes.rootfs import RootFilesystem
 from cloudless.agent.runtime_api import COMMAND_NOT_EXECUTABLE, COMMAND_NOT_FOUND
@@ -122,16 +121,15 @@ class Tasks:
             start = tasks_pb2.StartRequest(container_id=plan.container_id)
             with tracing.span(tracer, "runtime.start"):
                 return int((await self._client.call(self._client.tasks.Start, start, timeout=TASK_TIMEOUT_S)).pid)
-        except Internal as error:
-            await self._give_up(plan.container_id)
-            raise start_failure(error.message) from None
-        except NotFound as error:  # the parent snapshot: the image was deleted meanwhile
-            await self._give_up(plan.container_id)
-            raise FailedPrecondition(
-                f"the image {plan.image} is not unpacked: {error.message}", reason="ImageMissing"
-            ) from None
-        except BaseException:
-            await self._give_up(plan.container_id)
+        except BaseException as error:
+            # containerd may be unreachable; the replica's next start or removal cleans up.
+            with contextlib.suppress(CloudlessError):
+                await self.remove(plan.container_id)
+            if isinstance(error, Internal):
+                raise start_failure(error.message) from None
+            if isinstance(error, NotFound):  # the parent snapshot: the image was deleted meanwhile
+                what = f"the image {plan.image} is not unpacked: {error.message}"
+                raise FailedPrecondition(what, reason="ImageMissing") from None
             raise
 
     async def find(self, container_id: str) -> containers_pb2.Container | None:
@@ -270,11 +268,6 @@ class Tasks:
                 return
         raise Unavailable(f"containerd is still cleaning up {request.container_id}", reason="TaskEnding")
 
-    async def _give_up(self, container_id: str) -> None:
-        # containerd may be unreachable; the replica's next start or removal cleans up.
-        with contextlib.suppress(CloudlessError):
-            await self.remove(container_id)
-
     async def _signal(self, container_id: str, number: int, *, everyone: bool) -> None:
         request = tasks_pb2.KillRequest(container_id=container_id, signal=number, all=everyone)
         try:
@@ -306,25 +299,20 @@ class Tasks:
         return task is None or task.status == process_pb2.STOPPED
 
 
-def _limited(mounts: Sequence[Any], room: Path) -> Sequence[Any]:
-    """The mounts with their upper directory in `room`. Raises FailedPrecondition if they are not an overlay."""
+def _limited(mounts: Sequence[Any], directory: Path) -> Sequence[Any]:
+    """The mounts with their upper directory in `directory`. Raises FailedPrecondition if they are not an overlay."""
     if len(mounts) != 1 or mounts[0].type != "overlay":
         raise FailedPrecondition("limits.storage requires the overlayfs snapshotter", reason="FeatureMissing")
     try:
         for name in ("upper", "work"):
-            (room / name).mkdir(mode=0o755)
+            (directory / name).mkdir(mode=0o755)
     except OSError as error:  # the image's volumes count against the same limit
         raise FailedPrecondition(
             f"cannot create the writable layer: {error.strerror}",
             reason="StorageUnavailable",
             remedy="raise limits.storage",
         ) from None
-    instead = ("upperdir=", "workdir=")
-    kept = [option for option in mounts[0].options if not option.startswith(instead)]
-    limited = types_pb2.Mount()
-    limited.CopyFrom(mounts[0])
-    limited.options[:] = [*kept, f"upperdir={room / 'upper'}", f"workdir={room / 'work'}"]
-    return [limited]
+    return with_overlay_options(mounts[0], upperdir=str(directory / "upper"), workdir=str(directory / "work"))
 
 
 def _labelled(mounts: Sequence[Any], label: str) -> Sequence[Any]:
@@ -332,10 +320,7 @@ def _labelled(mounts: Sequence[Any], label: str) -> Sequence[Any]:
     commas. A bind mount keeps the labels of its source."""
     if not label or len(mounts) != 1 or mounts[0].type != "overlay":
         return mounts
-    labelled = types_pb2.Mount()
-    labelled.CopyFrom(mounts[0])
-    labelled.options.append(f'context="{label}"')
-    return [labelled]
+    return with_overlay_options(mounts[0], context=f'"{label}"')
 
 
 def start_failure(message: str) -> CloudlessError:

@@ -31,8 +31,7 @@ class Usage:
 
 
 def _write(path: Path, value: str | int) -> None:
-    with path.open("w") as file:
-        file.write(str(value))
+    path.write_text(str(value))
 
 
 def _mounts(root: Path) -> tuple[dict[str, Path], Path | None]:
@@ -176,7 +175,8 @@ class Cgroups:
         paths = self._paths(group)
         cpu_us = memory_bytes = pids = None
         if "cpu" in self.unified:
-            cpu_us = int(_keyed(paths["cpu"] / "cpu.stat", "usage_usec"))
+            counters = dict(map(str.split, (paths["cpu"] / "cpu.stat").read_text().splitlines()))
+            cpu_us = int(counters["usage_usec"])
         elif "cpuacct" in paths:
             cpu_us = int((paths["cpuacct"] / "cpuacct.usage").read_text()) // 1000
         if "memory" in paths:
@@ -206,14 +206,6 @@ class Cgroups:
             for path in (parent, parent.parent / "shims", parent.parent):
                 with contextlib.suppress(OSError):
                     path.rmdir()
-
-
-def _keyed(path: Path, key: str) -> str:
-    for line in path.read_text().splitlines():
-        name, _, value = line.partition(" ")
-        if name == key:
-            return value
-    raise KeyError(key)
 
 
 def _remove(path: Path) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import fcntl
+import io
 import os
 import signal
 import struct
@@ -24,6 +25,7 @@ from cloudless.agent.runtime.process.failures import refused
 from cloudless.agent.runtime.process.users import SHARED
 from cloudless.agent.runtime_api import ExecRequest
 from cloudless.aio.tasks import cancel_all
+from cloudless.aio.waiting import ready
 from cloudless.errors import InvalidArgument
 from cloudless.host import linux
 
@@ -60,23 +62,13 @@ class _Terminal:
         self.master = master
         os.set_blocking(master, False)
 
-    async def _ready(self, *, write: bool) -> None:
-        loop = asyncio.get_running_loop()
-        event = asyncio.Event()
-        add, remove = (loop.add_writer, loop.remove_writer) if write else (loop.add_reader, loop.remove_reader)
-        add(self.master, event.set)
-        try:
-            await event.wait()
-        finally:
-            remove(self.master)
-
     async def read(self) -> bytes:
         """b"" once every process has closed its end."""
         while True:
             try:
                 return os.read(self.master, _CHUNK)
             except BlockingIOError:
-                await self._ready(write=False)
+                await ready(self.master)
             except OSError:  # EIO: the other end is closed
                 return b""
 
@@ -86,7 +78,7 @@ class _Terminal:
             try:
                 view = view[os.write(self.master, view) :]
             except BlockingIOError:
-                await self._ready(write=True)
+                await ready(self.master, writing=True)
             except OSError:
                 return
 
@@ -218,7 +210,7 @@ async def start(spec: records.Record, request: ExecRequest) -> ProcessExec:
             )
         session = ProcessExec(process, terminal)
         unowned.pop_all()  # the session closes the terminal
-        reading = asyncio.ensure_future(asyncio.to_thread(_read_all, error_read))
+        reading = asyncio.ensure_future(asyncio.to_thread(io.FileIO(error_read, closefd=False).readall))
         try:
             report = await asyncio.shield(reading)
         except BaseException:  # the caller is gone, so the process must not keep running
@@ -243,10 +235,3 @@ def _in_memory(data: bytes) -> BinaryIO:
     file.flush()
     file.seek(0)
     return file
-
-
-def _read_all(descriptor: int) -> bytes:
-    data = b""
-    while chunk := os.read(descriptor, 4096):
-        data += chunk
-    return data

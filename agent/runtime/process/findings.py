@@ -16,13 +16,10 @@ _SCRIPT = Path(__file__).with_name("probe.py")
 _TIMEOUT_S = 20.0
 NAMES = (
     "landlock",
-    "no-new-privs",
     "seccomp",
     "mount-namespace",
     "terminals",
     "userns",
-    "subreaper",
-    "pidfd",
     "proot",
     "loader-by-path",
     "loader-by-exe",

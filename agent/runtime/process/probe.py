@@ -17,13 +17,12 @@ sys.path.append(os.path.dirname(os.path.abspath(__file__)))  # at the end: the s
 
 import launch
 
-_PIDFD_OPEN, _LANDLOCK_CREATE_RULESET = 434, 444
+_LANDLOCK_CREATE_RULESET = 444
 _CLONE_NEWNS, _CLONE_NEWUSER = 0x0002_0000, 0x1000_0000
-_PR_SET_SECCOMP, _PR_SET_NO_NEW_PRIVS, _PR_SET_CHILD_SUBREAPER = 22, 38, 36
+_PR_SET_SECCOMP, _PR_SET_NO_NEW_PRIVS = 22, 38
 
 
-def _libc() -> ctypes.CDLL:
-    return ctypes.CDLL(None, use_errno=True)
+_libc = ctypes.CDLL(None, use_errno=True)
 
 
 def _result(value: int) -> tuple[int, str]:
@@ -31,27 +30,26 @@ def _result(value: int) -> tuple[int, str]:
 
 
 def _landlock() -> tuple[int, str]:
-    value, why = _result(_libc().syscall(_LANDLOCK_CREATE_RULESET, None, ctypes.c_size_t(0), 1))
+    value, why = _result(_libc.syscall(_LANDLOCK_CREATE_RULESET, None, ctypes.c_size_t(0), 1))
     return value, f"ABI {value}" if value > 0 else why
 
 
 def _no_new_privs() -> tuple[int, str]:
-    return _result(_libc().prctl(_PR_SET_NO_NEW_PRIVS, *(ctypes.c_ulong(v) for v in (1, 0, 0, 0))))
+    return _result(_libc.prctl(_PR_SET_NO_NEW_PRIVS, *(ctypes.c_ulong(v) for v in (1, 0, 0, 0))))
 
 
 def _seccomp() -> tuple[int, str]:
     allow = ctypes.create_string_buffer(struct.pack("=HBBI", 0x06, 0, 0, 0x7FFF_0000), 8)
     program = struct.pack("@HP", 1, ctypes.addressof(allow))
     _no_new_privs()
-    return _result(_libc().prctl(_PR_SET_SECCOMP, 2, program, ctypes.c_ulong(0), ctypes.c_ulong(0)))
+    return _result(_libc.prctl(_PR_SET_SECCOMP, 2, program, ctypes.c_ulong(0), ctypes.c_ulong(0)))
 
 
 def _mount_namespace() -> tuple[int, str]:
-    libc = _libc()
-    value, why = _result(libc.unshare(_CLONE_NEWNS))
+    value, why = _result(_libc.unshare(_CLONE_NEWNS))
     if value < 0:
         return value, why
-    return _result(libc.mount(b"none", b"/", None, ctypes.c_ulong(0x4000 | (1 << 18)), None))
+    return _result(_libc.mount(b"none", b"/", None, ctypes.c_ulong(0x4000 | (1 << 18)), None))
 
 
 def _terminals() -> tuple[int, str]:
@@ -59,19 +57,11 @@ def _terminals() -> tuple[int, str]:
     if value < 0:
         return value, why
     options = b"newinstance,ptmxmode=0666,mode=0600"
-    return _result(_libc().mount(b"devpts", b"/dev/pts", b"devpts", ctypes.c_ulong(0), options))
+    return _result(_libc.mount(b"devpts", b"/dev/pts", b"devpts", ctypes.c_ulong(0), options))
 
 
 def _user_namespace() -> tuple[int, str]:
-    return _result(_libc().unshare(_CLONE_NEWUSER))
-
-
-def _subreaper() -> tuple[int, str]:
-    return _result(_libc().prctl(_PR_SET_CHILD_SUBREAPER, *(ctypes.c_ulong(v) for v in (1, 0, 0, 0))))
-
-
-def _pidfd() -> tuple[int, str]:
-    return _result(_libc().syscall(_PIDFD_OPEN, os.getpid(), 0))  # not os.pidfd_open: see cloudless.host.linux
+    return _result(_libc.unshare(_CLONE_NEWUSER))
 
 
 def _proot() -> tuple[int, str]:
@@ -110,13 +100,10 @@ def _loader(*, by_exe: bool) -> tuple[int, str]:
 
 PROBES: dict[str, Callable[[], tuple[int, str]]] = {
     "landlock": _landlock,
-    "no-new-privs": _no_new_privs,
     "seccomp": _seccomp,
     "mount-namespace": _mount_namespace,
     "terminals": _terminals,
     "userns": _user_namespace,
-    "subreaper": _subreaper,
-    "pidfd": _pidfd,
     "proot": _proot,
     "loader-by-path": functools.partial(_loader, by_exe=False),
     "loader-by-exe": functools.partial(_loader, by_exe=True),

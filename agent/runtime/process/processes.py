@@ -6,10 +6,13 @@ If /proc is mounted with `hidepid`, other users' processes are invisible and the
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 from dataclasses import dataclass
 
-from cloudless.agent.runtime.process.records import start_time
+from cloudless.agent.runtime.process.records import start_time, stat_fields
+from cloudless.agent.runtime_api import ContainerStats
+from cloudless.aio.waiting import ready
 from cloudless.host import linux
 
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
@@ -24,13 +27,8 @@ class Process:
 
     def alive(self) -> bool:
         """False for a zombie, even if it is never reaped."""
-        try:
-            with open(f"/proc/{self.pid}/stat", "rb") as file:
-                stat = file.read()
-        except (FileNotFoundError, ProcessLookupError, PermissionError):
-            return False
-        fields = stat[stat.rindex(b")") + 2 :].split()
-        return int(fields[19]) == self.start and fields[0] not in (b"Z", b"X")
+        fields = stat_fields(self.pid)
+        return bool(fields) and int(fields[19]) == self.start and fields[0] not in (b"Z", b"X")
 
     def send(self, number: int) -> None:
         """Signals this process, and never another that reuses its pid. No effect if it is gone."""
@@ -47,10 +45,8 @@ class Process:
         except OSError:  # a kernel or filter without pidfds
             pass
         if start_time(self.pid) == self.start:
-            try:
+            with contextlib.suppress(ProcessLookupError):
                 os.kill(self.pid, number)
-            except ProcessLookupError:
-                return
 
     async def ended(self) -> None:
         """Returns once it has exited. Without pidfds, polls every 200 ms."""
@@ -62,36 +58,19 @@ class Process:
             while self.alive():  # noqa: ASYNC110 (nothing tells)
                 await asyncio.sleep(_POLL_S)
             return
-        loop = asyncio.get_running_loop()
-        gone = asyncio.Event()
         try:
-            if start_time(self.pid) != self.start:
-                return
-            loop.add_reader(descriptor, gone.set)
-            await gone.wait()
+            if start_time(self.pid) == self.start:
+                await ready(descriptor)
         finally:
-            loop.remove_reader(descriptor)
             os.close(descriptor)
-
-
-@dataclass(frozen=True, slots=True)
-class TreeUsage:
-    cpu_usage_us: int
-    memory_bytes: int
-    pids: int
 
 
 def descendants(pid: int) -> list[int]:
     """Every living descendant, itself excluded."""
     parents: dict[int, list[int]] = {}
     for name in os.listdir("/proc"):
-        if name.isdigit():
-            try:
-                with open(f"/proc/{name}/stat", "rb") as file:
-                    stat = file.read()
-            except (FileNotFoundError, ProcessLookupError, PermissionError):
-                continue
-            parents.setdefault(int(stat[stat.rindex(b")") + 2 :].split()[1]), []).append(int(name))
+        if name.isdigit() and (fields := stat_fields(name)):
+            parents.setdefault(int(fields[1]), []).append(int(name))
     found: list[int] = []
     pending = [pid]
     while pending:
@@ -101,20 +80,20 @@ def descendants(pid: int) -> list[int]:
     return found
 
 
-def tree_usage(pid: int) -> TreeUsage:
+def tree_usage(pid: int) -> ContainerStats:
     """What the living descendants use; those that have ended are counted with the parent that reaped them."""
     cpu_ticks = pages = count = 0
     for member in descendants(pid):
+        if not (fields := stat_fields(member)):
+            continue
         try:
-            with open(f"/proc/{member}/stat", "rb") as file:
-                stat = file.read()
             with open(f"/proc/{member}/statm", "rb") as file:
                 pages += int(file.read().split()[1])
         except (FileNotFoundError, ProcessLookupError, PermissionError):
             continue
-        cpu_ticks += sum(map(int, stat[stat.rindex(b")") + 2 :].split()[11:15]))
+        cpu_ticks += sum(map(int, fields[11:15]))
         count += 1
-    return TreeUsage(cpu_ticks * 1_000_000 // _TICKS_PER_S, pages * _PAGE_BYTES, count)
+    return ContainerStats(cpu_ticks * 1_000_000 // _TICKS_PER_S, pages * _PAGE_BYTES, count)
 
 
 def tasks_of_user(uid: int) -> int:

@@ -81,17 +81,30 @@ def one(record: Record, key: str, default: str = "") -> str:
     return values[0] if values else default
 
 
-def number(record: Record, key: str, default: int = 0) -> int:
+def number(record: Record, key: str) -> int:
     values = record.get(key)
-    return int(values[0]) if values else default
+    return int(values[0]) if values else 0
+
+
+def stat_fields(pid: int | str) -> list[bytes]:
+    """The fields of /proc/PID/stat that follow the command name; empty if this user can see no such process."""
+    try:
+        with open(f"/proc/{pid}/stat", "rb") as file:
+            return file.read().rpartition(b")")[2].split()
+    except (FileNotFoundError, ProcessLookupError, PermissionError):  # hidepid=1: another user's
+        return []
 
 
 def start_time(pid: int) -> int:
     """When a process began, in clock ticks since boot: with the pid, an identity that is never used twice. 0
     when there is no such process that this user may see (a zombie still counts)."""
+    return int(fields[19]) if (fields := stat_fields(pid)) else 0
+
+
+def boot_id() -> str:
+    """Changes with every boot; empty if the kernel provides none."""
     try:
-        with open(f"/proc/{pid}/stat", "rb") as file:
-            stat = file.read()
-    except (FileNotFoundError, ProcessLookupError, PermissionError):  # hidepid=1: another user's
-        return 0
-    return int(stat[stat.rindex(b")") + 2 :].split()[19])
+        with open("/proc/sys/kernel/random/boot_id") as file:
+            return file.read().strip()
+    except OSError:
+        return ""

@@ -156,10 +156,7 @@ class ProcessRuntime:
     # --- sandboxes ---
 
     def _lock(self, replica_id: str) -> asyncio.Lock:
-        lock = self._locks.get(replica_id)
-        if lock is None:
-            lock = self._locks[replica_id] = asyncio.Lock()
-        return lock
+        return self._locks.setdefault(replica_id, asyncio.Lock())
 
     def _folder(self, replica_id: str) -> state.ReplicaFolder:
         folder = state.ReplicaFolder(self._directory, replica_id)
@@ -270,13 +267,16 @@ class ProcessRuntime:
             return state.Attempt(started.folder, attempt, started.status, None).view(replica_id)
         (run / f"{attempt}.spec").unlink(missing_ok=True)
         await asyncio.to_thread(abilities.cgroups.remove, group)
-        raise refused(answer or b"setup 0 the supervisor ended without a word")
+        raise refused(answer or b"setup 0 the supervisor exited without a result")
 
     def _resolve(
         self, sandbox: Sandbox, container: Container, folder: state.ReplicaFolder
     ) -> tuple[Container, Mapping[str, str]]:
         """The container with final variables, of which the secret ones are empty, and the values of those."""
-        facts, own = sources.facts_of(sandbox, self._node(), address=folder.address), self._own(container, folder)
+        facts, own = (
+            sources.facts_of(sandbox, self._node(), address=folder.address),
+            self._own_variables(container, folder),
+        )
         known, secrets = {**self._variables(sandbox, folder), **own}, self._secrets.variables(folder, container.name)
         resolved = environment.resolve(sandbox, container, facts=facts, known=known, secrets=secrets)
         if resolved.secret_arguments:
@@ -289,7 +289,7 @@ class ProcessRuntime:
         env = tuple(EnvVar(*each) for each in (values | dict.fromkeys(resolved.secrets, "")).items())
         return replace(resolved.container, env=env), resolved.secrets
 
-    def _own(self, container: Container, folder: state.ReplicaFolder) -> Mapping[str, str]:
+    def _own_variables(self, container: Container, folder: state.ReplicaFolder) -> Mapping[str, str]:
         """The fabric's variables for this container alone. A process sees the node's file system, so its mount paths
         are below a directory."""
         in_memory = memory.MOUNTED_AT if self._ready().private_tmp else memory.find(folder.path)
@@ -300,7 +300,7 @@ class ProcessRuntime:
     def _has_own_mounts(self) -> bool:
         return self._ready().private_tmp
 
-    async def _bring_secrets(self, sandbox: Sandbox, container: Container) -> None:
+    async def _fetch_secrets(self, sandbox: Sandbox, container: Container) -> None:
         folder = state.ReplicaFolder(self._directory, sandbox.replica_id)
         if (fetched := await self._secrets.fetch(sandbox, container, folder)) is not None:
             async with self._lock(sandbox.replica_id):
@@ -431,7 +431,7 @@ class ProcessRuntime:
         if sandbox.spec.service_account:
             async with self._lock(sandbox.replica_id):
                 await self._prepare_account(sandbox, self._folder(sandbox.replica_id))
-        await self._bring_secrets(sandbox, container)
+        await self._fetch_secrets(sandbox, container)
         return ""
 
     async def pull_image(self, reference: str, *, tell: Callable[[str, str], None]) -> Image:
@@ -481,7 +481,7 @@ async def _run_shim(folder: Path, attempt: int, lock: int) -> bytes:
         env={},
         cwd="/",
     )
-    answer, complaint = await process.communicate()
-    if complaint:
-        raise Unavailable(f"the supervisor failed: {complaint.decode(errors='replace')[-500:]}")
+    answer, stderr = await process.communicate()
+    if stderr:
+        raise Unavailable(f"the supervisor failed: {stderr.decode(errors='replace')[-500:]}")
     return answer

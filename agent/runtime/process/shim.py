@@ -24,22 +24,14 @@ import time
 
 sys.path.append(os.path.dirname(os.path.abspath(__file__)))  # at the end: the standard library wins
 
-from records import Record, one, read, reserve, start_time, write
+from records import Record, boot_id, one, read, reserve, start_time, stat_fields, write
 
 _CLEANUP_S = 10.0
-_LAST_ORDERS_S = 90.0  # the time that a program may take to exit in a system shutdown
+_SHUTDOWN_GRACE_S = 90.0  # the time that a program may take to exit in a system shutdown
 
 
 def _now_ms() -> int:
     return time.time_ns() // 1_000_000
-
-
-def boot_id() -> str:
-    try:
-        with open("/proc/sys/kernel/random/boot_id") as file:
-            return file.read().strip()
-    except OSError:
-        return ""
 
 
 def _oom_kills(record: Record) -> int:
@@ -73,17 +65,7 @@ def _children() -> list[int]:
         with open(f"/proc/{me}/task/{me}/children") as file:
             return [int(pid) for pid in file.read().split()]
     except FileNotFoundError:  # a kernel without CONFIG_PROC_CHILDREN
-        found = []
-        for name in os.listdir("/proc"):
-            if name.isdigit():
-                try:
-                    with open(f"/proc/{name}/stat", "rb") as file:
-                        stat = file.read()
-                except OSError:
-                    continue
-                if int(stat[stat.rindex(b")") + 2 :].split()[1]) == me:
-                    found.append(int(name))
-        return found
+        return [int(name) for name in os.listdir("/proc") if name.isdigit() and stat_fields(name)[1:2] == [b"%d" % me]]
 
 
 def _members(record: Record) -> list[int]:
@@ -120,10 +102,8 @@ def _detach() -> int:
     read_end, write_end = os.pipe()
     if os.fork():
         os.close(write_end)
-        answer = b""
-        while chunk := os.read(read_end, 4096):
-            answer += chunk
-        os.write(1, answer)
+        with open(read_end, "rb") as pipe:
+            os.write(1, pipe.read())
         os._exit(0)
     os.close(read_end)
     os.setsid()
@@ -154,10 +134,10 @@ def main() -> None:
     answer = _detach()
     for number_ in (_signal.SIGINT, _signal.SIGHUP):
         _signal.signal(number_, _signal.SIG_IGN)  # stopping the agent's service must not stop its containers
-    told_to_end_s = [-_LAST_ORDERS_S]
+    sigterm_at_s = [-_SHUTDOWN_GRACE_S]
 
     def note(*_: object) -> None:
-        told_to_end_s[0] = time.monotonic()
+        sigterm_at_s[0] = time.monotonic()
 
     _signal.signal(_signal.SIGTERM, note)
     record = read(base + ".spec")
@@ -180,10 +160,8 @@ def main() -> None:
     pid = _start(record, one(record, "log"), error_write)
     started_at_ms = _now_ms()
     os.close(error_write)
-    failure = b""
-    while chunk := os.read(error_read, 4096):
-        failure += chunk
-    os.close(error_read)
+    with open(error_read, "rb") as pipe:
+        failure = pipe.read()
     if failure:
         os.waitpid(pid, 0)
         _kill_the_rest(record)
@@ -203,7 +181,7 @@ def main() -> None:
     oom = _oom_kills(record) > oom_before or os.path.exists(base + ".oom")
     _kill_the_rest(record)
     exit_code = 128 - code if code < 0 else code
-    if exit_code == 0 and time.monotonic() - told_to_end_s[0] < _LAST_ORDERS_S:
+    if exit_code == 0 and time.monotonic() - sigterm_at_s[0] < _SHUTDOWN_GRACE_S:
         # The agent signals only the program. A SIGTERM to the shim too means a system shutdown, so the work did not
         # complete.
         exit_code = 128 + _signal.SIGTERM

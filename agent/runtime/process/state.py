@@ -31,14 +31,6 @@ _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,127}")
 ADDRESS = "127.0.0.1"  # the device's own network: every container port is a port of the device
 
 
-def boot_id(root: Path = Path("/")) -> str:
-    """Changes with every boot; empty if the kernel provides none."""
-    try:
-        return (root / "proc/sys/kernel/random/boot_id").read_text().strip()
-    except OSError:
-        return ""
-
-
 @dataclass(frozen=True, slots=True)
 class Attempt:
     """One start of a container, as recorded in its files."""
@@ -61,7 +53,7 @@ class Attempt:
 
     def supervised(self) -> bool:
         """Whether a shim from this boot is alive and will record its exit."""
-        return records.one(self.status, "boot") == boot_id() and self.shim.alive()
+        return records.one(self.status, "boot") == records.boot_id() and self.shim.alive()
 
     def spec(self) -> records.Record:
         return records.read(self.file("spec")) or {}

@@ -37,22 +37,17 @@ def group_of(replica_id: str, container: str) -> str:
     return f"{replica_id}.{container}"
 
 
+@dataclass(eq=False)
 class Watches:
     """`close_sessions` is awaited when a container has ended, before its exit is published."""
 
-    def __init__(
-        self,
-        directory: Path,
-        clock: Clock,
-        hub: EventHub,
-        cgroups: Callable[[], Cgroups],
-        close_sessions: Callable[[Key], Awaitable[None]],
-    ) -> None:
-        self._directory = directory
-        self._clock = clock
-        self._hub = hub
-        self._cgroups = cgroups
-        self._close_sessions = close_sessions
+    directory: Path
+    clock: Clock
+    hub: EventHub
+    cgroups: Callable[[], Cgroups]
+    close_sessions: Callable[[Key], Awaitable[None]]
+
+    def __post_init__(self) -> None:
         self._watches: dict[Key, _Watch] = {}
         self._unwritten: dict[Key, state.Attempt] = {}  # exits that could not be written to a full disk
         self._guard: asyncio.Task[None] | None = None
@@ -84,11 +79,11 @@ class Watches:
         key = (folder.replica_id, container)
         known = self._unwritten.get(key)
         if known is None or known.number != attempt.number:
-            if records.one(attempt.status, "boot") == state.boot_id():
+            if records.one(attempt.status, "boot") == records.boot_id():
                 attempt.program.send(signal.SIGKILL)
-            self._cgroups().remove(group_of(folder.replica_id, container))
+            self.cgroups().remove(group_of(folder.replica_id, container))
             oom = int(attempt.file("oom").exists())
-            ended = {"exit_code": 137, "oom": oom, "finished_at_ms": self._clock.now_ms()}
+            ended = {"exit_code": 137, "oom": oom, "finished_at_ms": self.clock.now_ms()}
             known = replace(attempt, exit=records.decode(records.encode(ended)))
             log.warning("container.supervisor_lost", replica=folder.replica_id, container=container)
         try:
@@ -134,7 +129,7 @@ class Watches:
 
     async def _follow(self, key: Key, attempt: state.Attempt, watch: _Watch) -> None:
         replica_id, container = key
-        folder = state.ReplicaFolder(self._directory, replica_id)
+        folder = state.ReplicaFolder(self.directory, replica_id)
         try:
             if attempt.supervised():
                 await attempt.shim.ended()
@@ -146,9 +141,9 @@ class Watches:
             view = ended.view(replica_id)
             about = {"exit_code": view.exit_code, "oom_killed": view.oom_killed}
             log.info("container.exited", replica=replica_id, container=container, **about)
-        await self._close_sessions(key)
+        await self.close_sessions(key)
         watch.ended.set()
-        self._hub.publish(RuntimeEvent(replica_id, container, "exit"))
+        self.hub.publish(RuntimeEvent(replica_id, container, "exit"))
 
     async def _guard_memory(self) -> None:
         """The fallback without a memory cgroup: kills containers over their limit, and records an OOM kill."""
@@ -161,7 +156,7 @@ class Watches:
                     log.warning("container.not_measured", replica=key[0], container=key[1], cause=str(error))
 
     def _hold_to_memory(self, replica_id: str, container: str) -> None:
-        attempt = state.ReplicaFolder(self._directory, replica_id).attempt(container)
+        attempt = state.ReplicaFolder(self.directory, replica_id).attempt(container)
         if attempt is None or attempt.exit is not None:
             return
         limit_bytes = records.number(attempt.spec(), "memory_bytes")

@@ -13,6 +13,7 @@ import hashlib
 import json
 import os
 import shutil
+import subprocess
 import sys
 import threading
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -33,7 +34,6 @@ MAGIC: Final = b"\0asm"
 HOST: Final = Path(__file__).with_name("host.py")
 MODULE_BYTES_MAX: Final = 512 * 2**20
 _CHECK_TIMEOUT_S: Final = 60.0
-_PIECE: Final = 2**20
 _TOUCH_INTERVAL_MS: Final = 5 * 60_000
 
 
@@ -113,10 +113,8 @@ class Modules:
         *,
         put: Callable[[Path, Path], object] = shutil.copyfile,
     ) -> Image:
-        hasher = hashlib.sha256()
         with file.open("rb") as data:
-            while piece := data.read(_PIECE):
-                hasher.update(piece)
+            hasher = hashlib.file_digest(data, "sha256")
         module = Module(f"sha256:{hasher.hexdigest()}", manifest, now_ms)
         path = self._path(module.digest)
         with self._changing:
@@ -237,7 +235,6 @@ def _link(file: Path, to: Path) -> None:
 
 def _check(file: Path) -> None:
     """Validates the module in a subprocess: the agent never loads the engine, which costs tens of MiB."""
-    import subprocess
 
     argv = [sys.executable, "-I", str(HOST), "check", str(file)]
     try:

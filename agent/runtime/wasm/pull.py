@@ -57,11 +57,11 @@ class ModulePuller:
         """Fetches the module and names it. Raises FailedPrecondition (ImageNotFound, RegistryUnauthorized,
         DigestMismatch, PlatformMissing, BadManifest), Unavailable(RegistryUnavailable), ResourceExhausted(DiskFull)."""
         try:
-            target, layer = await self._layer(reference)
+            document = await self._registry.manifest(reference)
+            target, layer = document.digest, await self._below(document, reference, depth=1)
             progress.begin([int(layer["size"])])
             digest = str(layer["digest"])
-            lock = self._layers.setdefault(digest, asyncio.Lock())
-            async with lock:
+            async with self._layers.setdefault(digest, asyncio.Lock()):
                 with self._modules.partial(digest) as path:
                     await self._fetch(reference, layer, path, progress)
                     progress.layers_done = 1
@@ -70,11 +70,6 @@ class ModulePuller:
             raise FailedPrecondition(f"{reference} is not a module: {error}", reason="BadManifest") from None
         except InvalidArgument as error:
             raise FailedPrecondition(f"{reference} is not a module: {error.message}", reason="BadManifest") from None
-
-    async def _layer(self, reference: Reference) -> tuple[str, Mapping[str, Any]]:
-        """The digest that the name stands for, and the descriptor of the layer with the module."""
-        document = await self._registry.manifest(reference)
-        return document.digest, await self._below(document, reference, depth=1)
 
     async def _below(self, document: Document, reference: Reference, *, depth: int) -> Mapping[str, Any]:
         """The module's layer: from this manifest, or from an index's entry for this runtime."""
@@ -176,9 +171,7 @@ def _begun(path: Path, digest: str, size: int) -> tuple[Any, int]:
     """The hash and size of the partial file. Discards a file that cannot be part of the layer. Blocks."""
     hasher, have = hashlib.sha256(), 0
     with contextlib.suppress(FileNotFoundError), path.open("rb") as file:
-        while piece := file.read(_PIECE):
-            hasher.update(piece)
-            have += len(piece)
+        hasher, have = hashlib.file_digest(file, "sha256"), file.tell()
     if have < size or (have == size and f"sha256:{hasher.hexdigest()}" == digest):
         return hasher, have
     path.unlink(missing_ok=True)

@@ -76,8 +76,6 @@ class WasmRuntime(ProcessRuntime):
         self._modules = Modules(directory / "modules")
         self._registries = registries or RegistriesConfig()
         self._ask_secrets = ask_secrets
-        self._registry: Registry | None = None
-        self._pulls: Pulls | None = None
         self._keeper: Keeper | None = None
         self._found: dict[tuple[str, str], tuple[Path, Module]] = {}  # replica, container: what is being started
 
@@ -87,19 +85,16 @@ class WasmRuntime(ProcessRuntime):
         self._top.mkdir(mode=0o711, parents=True, exist_ok=True)
         await super().start()
         if self._keeper is None:
-            self._registry, shelf = Registry(self._registries, ask_secrets=self._ask_secrets), Shelf(self._modules)
-            puller = ModulePuller(self._modules, self._registry, now_ms=self._clock.now_ms)
-            self._pulls = Pulls(puller.pull, at_once=self._registries.pulls_at_once)
-            self._keeper = Keeper(shelf, self._registry, self._pulls, Trust(shelf, self._registry))
+            registry, shelf = Registry(self._registries, ask_secrets=self._ask_secrets), Shelf(self._modules)
+            puller = ModulePuller(self._modules, registry, now_ms=self._clock.now_ms)
+            pulls = Pulls(puller.pull, at_once=self._registries.pulls_at_once)
+            self._keeper = Keeper(shelf, registry, pulls, Trust(shelf, registry))
             await asyncio.to_thread(self._modules.drop_partial, older_than_s=_PARTIAL_KEPT_S, now_s=time.time())
 
     async def close(self) -> None:
-        pulls, registry = self._pulls, self._registry
-        self._pulls = self._registry = self._keeper = None
-        if pulls is not None:
-            await pulls.close()
-        if registry is not None:
-            await registry.close()
+        keeper, self._keeper = self._keeper, None
+        if keeper is not None:
+            await keeper.close()
         await super().close()
 
     async def purge(self) -> None:
@@ -152,7 +147,7 @@ class WasmRuntime(ProcessRuntime):
         attempt = state.ReplicaFolder(self._directory, sandbox.replica_id).attempt(container.name)
         return records.one(attempt.spec(), _IDENTITY) if attempt is not None else ""
 
-    def _own(self, container: Container, folder: state.ReplicaFolder) -> Mapping[str, str]:
+    def _own_variables(self, container: Container, folder: state.ReplicaFolder) -> Mapping[str, str]:
         return {}  # a module has its secret volumes at their mount paths
 
     def _has_own_mounts(self) -> bool:
@@ -227,7 +222,7 @@ class WasmRuntime(ProcessRuntime):
         """A module whose name includes a registry is pulled like an image; others must have been imported."""
         if not container.module:
             return ""
-        await self._bring_secrets(sandbox, container)
+        await self._fetch_secrets(sandbox, container)
         demands, keeper = _demanded(sandbox, container), self._images()
         ran = self._ran(sandbox, container) if demands else ""
         if names_registry(container.module):
@@ -248,7 +243,7 @@ class WasmRuntime(ProcessRuntime):
     async def prune_images(
         self, keep: frozenset[str], *, unused_for_ms: int, enough: Callable[[], bool] | None = None
     ) -> Sequence[Image]:
-        pulling = self._pulls.under_way if self._pulls is not None else frozenset()
+        pulling = self._keeper.pulls.under_way if self._keeper is not None else frozenset()
         return await asyncio.to_thread(
             self._modules.prune,
             keep.union(map(str, pulling)),

@@ -330,15 +330,14 @@ def _hashed_layer(file: BinaryIO, member: Member) -> Blob:
     digest = hashlib.sha256()
     for piece in blob_chunks(file, blob):
         digest.update(piece)
-    return Blob(blob.media_type, f"sha256:{digest.hexdigest()}", member.size, offset=member.offset)
+    return replace(blob, digest=f"sha256:{digest.hexdigest()}")
 
 
 def _named(images: tuple[ArchivedImage, ...], reference: str) -> tuple[ArchivedImage, ...]:
     if reference:
         if len(images) != 1:
             raise BadArchive(f"it holds {len(images)} images; a reference can name only one")
-        one = images[0]
-        return (replace(one, names=(reference,)),)
+        return (replace(images[0], names=(reference,)),)
     if not images:
         raise BadArchive("it holds no image")
     for image in images:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import hashlib
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping
 from typing import Any, BinaryIO, Final, TypeAlias
 
 import grpc
 
+from cloudless.agent.images.documents import digest_of
 from cloudless.agent.runtime.containerd.api import content_pb2
 from cloudless.agent.runtime.containerd.client import TASK_TIMEOUT_S, Client, translate
 from cloudless.agent.runtime.containerd.image_store.archive import DOCUMENT_BYTES_MAX, Blob, blob_chunks, parse_document
@@ -34,20 +34,20 @@ _UNLOCK_POLL_S: Final = 0.02
 Pieces: TypeAlias = Callable[[int], AsyncGenerator[bytes, None]]
 
 
-async def read_blob(client: Client, digest: str, *, limit: int = DOCUMENT_BYTES_MAX) -> bytes:
+async def read_blob(client: Client, digest: str) -> bytes:
     """A small blob, checked against its digest. Raises NotFound, or Corrupt if it does not match."""
     data = bytearray()
     request = content_pb2.ReadContentRequest(digest=digest)
     async for message in client.stream(client.content.Read, request):
         data += message.data
-        if len(data) > limit:
-            raise Corrupt(f"the document {digest} is larger than {limit} bytes")
-    if "sha256:" + hashlib.sha256(data).hexdigest() != digest:
+        if len(data) > DOCUMENT_BYTES_MAX:
+            raise Corrupt(f"the document {digest} is larger than {DOCUMENT_BYTES_MAX} bytes")
+    if digest_of(bytes(data)) != digest:
         raise Corrupt(f"the content of {digest} does not match its digest", remedy="import the image again")
     return bytes(data)
 
 
-async def is_here(client: Client, digest: str) -> bool:
+async def has_blob(client: Client, digest: str) -> bool:
     """Whether all of a blob is in the store."""
     try:
         await client.call(client.content.Info, content_pb2.InfoRequest(digest=digest))
@@ -82,6 +82,16 @@ async def write_blob(client: Client, blob: Blob, file: BinaryIO, *, labels: Mapp
             reason="BadArchive",
             remedy="the archive is damaged: copy or export it again",
         ) from None
+
+
+async def write_bytes(client: Client, digest: str, data: bytes, *, labels: Mapping[str, str]) -> None:
+    """`write_stream` for a blob in memory."""
+
+    async def pieces(offset: int) -> AsyncGenerator[bytes, None]:
+        for start in range(offset, len(data), 2**20):
+            yield data[start : start + 2**20]
+
+    await write_stream(client, digest, len(data), pieces, labels=labels)
 
 
 async def write_stream(client: Client, digest: str, size: int, pieces: Pieces, *, labels: Mapping[str, str]) -> None:
@@ -173,7 +183,7 @@ async def _settled(exchange: Awaitable[Any]) -> None:
     except AlreadyExists:
         raise
     except CloudlessError as error:
-        named = _named(error)
+        named = _as_disk_full(error)
         if named is error and error.retryable:
             raise
         raise _Refused(named) from None
@@ -185,10 +195,10 @@ def naming_full_disks() -> Iterator[None]:
     try:
         yield
     except CloudlessError as error:
-        raise _named(error) from None
+        raise _as_disk_full(error) from None
 
 
-def _named(error: CloudlessError) -> CloudlessError:
+def _as_disk_full(error: CloudlessError) -> CloudlessError:
     if "no space left on device" not in error.message:
         return error
     return ResourceExhausted(

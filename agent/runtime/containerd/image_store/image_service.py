@@ -24,7 +24,7 @@ from cloudless.agent.runtime_api import Image
 from cloudless.config import RegistriesConfig
 from cloudless.errors import ResourceExhausted
 
-_NO_ROOM: Final = ResourceExhausted(
+_DISK_LOW: Final = ResourceExhausted(
     "the node ran low on disk space during the pull",
     reason=DISK_FULL,
     remedy="free disk space on the node, or use another node",
@@ -46,12 +46,11 @@ class ImageService:
         spool: Path,
     ) -> None:
         self._client = client
-        self._registry = Registry(registries, ask_secrets=ask_secrets)
-        sources = Sources(self._registry, neighbours)
-        puller = Puller(client, store, sources, layers_at_once=registries.layers_at_once)
+        registry = Registry(registries, ask_secrets=ask_secrets)
+        puller = Puller(client, store, Sources(registry, neighbours), layers_at_once=registries.layers_at_once)
         self._pulls = Pulls(puller.pull, at_once=registries.pulls_at_once)
         self.store = store
-        self.keeper = Keeper(store, self._registry, self._pulls, Trust(store.signatures, self._registry))
+        self.keeper = Keeper(store, registry, self._pulls, Trust(store.signatures, registry))
         self.shelf = Shelf(client)
         self.worker = WorkerImage(
             spool, architecture=this_platform().architecture, take_in=store.import_archive, target=store.target
@@ -65,13 +64,9 @@ class ImageService:
         evicted for an image that does not fit."""
         pruner = Pruner(self._client, self.store)
         removed = await pruner.prune(keep, self._under_way, used_before_ms=used_before_ms, enough=enough)
-        if enough is not None and not removed and not enough() and await self._pulls.refuse(_NO_ROOM):
+        if enough is not None and not removed and not enough() and await self._pulls.refuse(_DISK_LOW):
             await pruner.drop_leftovers(self._under_way)
         return removed
 
     def _under_way(self) -> frozenset[Reference]:
         return self._pulls.under_way
-
-    async def close(self) -> None:
-        await self._pulls.close()
-        await self._registry.close()

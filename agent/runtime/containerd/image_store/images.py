@@ -8,11 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import hashlib
 import os
 import platform as host
 import uuid
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -22,6 +21,7 @@ import structlog
 from prometheus_client import Counter
 
 from cloudless.agent.images import reference as references
+from cloudless.agent.images.documents import digest_of
 from cloudless.agent.paths import nearest_existing
 from cloudless.agent.runtime.containerd.api import diff_pb2, images_pb2, snapshots_pb2, types_pb2
 from cloudless.agent.runtime.containerd.client import TASK_TIMEOUT_S, Client
@@ -122,7 +122,7 @@ class ImageStore:
         try:
             found = await asyncio.to_thread(archive.read_archive, path, platform=self._platform, reference=reference)
             with content.naming_full_disks():
-                await self._take_in(path, found)
+                await self._import(path, found)
         except CloudlessError:
             IMPORTS.labels("refused").inc()
             raise
@@ -135,7 +135,7 @@ class ImageStore:
         log.info("image.imported", archive=path.name, images=[image.reference for image in imported])
         return imported
 
-    async def _take_in(self, path: Path, images: Sequence[archive.ArchivedImage]) -> None:
+    async def _import(self, path: Path, images: Sequence[archive.ArchivedImage]) -> None:
         async with self._importing, self._client.lease():
             with path.open("rb") as file:
                 for image in images:
@@ -151,32 +151,21 @@ class ImageStore:
 
     async def resolve(self, reference: str) -> ResolvedImage:
         """The image that a workload names, unpacked. Raises FailedPrecondition(ImageMissing)."""
-        if (stored := await self._find(reference)) is not None:
-            name = stored.name
-            for names in self._noting:
-                names.add(name)
-            target = stored.target
-            known = self._resolved.get(target.digest)
-            if known is not None and known.name == name:
-                return known
-            try:
-                resolved = await self._resolve(name, target)
-            except NotFound as error:
-                raise FailedPrecondition(
-                    f"the image {reference} is incomplete on this node: {error.message}",
-                    reason="ImageMissing",
-                    remedy=f"run `cloudlessctl image pull {reference}`, or import an archive with `cloudlessctl image "
-                    "import`",
-                ) from None
-            if len(self._resolved) >= _CACHE_MAX:
-                self._resolved.clear()
-            self._resolved[target.digest] = resolved
-            return resolved
-        raise FailedPrecondition(
-            f"the image {reference} is not on this node",
-            reason="ImageMissing",
-            remedy=f"run `cloudlessctl image pull {reference}`, or import an archive with `cloudlessctl image import`",
-        )
+        if (stored := await self._find(reference)) is None:
+            raise _missing(reference, "is not on this node")
+        for names in self._noting:
+            names.add(stored.name)
+        known = self._resolved.get(stored.target.digest)
+        if known is not None and known.name == stored.name:
+            return known
+        try:
+            resolved = await self._resolve(stored.name, stored.target)
+        except NotFound as error:
+            raise _missing(reference, f"is incomplete on this node: {error.message}") from None
+        if len(self._resolved) >= _CACHE_MAX:
+            self._resolved.clear()
+        self._resolved[stored.target.digest] = resolved
+        return resolved
 
     @contextlib.contextmanager
     def noting_wanted(self) -> Iterator[set[str]]:
@@ -223,7 +212,7 @@ class ImageStore:
         """The digest of the manifest that this device runs. Raises the errors of `resolve`."""
         return (await self.resolve(reference)).digest
 
-    async def let_go(self, names: Iterable[str]) -> None:
+    async def mark_released(self, names: Iterable[str]) -> None:
         """Records that these images were in use until now. Never raises CloudlessError, as a full disk must not prevent
         the removal of containers."""
         for name in set(names) - {""}:
@@ -246,32 +235,38 @@ class ImageStore:
 
     def blob_lock(self, digest: str) -> asyncio.Lock:
         """Held while a blob is written: containerd allows only one writer."""
-        lock = self._blobs.get(digest)
-        if lock is None:
-            lock = self._blobs[digest] = asyncio.Lock()
-        return lock
+        return self._blobs.setdefault(digest, asyncio.Lock())
 
     def forget(self, digest: str) -> None:
         """Drops the cached image, because its snapshot turned out to be gone."""
         self._resolved = {key: image for key, image in self._resolved.items() if image.digest != digest}
 
-    async def account_files(self, image: ResolvedImage) -> tuple[str, str]:
-        """/etc/passwd and /etc/group of an image, read once. Raises FailedPrecondition(reason="ImageMissing")."""
-        if image.chain_id in self._accounts or not image.chain_id:
-            return self._accounts.get(image.chain_id, ("", ""))
-        key, snapshots = f"accounts-{uuid.uuid4()}", self._client.snapshots
+    @contextlib.asynccontextmanager
+    async def view(self, image: ResolvedImage) -> AsyncIterator[Sequence[types_pb2.Mount]]:
+        """The mounts of a temporary, read-only snapshot of the image. Raises FailedPrecondition(ImageMissing)."""
+        if not image.chain_id:
+            yield ()
+            return
+        key = f"view-{uuid.uuid4()}"
         async with self._client.lease():
-            view = snapshots_pb2.ViewSnapshotRequest(snapshotter=self.snapshotter, key=key, parent=image.chain_id)
+            request = snapshots_pb2.ViewSnapshotRequest(snapshotter=self.snapshotter, key=key, parent=image.chain_id)
             try:
-                mounts = (await self._client.call(snapshots.View, view)).mounts
+                mounts = (await self._client.call(self._client.snapshots.View, request)).mounts
             except NotFound:
                 self.forget(image.digest)
                 raise FailedPrecondition(f"the image {image.name} is not unpacked", reason="ImageMissing") from None
             try:
-                passwd = await asyncio.to_thread(users.read_from_mounts, mounts, "/etc/passwd")
-                group = await asyncio.to_thread(users.read_from_mounts, mounts, "/etc/group")
+                yield mounts
             finally:
                 await self._discard(key)
+
+    async def account_files(self, image: ResolvedImage) -> tuple[str, str]:
+        """/etc/passwd and /etc/group of an image, read once. Raises as `view` does."""
+        if image.chain_id in self._accounts:
+            return self._accounts[image.chain_id]
+        async with self.view(image) as mounts:
+            passwd = await asyncio.to_thread(users.read_from_mounts, mounts, "/etc/passwd")
+            group = await asyncio.to_thread(users.read_from_mounts, mounts, "/etc/group")
         if len(self._accounts) >= _CACHE_MAX:
             self._accounts.clear()
         self._accounts[image.chain_id] = (passwd, group)
@@ -295,9 +290,9 @@ class ImageStore:
             )
             async with self._client.lease():
                 await self.unpack(blobs, image.diff_ids)
-                await content.set_labels(self._client, config_digest, self.snapshot_label(chain_id))
-        said = image.config.get("config")
-        settings = said if isinstance(said, dict) else {}
+                await content.set_labels(self._client, config_digest, self.snapshot_labels(image.diff_ids))
+        stated = image.config.get("config")
+        settings = stated if isinstance(stated, dict) else {}
         return ResolvedImage(name, target.digest, manifest_digest, chain_id, settings)
 
     async def _manifest(self, digest: str, *, depth: int = 0) -> tuple[str, Mapping[str, Any]]:
@@ -332,11 +327,9 @@ class ImageStore:
         return Image(image.name, digest, size, used_at_ms=used_at_ms(image.labels), pinned=PINNED in image.labels)
 
     async def _store(self, image: archive.ArchivedImage, file: Any) -> None:
-        chains = chain_ids(image.diff_ids)
         for layer in image.layers:
             await self._write(layer, file, labels={})
-        label = self.snapshot_label(chains[-1]) if chains else {}
-        await self._write(image.config, file, labels=label)
+        await self._write(image.config, file, labels=self.snapshot_labels(image.diff_ids))
         references = {"containerd.io/gc.ref.content.config": image.config.digest}
         references |= {f"containerd.io/gc.ref.content.l.{n}": layer.digest for n, layer in enumerate(image.layers)}
         await self._write(image.manifest, file, labels=references)
@@ -377,17 +370,14 @@ class ImageStore:
         """Applies the layers that are not unpacked yet. Inside a lease."""
         parent = ""
         for layer, diff_id, chain in zip(layers, diff_ids, chain_ids(diff_ids), strict=True):
-            if not await self.unpacked(chain):
-                await self._apply(layer, diff_id, chain, parent)
+            await self.unpack_layer(layer, diff_id=diff_id, chain=chain, parent=parent)
             parent = chain
 
     async def unpack_layer(self, layer: archive.Blob, *, diff_id: str, chain: str, parent: str) -> None:
         """Unpacks one layer onto its parent, unless it is already unpacked. Call inside a lease. Raises NotFound if a
         lower layer is gone; `unpack` restores it."""
-        if not await self.unpacked(chain):
-            await self._apply(layer, diff_id, chain, parent)
-
-    async def _apply(self, layer: archive.Blob, diff_id: str, chain: str, parent: str) -> None:
+        if await self.unpacked(chain):
+            return
         snapshots, key = self._client.snapshots, f"unpack-{uuid.uuid4()}"
         prepare = snapshots_pb2.PrepareSnapshotRequest(snapshotter=self.snapshotter, key=key, parent=parent)
         mounts = (await self._client.call(snapshots.Prepare, prepare)).mounts
@@ -435,18 +425,18 @@ class ImageStore:
 
     async def folder(self) -> Path | None:
         """A directory on the file system that images are unpacked to; None if snapshots are not local directories."""
-        folder = await self._pass_by()
+        folder = await self._create_and_remove_snapshot()
         return nearest_existing(Path(folder)) if folder else None
 
     async def sweep(self) -> None:
         """Makes containerd delete orphaned snapshot data, as left by a full disk. It looks for that whenever a snapshot
         is removed."""
         try:
-            await self._pass_by()
+            await self._create_and_remove_snapshot()
         except CloudlessError as error:
             log.warning("image.not_swept", cause=str(error))
 
-    async def _pass_by(self) -> str:
+    async def _create_and_remove_snapshot(self) -> str:
         """Creates a snapshot and removes it. Returns its former directory; empty if it had none."""
         key = f"passing-{uuid.uuid4()}"
         async with self._client.lease():
@@ -456,8 +446,14 @@ class ImageStore:
             await self._discard(key)
         return folder
 
-    def snapshot_label(self, chain: str) -> dict[str, str]:
-        return {f"containerd.io/gc.ref.snapshot.{self.snapshotter}": chain}
+    def snapshot_labels(self, diff_ids: tuple[str, ...]) -> dict[str, str]:
+        """The labels with which an image's config protects its unpacked layers from garbage collection."""
+        return {f"containerd.io/gc.ref.snapshot.{self.snapshotter}": chain_ids(diff_ids)[-1]} if diff_ids else {}
+
+
+def _missing(reference: str, problem: str) -> FailedPrecondition:
+    remedy = f"run `cloudlessctl image pull {reference}`, or import an archive with `cloudlessctl image import`"
+    return FailedPrecondition(f"the image {reference} {problem}", reason="ImageMissing", remedy=remedy)
 
 
 def _full(name: str) -> str:
@@ -498,6 +494,5 @@ def chain_ids(diff_ids: tuple[str, ...]) -> list[str]:
     """The names of the stacked layers (OCI image specification, "Layer ChainID")."""
     chains: list[str] = []
     for diff_id in diff_ids:
-        stacked = f"{chains[-1]} {diff_id}" if chains else diff_id
-        chains.append("sha256:" + hashlib.sha256(stacked.encode()).hexdigest() if len(chains) else diff_id)
+        chains.append(digest_of(f"{chains[-1]} {diff_id}".encode()) if chains else diff_id)
     return chains

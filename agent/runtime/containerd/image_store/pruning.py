@@ -42,42 +42,32 @@ class Pruner:
         """
         await self.drop_leftovers(pulling)
         with self._store.noting_wanted() as wanted:
-            return await self._remove(keep, pulling, wanted, used_before_ms, enough)
-
-    async def _remove(
-        self,
-        keep: frozenset[str],
-        pulling: Callable[[], frozenset[Reference]],
-        wanted: set[str],
-        used_before_ms: int,
-        enough: Callable[[], bool] | None,
-    ) -> Sequence[Image]:
-        kept = {name for each in keep for name in reference_candidates(each)}
-        answer = await self._client.call(self._client.images.List, images_pb2.ListImagesRequest())
-        ages = {image.name: used_at_ms(image.labels) for image in answer.images if PINNED not in image.labels}
-        sizes = {image.reference: image for image in await self._store.list()}
-        digests = {each.partition("@")[2] for each in keep if "@" in each}  # NAME@DIGEST may be stored under a tag
-        kept |= {name for name, image in sizes.items() if image.digest in digests}
-        removed: list[Image] = []
-        now_ms = self._store.now_ms()
-        for name in sorted(ages, key=lambda name: (ages[name], name)):
-            if name in kept or used_before_ms < ages[name] <= now_ms:  # a future time comes from a wrong clock
-                continue
-            if enough is not None and enough():
-                break
-            try:
-                if await self._used_since(name, ages[name]) or name in {*wanted, *map(str, pulling())}:
+            kept = {name for each in keep for name in reference_candidates(each)}
+            answer = await self._client.call(self._client.images.List, images_pb2.ListImagesRequest())
+            ages = {image.name: used_at_ms(image.labels) for image in answer.images if PINNED not in image.labels}
+            sizes = {image.reference: image for image in await self._store.list()}
+            digests = {each.partition("@")[2] for each in keep if "@" in each}  # NAME@DIGEST may be stored under a tag
+            kept |= {name for name, image in sizes.items() if image.digest in digests}
+            removed: list[Image] = []
+            now_ms = self._store.now_ms()
+            for name in sorted(ages, key=lambda name: (ages[name], name)):
+                if name in kept or used_before_ms < ages[name] <= now_ms:  # a future time: the clock was wrong
                     continue
-                await self._client.call(
-                    self._client.images.Delete,
-                    images_pb2.DeleteImageRequest(name=name, sync=True),
-                    timeout=TASK_TIMEOUT_S,
-                )
-            except NotFound:
-                continue
-            REMOVED.inc()
-            log.info("image.removed", image=name, used_at_ms=ages[name])
-            removed.append(sizes.get(name, Image(name, "", 0)))
+                if enough is not None and enough():
+                    break
+                try:
+                    if await self._used_since(name, ages[name]) or name in {*wanted, *map(str, pulling())}:
+                        continue
+                    await self._client.call(
+                        self._client.images.Delete,
+                        images_pb2.DeleteImageRequest(name=name, sync=True),
+                        timeout=TASK_TIMEOUT_S,
+                    )
+                except NotFound:
+                    continue
+                REMOVED.inc()
+                log.info("image.removed", image=name, used_at_ms=ages[name])
+                removed.append(sizes.get(name, Image(name, "", 0)))
         return removed
 
     async def _used_since(self, name: str, used_at: int) -> bool:

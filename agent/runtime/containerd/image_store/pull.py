@@ -34,7 +34,6 @@ from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument
 
 log = structlog.get_logger(__name__)
 
-_INDEX_DEPTH_MAX: Final = 4
 _REF = "containerd.io/gc.ref.content"
 
 
@@ -43,7 +42,7 @@ class _Found:
     """An image as its documents describe it. `chain` runs from the index, if there is one, to the manifest."""
 
     chain: tuple[Document, ...]
-    config: Blob
+    config: Document
     layers: tuple[Blob, ...]
     diff_ids: tuple[str, ...]
 
@@ -68,7 +67,8 @@ class Puller:
     async def _pull(self, reference: Reference, progress: Progress) -> Image:
         async with self._client.kept_lease(lease_name(reference)):
             try:
-                found = await self._documents(reference, progress)
+                top = await self._sources.manifest(reference, reference.digest, progress)
+                found = await self._below((top,), reference, progress)
                 await self._fetch(reference, found, progress)
             except BadArchive as error:
                 raise FailedPrecondition(f"{reference} cannot be used: {error}", reason="BadManifest") from None
@@ -78,19 +78,15 @@ class Puller:
             await self._store.put_name(
                 str(reference), Blob(first.media_type, first.digest, len(first.data), first.data)
             )
-        size = found.config.size + sum(layer.size for layer in found.layers)
+        size = len(found.config.data) + sum(layer.size for layer in found.layers)
         return Image(str(reference), manifest.digest, size, from_nodes=tuple(sorted(progress.from_nodes)))
-
-    async def _documents(self, reference: Reference, progress: Progress) -> _Found:
-        top = await self._sources.manifest(reference, reference.digest, progress)
-        return await self._below((top,), reference, progress)
 
     async def _below(self, chain: tuple[Document, ...], reference: Reference, progress: Progress) -> _Found:
         """Resolves the last document to an image: itself, or an index's entry for this device."""
         document = archive.parse_document(chain[-1].data)
         if "manifests" not in document:
             return await self._image(chain, document, reference, progress)
-        if len(chain) == _INDEX_DEPTH_MAX:
+        if len(chain) == archive.INDEX_DEPTH_MAX:
             raise BadArchive("its index is nested too deeply")
         refused: FailedPrecondition | None = None
         for descriptor in candidates(document["manifests"], self._platform, name=str(reference)):
@@ -112,9 +108,9 @@ class Puller:
         if document.get("schemaVersion") == 1:
             raise BadArchive("its manifest uses the obsolete schema version 1: push it again")
         config_descriptor, layer_descriptors = archive.parse_manifest(document)
-        config = await self._config(reference, config_descriptor, progress)
-        assert config.data is not None
-        parsed = archive.parse_config(config.data)
+        digest, size = str(config_descriptor["digest"]), int(config_descriptor["size"])
+        data = await self._sources.small_blob(reference, digest, size=size, progress=progress)
+        config, parsed = Document(digest, archive.CONFIG, data), archive.parse_config(data)
         self._check_platform(reference, parsed.config)
         layers = tuple(
             Blob(str(each.get("mediaType", "")) or archive.LAYER, str(each["digest"]), int(each["size"]))
@@ -123,11 +119,6 @@ class Puller:
         if len(layers) != len(parsed.diff_ids):
             raise BadArchive("its manifest and its config do not list the same layers")
         return _Found(tuple(map(_typed, chain)), config, layers, parsed.diff_ids)
-
-    async def _config(self, reference: Reference, descriptor: Mapping[str, Any], progress: Progress) -> Blob:
-        digest, size = str(descriptor["digest"]), int(descriptor["size"])
-        data = await self._sources.small_blob(reference, digest, size=size, progress=progress)
-        return Blob(str(descriptor.get("mediaType", "")) or archive.CONFIG, digest, len(data), data)
 
     def _check_platform(self, reference: Reference, config: Mapping[str, Any]) -> None:
         system, architecture = config.get("os") or "linux", config.get("architecture")
@@ -140,9 +131,9 @@ class Puller:
 
     async def _fetch(self, reference: Reference, found: _Found, progress: Progress) -> None:
         if progress.was_full:
-            await self._check_room(found)
+            await self._check_space(found)
         progress.begin([layer.size for layer in found.layers])
-        await self._put_document(found.config, self._config_labels(found))
+        await self._put_document(found.config, self._store.snapshot_labels(found.diff_ids))
         arrived = [asyncio.Event() for _ in found.layers]
         downloads = [
             self._layer(reference, layer, progress, done) for layer, done in zip(found.layers, arrived, strict=True)
@@ -153,24 +144,19 @@ class Puller:
             **{f"{_REF}.l.{at}": layer.digest for at, layer in enumerate(found.layers)},
         }
         for document in reversed(found.chain):  # write each referrer after its target
-            blob = Blob(document.media_type, document.digest, len(document.data), document.data)
-            await self._put_document(blob, below)
+            await self._put_document(document, below)
             below = {f"{_REF}.m.0": document.digest}
 
-    async def _check_room(self, found: _Found) -> None:
+    async def _check_space(self, found: _Found) -> None:
         """Raises ResourceExhausted(DiskFull) if the missing layers cannot fit. Each is stored as downloaded, and takes
         at least as much again when unpacked."""
         needed = 0
         for layer, chain in zip(found.layers, chain_ids(found.diff_ids), strict=True):
             if not await self._store.unpacked(chain):
-                needed += layer.size * (1 if await content.is_here(self._client, layer.digest) else 2)
+                needed += layer.size * (1 if await content.has_blob(self._client, layer.digest) else 2)
         folder = await self._store.folder()
         if needed and folder is not None:
             await asyncio.to_thread(check_space, folder, needed=needed)
-
-    def _config_labels(self, found: _Found) -> Mapping[str, str]:
-        chains = chain_ids(found.diff_ids)
-        return self._store.snapshot_label(chains[-1]) if chains else {}
 
     async def _unpack(self, found: _Found, arrived: Sequence[asyncio.Event], progress: Progress) -> None:
         parent = ""
@@ -204,7 +190,10 @@ class Puller:
                 except CloudlessError as error:
                     counted.undo()
                     if not route.goes_on(error, continued=counted.continued):
-                        raise _of_layer(route.verdict(error), reference, layer) from None
+                        failure = route.verdict(error)
+                        if failure.reason == MISMATCH:
+                            failure = mismatch(f"the layer {layer.digest} of {reference} does not match its digest")
+                        raise failure from None
                     continue
                 counted.complete(layer.size)
                 route.arrived()
@@ -212,16 +201,9 @@ class Puller:
         progress.layers_done += 1
         done.set()
 
-    async def _put_document(self, blob: Blob, labels: Mapping[str, str]) -> None:
-        data = blob.data
-        assert data is not None
-
-        async def pieces(offset: int) -> AsyncGenerator[bytes, None]:
-            for start in range(offset, len(data), 2**20):
-                yield data[start : start + 2**20]
-
-        async with self._store.blob_lock(blob.digest):
-            await content.write_stream(self._client, blob.digest, blob.size, pieces, labels=labels)
+    async def _put_document(self, document: Document, labels: Mapping[str, str]) -> None:
+        async with self._store.blob_lock(document.digest):
+            await content.write_bytes(self._client, document.digest, document.data, labels=labels)
 
 
 class _Counted:
@@ -265,17 +247,11 @@ def _typed(document: Document) -> Document:
     """The document with its media type: the one that it declares, else one inferred from its content (some tools send
     text/plain)."""
     content_of = json.loads(document.data)
-    said = content_of.get("mediaType") or document.media_type
+    media_type = content_of.get("mediaType") or document.media_type
     index = "manifests" in content_of
-    if said not in (archive.INDEXES if index else archive.MANIFESTS):
-        said = archive.INDEX if index else archive.MANIFEST
-    return Document(document.digest, said, document.data)
-
-
-def _of_layer(error: CloudlessError, reference: Reference, layer: Blob) -> CloudlessError:
-    if error.reason == MISMATCH:
-        return mismatch(f"the layer {layer.digest} of {reference} does not match its digest")
-    return error
+    if media_type not in (archive.INDEXES if index else archive.MANIFESTS):
+        media_type = archive.INDEX if index else archive.MANIFEST
+    return Document(document.digest, media_type, document.data)
 
 
 async def _together(work: Sequence[Coroutine[Any, Any, None]]) -> None:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from cloudless.agent.images.documents import BadDocument, digest_of
@@ -40,12 +40,8 @@ class KeptSignatures:
         data = encode(signatures)
         kept = digest_of(data)
 
-        async def pieces(offset: int) -> AsyncGenerator[bytes, None]:
-            for start in range(offset, len(data), 2**20):
-                yield data[start : start + 2**20]
-
         with contextlib.suppress(NotFound):  # the image is not here (yet)
             await self._client.call(self._client.content.Info, content_pb2.InfoRequest(digest=digest))
             async with self._client.lease(), self._blob_lock(kept):
-                await content.write_stream(self._client, kept, len(data), pieces, labels={})
+                await content.write_bytes(self._client, kept, data, labels={})
                 await content.set_labels(self._client, digest, {LABEL: kept})

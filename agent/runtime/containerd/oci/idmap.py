@@ -7,6 +7,7 @@ The image's layers are neither copied nor changed. The root file system is built
 from __future__ import annotations
 
 import contextlib
+import copy
 import ctypes
 import functools
 import os
@@ -22,14 +23,13 @@ from cloudless.agent.runtime import ids
 from cloudless.agent.runtime.containerd.api import types_pb2
 from cloudless.core.rules.security import USERS_OF_A_NAMESPACE
 from cloudless.errors import FailedPrecondition
+from cloudless.host import linux
 from cloudless.host.commands import run_command
 
 _SYS_OPEN_TREE, _SYS_MOVE_MOUNT, _SYS_MOUNT_SETATTR = 428, 429, 442  # on every architecture
 _AT_FDCWD, _AT_EMPTY_PATH = -100, 0x1000
 _OPEN_TREE_CLONE, _MOVE_MOUNT_F_EMPTY_PATH, _MOUNT_ATTR_IDMAP = 1, 4, 0x0010_0000
-_MNT_DETACH: Final = 2
 _TRIAL_TIMEOUT_S: Final = 10
-_libc = ctypes.CDLL(None, use_errno=True)
 
 _run = functools.partial(run_command, timeout_s=_TRIAL_TIMEOUT_S)
 
@@ -76,10 +76,14 @@ def shifted(mounts: Sequence[Any], users: Users) -> Sequence[Any]:
     except OSError as error:
         release(users.layers)
         raise _impossible(error) from None
-    changed = types_pb2.Mount()
-    changed.CopyFrom(mounts[0])
-    kept = [option for option in mounts[0].options if not option.startswith("lowerdir=")]
-    changed.options[:] = [*kept, f"lowerdir={':'.join(map(str, clones))}"]
+    return with_overlay_options(mounts[0], lowerdir=":".join(map(str, clones)))
+
+
+def with_overlay_options(overlay: types_pb2.Mount, **options: str) -> list[types_pb2.Mount]:
+    """A snapshot's mounts: a copy of its overlay, in which these options are replaced or added."""
+    changed = copy.deepcopy(overlay)
+    kept = [option for option in overlay.options if option.partition("=")[0] not in options]
+    changed.options[:] = [*kept, *(f"{name}={value}" for name, value in options.items())]
     return [changed]
 
 
@@ -93,8 +97,7 @@ def release(layers: Path) -> None:
     """Unmounts the clones. Mounts built from them keep working. Idempotent."""
     with contextlib.suppress(FileNotFoundError):
         for name in os.listdir(layers):
-            while _libc.umount2(os.fsencode(layers / name), _MNT_DETACH) == 0:
-                pass
+            linux.detach_mounts(layers / name)
             (layers / name).rmdir()
         layers.rmdir()
 
@@ -123,7 +126,7 @@ def why_not(directory: Path, *, state: Path) -> str:
                 inside = ("unshare", "--mount", "--pid", "--fork", "--", "mount", "-t", "proc", "proc", "/proc")
                 _run("nsenter", f"--user={users.namespace}", "--", *inside)
             finally:
-                _libc.umount2(os.fsencode(place / "merged"), _MNT_DETACH)
+                linux.detach_mounts(place / "merged")
                 release(users.layers)
                 namespaces.remove(users.namespace)
     except FailedPrecondition as error:
@@ -136,22 +139,15 @@ def why_not(directory: Path, *, state: Path) -> str:
 def _clone(layer: str, target: Path, namespace: int) -> None:
     """Mounts a directory at `target`, id-mapped by the user namespace."""
     flags = _OPEN_TREE_CLONE | os.O_CLOEXEC
-    tree = _checked(_libc.syscall(_SYS_OPEN_TREE, _AT_FDCWD, os.fsencode(layer), flags), "open_tree")
+    tree = linux.checked(linux.libc.syscall(_SYS_OPEN_TREE, _AT_FDCWD, os.fsencode(layer), flags), "open_tree")
     try:
         wanted = struct.pack("=QQQQ", _MOUNT_ATTR_IDMAP, 0, 0, namespace)
         size = ctypes.c_size_t(len(wanted))
-        _checked(_libc.syscall(_SYS_MOUNT_SETATTR, tree, b"", _AT_EMPTY_PATH, wanted, size), "mount_setattr")
+        linux.checked(linux.libc.syscall(_SYS_MOUNT_SETATTR, tree, b"", _AT_EMPTY_PATH, wanted, size), "mount_setattr")
         moving = (tree, b"", _AT_FDCWD, os.fsencode(target), _MOVE_MOUNT_F_EMPTY_PATH)
-        _checked(_libc.syscall(_SYS_MOVE_MOUNT, *moving), "move_mount")
+        linux.checked(linux.libc.syscall(_SYS_MOVE_MOUNT, *moving), "move_mount")
     finally:
         os.close(tree)
-
-
-def _checked(result: int, what: str) -> int:
-    if result < 0:
-        number = ctypes.get_errno()
-        raise OSError(number, f"{what}: {os.strerror(number)}")
-    return result
 
 
 def _impossible(error: OSError) -> FailedPrecondition:

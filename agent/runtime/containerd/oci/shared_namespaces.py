@@ -14,11 +14,10 @@ from typing import Final
 from cloudless.agent.network import namespaces
 from cloudless.agent.runtime.containerd.oci.idmap import Users
 from cloudless.errors import FailedPrecondition
+from cloudless.host import linux
 
 SHM_BYTES_DEFAULT: Final = 64 * 2**20
 _MS_NOSUID, _MS_NODEV, _MS_NOEXEC = 2, 4, 8
-_MNT_DETACH: Final = 2
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,14 +50,11 @@ def remove(shared: Shared) -> None:
     """Idempotent. The kernel frees the memory when the last container has exited."""
     namespaces.remove(shared.ipc)
     namespaces.remove(shared.uts)
-    while _libc.umount2(os.fsencode(shared.shm), _MNT_DETACH) == 0:
-        pass
+    linux.detach_mounts(shared.shm)
 
 
 def _mount_shm(path: Path, size_bytes: int, owner: int) -> None:
     path.mkdir(exist_ok=True, mode=0o700)
     options = f"mode=1777,size={size_bytes},uid={owner},gid={owner}".encode()
     flags = ctypes.c_ulong(_MS_NOSUID | _MS_NODEV | _MS_NOEXEC)
-    if _libc.mount(b"shm", os.fsencode(path), b"tmpfs", flags, options) != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number), str(path))
+    linux.checked(linux.libc.mount(b"shm", os.fsencode(path), b"tmpfs", flags, options), str(path))

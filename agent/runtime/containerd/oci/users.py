@@ -22,11 +22,6 @@ class User:
     home: str = "/"
 
 
-def needs_files(user: str) -> bool:
-    """True: the name can only be resolved with the image's /etc/passwd or /etc/group."""
-    return any(part and not part.isdecimal() for part in user.split(":"))
-
-
 def resolve(
     image_user: str,
     *,

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass
 from ipaddress import IPv4Address
 from pathlib import Path
 
@@ -37,25 +38,19 @@ from cloudless.errors import AlreadyExists, InvalidArgument
 log = structlog.get_logger(__name__)
 
 
+@dataclass(eq=False)
 class Sandboxes(Mapping[str, labels.SandboxRecord]):
     """This device's sandboxes, by replica. Changes require the replica's lock. Event loop only."""
 
-    def __init__(
-        self,
-        config: RuntimeConfig,
-        folders: Folders,
-        storage: Storage,
-        *,
-        resolver: ServerFor | None,
-        subnets: Subnets,
-        isolation: Isolation | None,
-    ) -> None:
-        self._config = config
-        self._folders = folders
-        self._storage = storage
-        self._resolver = resolver
-        self._subnets = subnets
-        self._isolation = isolation
+    config: RuntimeConfig
+    folders: Folders
+    storage: Storage
+    _: KW_ONLY
+    resolver: ServerFor | None
+    subnets: Subnets
+    isolation: Isolation | None
+
+    def __post_init__(self) -> None:
         self._networks = self._new_networks()
         self._ids = IdBook(CONTAINERS)
         self._records: dict[str, labels.SandboxRecord] = {}
@@ -85,12 +80,12 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
             networks,
             owners={sandbox.replica_id: _owner(sandbox) for sandbox in found},
             egress={sandbox.replica_id: sandbox.egress for sandbox in found},
-            nameservers=await asyncio.to_thread(lambda: {each: self._folders.nameservers(each) for each in networks}),
+            nameservers=await asyncio.to_thread(lambda: {each: self.folders.nameservers(each) for each in networks}),
         )
 
     async def remove_strays(self) -> None:
         """Removes the files that a killed agent left of sandboxes without a record."""
-        for holder in (self._storage, self._folders):
+        for holder in (self.storage, self.folders):
             for replica in holder.known() - set(self._records):
                 try:
                     await asyncio.to_thread(holder.remove, replica)
@@ -104,10 +99,10 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
 
     def _new_networks(self) -> ReplicaNetworks:
         return ReplicaNetworks(
-            bridge=self._config.bridge,
-            subnets=self._subnets,
-            directory=self._folders.network,
-            isolation=self._isolation,
+            bridge=self.config.bridge,
+            subnets=self.subnets,
+            directory=self.folders.network,
+            isolation=self.isolation,
         )
 
     # Single sandboxes
@@ -127,10 +122,10 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
             for port in container.ports
         )
         # Before the record, from which an agent that restarts now would complete the sandbox.
-        await asyncio.to_thread(sandbox_names.save, self._folders.names(replica), sandbox)
+        await asyncio.to_thread(sandbox_names.save, self.folders.names(replica), sandbox)
         if not host_network:
             await self._networks.ready()
-        address = self._config.process_address if host_network else str(self._networks.reserve(replica))
+        address = self.config.process_address if host_network else str(self._networks.reserve(replica))
         written = labels.sandbox_labels(
             sandbox, address=address, ports=ports, host_network=host_network, first_user=first_user
         )
@@ -150,7 +145,7 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
             await tasks.remove(record.id)
             if not host_network:
                 await self._networks.remove(replica)
-            await asyncio.to_thread(self._folders.remove, replica)
+            await asyncio.to_thread(self.folders.remove, replica)
             self._ids.release(replica)
             raise
         self._records[replica] = made
@@ -160,14 +155,14 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
     async def repair(self, known: labels.SandboxRecord) -> None:
         """Creates the missing parts of a sandbox."""
         address = "" if known.host_network else known.address
-        node = str(gateway(self._subnets.of(IPv4Address(address))).ip) if address else known.address
+        node = str(gateway(self.subnets.of(IPv4Address(address))).ip) if address else known.address
         nameservers = await asyncio.to_thread(
-            self._folders.make,
+            self.folders.make,
             known.replica_id,
             address=address,
             addresses=sandbox_names.Addresses(known.address, node),
             namespace=known.namespace,
-            resolver=self._resolver(IPv4Address(address)) if self._resolver is not None and address else "",
+            resolver=self.resolver(IPv4Address(address)) if self.resolver is not None and address else "",
         )
         users = self._users(known)
         if users is not None:
@@ -194,7 +189,7 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
         shared memory is then freed whenever it exits. Raises FailedPrecondition."""
         if len(all_containers(sandbox.spec)) < 2:
             return None
-        shared, users = self._folders.shared(sandbox.replica_id), self.users(sandbox.replica_id)
+        shared, users = self.folders.shared(sandbox.replica_id), self.users(sandbox.replica_id)
         await asyncio.to_thread(
             shared_namespaces.ensure, shared, shm_size_bytes=sandbox.spec.shm_size_bytes, users=users
         )
@@ -205,8 +200,8 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
         removal can be repeated."""
         if not self._records[replica_id].host_network:
             await self._networks.remove(replica_id)
-        await asyncio.to_thread(self._storage.remove, replica_id)
-        await asyncio.to_thread(self._folders.remove, replica_id)
+        await asyncio.to_thread(self.storage.remove, replica_id)
+        await asyncio.to_thread(self.folders.remove, replica_id)
         self._ids.release(replica_id)
         await tasks.remove(labels.sandbox_id(replica_id))
         del self._records[replica_id]
@@ -219,7 +214,7 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
         return self._users(self._records[replica_id])
 
     def _users(self, known: labels.SandboxRecord) -> Users | None:
-        return self._folders.users(known.replica_id, known.first_user) if known.first_user else None
+        return self.folders.users(known.replica_id, known.first_user) if known.first_user else None
 
     def network_namespace(self, replica_id: str) -> Path | None:
         """None: the host's."""
@@ -227,13 +222,13 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
 
     def resolves(self) -> bool:
         """Whether replicas use the agent's resolver, as far as is known before the node has a subnet."""
-        if self._resolver is None:
+        if self.resolver is None:
             return False
-        return not self._subnets.own or any(self._resolver(subnet[1]) for subnet in self._subnets.own)
+        return not self.subnets.own or any(self.resolver(subnet[1]) for subnet in self.subnets.own)
 
     @property
     def ipv6(self) -> bool:
-        return self._subnets.ipv6 is not None
+        return self.subnets.ipv6 is not None
 
     async def set_serving(self, replica_ids: frozenset[str]) -> None:
         await self._networks.set_serving(replica_ids)

@@ -9,7 +9,6 @@ plain directories and measures them periodically (`over_limit`).
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import functools
 import hashlib
 import os
@@ -25,6 +24,7 @@ from cloudless.core.rules.file import relative_path_problem
 from cloudless.core.spec import Volume
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.errors import FailedPrecondition, InvalidArgument
+from cloudless.host import linux
 from cloudless.host.commands import run_command
 from cloudless.host.files import put_in_place, sync_directory
 from cloudless.observe.redaction import SecretValues
@@ -33,8 +33,6 @@ from cloudless.observe.redaction import SecretValues
 _MAKE: Final = ("mkfs.ext4", "-q", "-F", "-m", "0", "-O", "^has_journal,^resize_inode")
 _MAKE_OPTIONS: Final = ("-E", "lazy_itable_init=1,nodiscard")
 _TIMEOUT_S: Final = 30
-_MNT_DETACH: Final = 2
-_libc = ctypes.CDLL(None, use_errno=True)
 
 _run = functools.partial(run_command, timeout_s=_TIMEOUT_S)
 
@@ -264,10 +262,10 @@ def _read(content: Path) -> dict[str, bytes]:
     return {file.relative_to(content).as_posix(): file.read_bytes() for file in content.rglob("*") if file.is_file()}
 
 
-def _fill(folder: Path, files: Mapping[str, bytes]) -> Path:
+def _fill(folder: Path, files: Mapping[str, bytes]) -> None:
     """Atomically creates the content directory with these files."""
-    word = secrets.token_hex(16)
-    partial, content = folder / f"partial-{word}", folder / f"{_CONTENT}{word}"
+    suffix = secrets.token_hex(16)
+    partial, content = folder / f"partial-{suffix}", folder / f"{_CONTENT}{suffix}"
     try:
         for left in folder.glob("partial-*"):  # left by a killed agent
             shutil.rmtree(left, ignore_errors=True)
@@ -282,7 +280,6 @@ def _fill(folder: Path, files: Mapping[str, bytes]) -> Path:
         put_in_place(partial, content)
     except OSError as error:
         raise _unavailable(folder, error) from None
-    return content
 
 
 def _mount_memory(folder: Path) -> None:
@@ -323,8 +320,7 @@ def _used_bytes(folder: Path) -> int:
 def _remove(folder: Path) -> None:
     """Unmounts and removes a directory. The loop device is released with its last mount."""
     while os.path.ismount(folder):
-        if _libc.umount2(os.fsencode(folder), 0) != 0 and _libc.umount2(os.fsencode(folder), _MNT_DETACH) != 0:
-            number = ctypes.get_errno()
-            raise OSError(number, os.strerror(number), str(folder))
+        if linux.libc.umount2(os.fsencode(folder), 0) != 0:
+            linux.checked(linux.libc.umount2(os.fsencode(folder), linux.MNT_DETACH), str(folder))
     folder.with_name(folder.name + _SUFFIX).unlink(missing_ok=True)
     shutil.rmtree(folder, ignore_errors=True)

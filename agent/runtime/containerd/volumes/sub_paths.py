@@ -19,10 +19,9 @@ from typing import Final
 
 from cloudless.core.rules.file import path_parts, relative_path_problem
 from cloudless.errors import FailedPrecondition
+from cloudless.host import linux
 
 _MS_BIND: Final = 0x1000
-_MNT_DETACH: Final = 2
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 class SubPaths:
@@ -58,8 +57,7 @@ class SubPaths:
         if not own.is_dir():
             return
         for target in list(own.iterdir()):
-            while _libc.umount2(os.fsencode(target), _MNT_DETACH) == 0:
-                pass
+            linux.detach_mounts(target)
             (target.rmdir if target.is_dir() else target.unlink)()
         own.rmdir()
 
@@ -77,9 +75,7 @@ class SubPaths:
         target = own / secrets.token_hex(16)  # which other users of the node cannot guess
         (target.mkdir if stat.S_ISDIR(os.fstat(descriptor).st_mode) else target.touch)()
         source = f"/proc/self/fd/{descriptor}".encode()
-        if _libc.mount(source, os.fsencode(target), None, ctypes.c_ulong(_MS_BIND), None) != 0:
-            number = ctypes.get_errno()
-            raise OSError(number, os.strerror(number))
+        linux.checked(linux.libc.mount(source, os.fsencode(target), None, ctypes.c_ulong(_MS_BIND), None))
         return target
 
 
