@@ -1,13 +1,13 @@
 """The base class of manifest documents.
 
-A kind's `manifest` module defines one subclass, named `<Kind>Manifest`. Most kinds add a `spec` dataclass, the class
-attributes and `violations`; the parser derives decoding and encoding from the spec's fields.
+A kind's `manifest` module defines one subclass, named `<Kind>Manifest`. Most kinds add a `spec` dataclass and the
+class attributes; the parser derives decoding and encoding from the spec's fields.
 """
 
 from __future__ import annotations
 
 import typing
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar, Protocol, Self, TypeVar
 
@@ -63,6 +63,7 @@ class Document:
     # For `cloudlessctl explain`: a sentence for each top-level field, and for each attribute of each spec dataclass.
     field_docs: ClassVar[Mapping[str, str]]
     spec_docs: ClassVar[Mapping[Any, Mapping[str, str]]] = {}
+    validate: ClassVar[Callable[[Metadata, Any], Iterable[Violation]] | None] = None  # of the metadata and the spec
     affects_placement: ClassVar[bool] = False  # if so, `cloudlessctl plan` refuses it instead of skipping it
 
     @property
@@ -83,7 +84,8 @@ class Document:
 
     def violations(self) -> Iterable[Violation]:
         """The validation errors that can be found without a coordinator."""
-        return ()
+        validate = type(self).validate
+        return () if validate is None else validate(self.metadata, self.body()["spec"])
 
     def schema(self) -> int:
         """The log schema of fields that an older coordinator would drop unnoticed; 0 if there are none."""

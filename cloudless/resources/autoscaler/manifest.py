@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import dataclass
 
-from cloudless.core.violations import Violation
 from cloudless.resources import registered
 from cloudless.resources.autoscaler.model import (
     AutoscalerMetric,
@@ -22,6 +20,7 @@ class AutoscalerManifest(Document):
     spec: AutoscalerSpec
 
     kind = registered("Autoscaler")
+    validate = validate_autoscaler
     field_docs = {
         "metadata": "Name, namespace and labels of the autoscaler.",
         "spec": "The workload, its bounds and its targets.",
@@ -57,6 +56,3 @@ class AutoscalerManifest(Document):
             "scale_down": "Rate of removing replicas.",
         },
     }
-
-    def violations(self) -> Iterable[Violation]:
-        return validate_autoscaler(self.metadata, self.spec)

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import dataclass
 
-from cloudless.core.violations import Violation
 from cloudless.resources import registered
 from cloudless.resources.bucket.model import BucketSpec, BucketTag, CorsRule, ExpiryRule
 from cloudless.resources.bucket.rules import validate_bucket
@@ -17,6 +15,7 @@ class BucketManifest(Document):
     spec: BucketSpec
 
     kind = registered("Bucket")
+    validate = validate_bucket
     field_docs = {
         "metadata": "Name, namespace and labels of the bucket.",
         "spec": "Durability, quota and rules of the bucket.",
@@ -60,6 +59,3 @@ class BucketManifest(Document):
             "tags": "Tags of the bucket, as S3 clients set them.",
         },
     }
-
-    def violations(self) -> Iterable[Violation]:
-        return validate_bucket(self.metadata, self.spec)

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import dataclass
 
-from cloudless.core.violations import Violation
 from cloudless.resources import registered
 from cloudless.resources.configmap.model import ConfigMapSpec, validate_config_map
 from cloudless.resources.document import Document
@@ -16,6 +14,7 @@ class ConfigMapManifest(Document):
     spec: ConfigMapSpec
 
     kind = registered("ConfigMap")
+    validate = validate_config_map
     field_docs = {"metadata": "Name, namespace and labels of the config map.", "spec": "The values, at most 1 MiB."}
     spec_docs = {
         ConfigMapSpec: {
@@ -24,6 +23,3 @@ class ConfigMapManifest(Document):
             "immutable": "Whether the values can no longer be changed.",
         },
     }
-
-    def violations(self) -> Iterable[Violation]:
-        return validate_config_map(self.metadata, self.spec)

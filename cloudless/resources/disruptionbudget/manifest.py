@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import dataclass
 
-from cloudless.core.violations import Violation
 from cloudless.resources import registered
 from cloudless.resources.disruptionbudget.model import DisruptionBudgetSpec, validate_disruption_budget
 from cloudless.resources.document import Document
@@ -16,6 +14,7 @@ class DisruptionBudgetManifest(Document):
     spec: DisruptionBudgetSpec
 
     kind = registered("DisruptionBudget")
+    validate = validate_disruption_budget
     field_docs = {
         "metadata": "Name, namespace and labels of the disruption budget.",
         "spec": "The covered replicas and how many must stay available.",
@@ -27,6 +26,3 @@ class DisruptionBudgetManifest(Document):
             "max_unavailable": "Replicas that may be unavailable: a number, or a percentage.",
         },
     }
-
-    def violations(self) -> Iterable[Violation]:
-        return validate_disruption_budget(self.metadata, self.spec)

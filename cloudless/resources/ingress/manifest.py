@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import dataclass
 
-from cloudless.core.violations import Violation
 from cloudless.resources import registered
 from cloudless.resources.document import Document
 from cloudless.resources.ingress.model import IngressBackend, IngressBasicAuth, IngressRule, IngressSpec, IngressTls
@@ -17,6 +15,7 @@ class IngressManifest(Document):
     spec: IngressSpec
 
     kind = registered("Ingress")
+    validate = validate_ingress
     field_docs = {"metadata": "Name, namespace and labels of the ingress.", "spec": "The routes and their options."}
     spec_docs = {
         IngressRule: {
@@ -69,12 +68,9 @@ class IngressManifest(Document):
         },
     }
 
-    def violations(self) -> Iterable[Violation]:
-        return validate_ingress(self.metadata, self.spec)
-
     def schema(self) -> int:
         return 16
 
     def rank(self) -> int:
-        """An open / would serve /admin while the protected route is missing, and for good if writing that fails."""
+        """Protected routes go first: until they exist, an open route for / would serve their paths."""
         return 0 if self.spec.basic_auth is not None or self.spec.allow_from else 1

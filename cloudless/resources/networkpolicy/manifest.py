@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import dataclass
 
-from cloudless.core.violations import Violation
 from cloudless.resources import registered
 from cloudless.resources.document import Document
 from cloudless.resources.networkpolicy.model import (
@@ -23,6 +21,7 @@ class NetworkPolicyManifest(Document):
     spec: NetworkPolicySpec
 
     kind = registered("NetworkPolicy")
+    validate = validate_network_policy
     field_docs = {
         "metadata": "Name, namespace and labels of the network policy.",
         "spec": "The selected replicas and their allowed connections.",
@@ -52,6 +51,3 @@ class NetworkPolicyManifest(Document):
             "egress": "Restricts outgoing connections; unrestricted when left out.",
         },
     }
-
-    def violations(self) -> Iterable[Violation]:
-        return validate_network_policy(self.metadata, self.spec)

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import dataclass
 
 from cloudless.core.policy import PolicySpec
 from cloudless.core.rules.policy import validate_policy
-from cloudless.core.violations import Violation
 from cloudless.resources import registered
 from cloudless.resources.document import Document
 from cloudless.resources.policy.docs import POLICY_DOCS
@@ -20,12 +18,10 @@ class PolicyManifest(Document):
     spec: PolicySpec
 
     kind = registered("Policy")
+    validate = validate_policy
     field_docs = {
         "metadata": "Names the policy; without a namespace it applies to the whole fabric.",
         "spec": "The workloads that the policy applies to, and its rules.",
     }
     spec_docs = POLICY_DOCS
     affects_placement = True
-
-    def violations(self) -> Iterable[Violation]:
-        return validate_policy(self.metadata, self.spec)

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import dataclass
 
-from cloudless.core.violations import Violation
 from cloudless.resources import registered
 from cloudless.resources.document import Document
 from cloudless.resources.quota.model import RESOURCES, QuotaSpec, validate_quota
@@ -16,8 +14,6 @@ class QuotaManifest(Document):
     spec: QuotaSpec
 
     kind = registered("Quota")
+    validate = validate_quota
     field_docs = {"metadata": "Name, namespace and labels of the quota.", "spec": "Limits for the whole namespace."}
     spec_docs = {QuotaSpec: {"hard": f"The most that the namespace may use of each of: {', '.join(RESOURCES)}."}}
-
-    def violations(self) -> Iterable[Violation]:
-        return validate_quota(self.metadata, self.spec)

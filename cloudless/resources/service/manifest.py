@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Self
 
 from cloudless.core.rules import service as service_rules
 from cloudless.core.service import ServiceSpec
-from cloudless.core.violations import Violation
 from cloudless.resources import registered
 from cloudless.resources.document import Document
 from cloudless.resources.service.docs import SERVICE_DOCS
@@ -19,14 +17,12 @@ class ServiceManifest(Document):
     spec: ServiceSpec
 
     kind = registered("Service")
+    validate = service_rules.validate_service
     field_docs = {
         "metadata": "Names the service; its DNS name is NAME.NAMESPACE.svc.cloudless.",
         "spec": "The service's backends and ports.",
     }
     spec_docs = SERVICE_DOCS
-
-    def violations(self) -> Iterable[Violation]:
-        return service_rules.validate_service(self.metadata, self.spec)
 
     def schema(self) -> int:
         return 14 if self.spec.needs_schema_14 else 0

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import dataclass
 
-from cloudless.core.violations import Violation
 from cloudless.resources import registered
 from cloudless.resources.document import Document
 from cloudless.resources.serviceaccount.model import ServiceAccountSpec, validate_service_account
@@ -16,6 +14,7 @@ class ServiceAccountManifest(Document):
     spec: ServiceAccountSpec
 
     kind = registered("ServiceAccount")
+    validate = validate_service_account
     field_docs = {
         "metadata": "Name, namespace and labels of the service account.",
         "spec": "What replicas with this account may do.",
@@ -23,6 +22,3 @@ class ServiceAccountManifest(Document):
     spec_docs = {
         ServiceAccountSpec: {"role": "viewer or operator, in the account's namespace; no access when left out."},
     }
-
-    def violations(self) -> Iterable[Violation]:
-        return validate_service_account(self.metadata, self.spec)

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import dataclass
 
 from cloudless.core.storage.volume_tasks import SnapshotHook
-from cloudless.core.violations import Violation
 from cloudless.resources import registered
 from cloudless.resources.document import Document
 from cloudless.resources.volume.model import VolumeSpec, validate_volume
@@ -18,6 +16,7 @@ class VolumeManifest(Document):
     spec: VolumeSpec
 
     kind = registered("Volume")
+    validate = validate_volume
     field_docs = {
         "metadata": "Name, namespace and labels of the volume.",
         "spec": "Size, location and snapshots of the volume.",
@@ -65,6 +64,3 @@ class VolumeManifest(Document):
             ),
         },
     }
-
-    def violations(self) -> Iterable[Violation]:
-        return validate_volume(self.metadata, self.spec)

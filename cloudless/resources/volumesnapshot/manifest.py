@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import dataclass
 
-from cloudless.core.violations import Violation
 from cloudless.resources import registered
 from cloudless.resources.document import Document
 from cloudless.resources.volumesnapshot.model import VolumeSnapshotSpec, validate_snapshot
@@ -16,12 +14,10 @@ class VolumeSnapshotManifest(Document):
     spec: VolumeSnapshotSpec
 
     kind = registered("VolumeSnapshot")
+    validate = validate_snapshot
     field_docs = {"metadata": "Name, namespace and labels of the snapshot.", "spec": "What the snapshot is taken of."}
     spec_docs = {
         VolumeSnapshotSpec: {
             "volume": "Name of a volume in the same namespace. The snapshot is taken once, when the volume is ready."
         },
     }
-
-    def violations(self) -> Iterable[Violation]:
-        return validate_snapshot(self.metadata, self.spec)

@@ -7,13 +7,13 @@ from typing import Final
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
-from cloudless.coordinator.core.preconditions import expect_revision
+from cloudless.coordinator.core.plain_kind import PlainKind
 from cloudless.coordinator.core.table import Table
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.network.ingress.ownership import check_claim
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Metadata
-from cloudless.errors import NotFound, ResourceExhausted
+from cloudless.errors import NotFound
 from cloudless.resources.ingress.model import Ingress, IngressNodeReport, IngressSpec
 
 SCHEMA: Final = 16
@@ -52,26 +52,12 @@ NODES: Final = Table(kind="ingressnode", record=IngressNode, field="ingress_node
 TABLES: Final = (NODES,)
 
 
-def put_ingress(t: Transition, command: PutIngress) -> ApplyResult:
-    metadata, spec, ingresses = command.metadata, command.spec, t.state.table(Ingress)
-    before = ingresses.get((metadata.namespace, metadata.name))
-    expect_revision(before, command.expected_revision, resource=f"ingress {metadata.namespace}/{metadata.name}")
-    if before is None and len(ingresses) >= INGRESSES_MAX:
-        raise ResourceExhausted(f"the limit of {INGRESSES_MAX} ingresses is reached", reason="TooManyIngresses")
-    if before is not None and (before.metadata, before.spec) == (metadata, spec):
-        return t.accepted("unchanged", revision=before.revision)
-    check_claim(ingresses, (metadata.namespace, metadata.name), spec)
-    created_at_ms = t.now_ms if before is None else before.created_at_ms
-    t.put(TABLE, Ingress(metadata, spec, created_at_ms=created_at_ms, updated_at_ms=t.now_ms))
-    return t.accepted("created" if before is None else "updated")
+def _check_hosts(t: Transition, before: Ingress | None, record: Ingress) -> Ingress:
+    check_claim(t.state.table(Ingress), TABLE.key(record), record.spec)
+    return record
 
 
-def delete_ingress(t: Transition, command: DeleteIngress) -> ApplyResult:
-    key = (command.namespace, command.name)
-    if key not in t.state.table(Ingress):
-        raise NotFound(f"ingress {command.namespace}/{command.name} does not exist", reason="IngressNotFound")
-    t.remove(TABLE, key)
-    return t.accepted("deleted")
+_KIND: Final = PlainKind(TABLE, "ingress", "ingresses", INGRESSES_MAX, prepare=_check_hosts)
 
 
 def report_ingress(t: Transition, command: ReportIngress) -> ApplyResult:
@@ -85,7 +71,7 @@ def report_ingress(t: Transition, command: ReportIngress) -> ApplyResult:
 
 
 COMMANDS: Final = (
-    CommandType(PutIngress, put_ingress, since=SCHEMA),
-    CommandType(DeleteIngress, delete_ingress, since=SCHEMA),
+    CommandType(PutIngress, _KIND.put, since=SCHEMA),
+    CommandType(DeleteIngress, _KIND.delete, since=SCHEMA),
     CommandType(ReportIngress, report_ingress, since=SCHEMA),
 )

@@ -5,7 +5,8 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from cloudless.coordinator.access.quotas.state import PutQuota, put_quota
+from cloudless.coordinator.access.quotas.state import COMMANDS as QUOTA_COMMANDS
+from cloudless.coordinator.access.quotas.state import PutQuota
 from cloudless.coordinator.workflows.core.records import LiveRun
 from cloudless.coordinator.workflows.runs.admission import Tally
 from cloudless.coordinator.workflows.runs.starts import StartRequest
@@ -135,7 +136,7 @@ def test_a_quota_counts_called_runs_and_reruns():
     run = drive(dag(task("child", executor=Executor.CALL)), called={"child": WAITS})
     finished = run.runs.start("child").complete("a")
     t = run.runs._transition()
-    put_quota(t, PutQuota(Metadata("q", NAMESPACE), QuotaSpec({"runs": "3"})))
+    QUOTA_COMMANDS[0].apply(t, PutQuota(Metadata("q", NAMESPACE), QuotaSpec({"runs": "3"})))
     run.runs.state = t.state
     assert run.runs.start("main").incidents == {"child": "QuotaExceeded"}
     with pytest.raises(ResourceExhausted, match="exceeds quota"):

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from dataclasses import dataclass
 
-from cloudless.core.violations import Violation
 from cloudless.resources import registered
 from cloudless.resources.document import Document
 from cloudless.resources.note.model import NoteSpec, validate_note
@@ -16,8 +14,6 @@ class NoteManifest(Document):
     spec: NoteSpec
 
     kind = registered("Note")
+    validate = validate_note
     field_docs = {"metadata": "Name, namespace and labels of the note.", "spec": "Content of the note."}
     spec_docs = {NoteSpec: {"text": "Text of the note."}}
-
-    def violations(self) -> Iterable[Violation]:
-        return validate_note(self.metadata, self.spec)
