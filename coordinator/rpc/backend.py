@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Final
 
 from cloudless.aio.clock import Clock
 from cloudless.config import CoordinatorConfig
@@ -15,17 +15,20 @@ from cloudless.coordinator.backup.schedule import BackupStatus
 from cloudless.coordinator.cluster.addresses import Directory
 from cloudless.coordinator.cluster.keyring import Keyring
 from cloudless.coordinator.core import schemas
-from cloudless.coordinator.core.commands import Command
+from cloudless.coordinator.core.commands import Command, NoOp
 from cloudless.coordinator.core.outcome import ApplyResult
+from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.rpc.call import Call, current
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.store.store import Store
 from cloudless.core.rules.validation import Violation
-from cloudless.errors import InvalidArgument, from_code
+from cloudless.errors import Conflict, InvalidArgument, from_code
 from cloudless.identity.ca import CertificateAuthority
 from cloudless.identity.tokens import TokenSigner
+
+_ATTEMPTS: Final = 5
 
 
 async def _no_peers() -> Sequence[Any]:
@@ -77,6 +80,21 @@ class Backend:
         actor, request_id = call.caller.actor, write_id(call, suffix)
         return self.store.propose(command, actor=actor, request_id=request_id, sent_s=call.sent_s)
 
+    async def write_prepared(self, prepare: Callable[[State], Command]) -> ApplyResult:
+        """Writes the command that `prepare` builds from the current state, and builds it again if apply finds that the
+        state has changed meanwhile."""
+        for attempt in range(_ATTEMPTS):
+            state, suffix = self.state, f"#{attempt}" if attempt else ""
+            # A retry gets the result of the first attempt, and must not be validated against the state that it
+            # produced.
+            is_retry = write_id(current(), suffix) in state.results
+            try:
+                return await self.write(NoOp() if is_retry else prepare(state), suffix=suffix)
+            except Conflict as error:
+                if error.reason != DECIDED_BEFORE or attempt == _ATTEMPTS - 1:
+                    raise
+        raise AssertionError("unreachable")
+
     def dry_run(self, command: Command) -> tuple[ApplyResult, State]:
         """Applies the command to the current state without storing anything. Returns the result and the state that it
         would produce; a rejected command raises its error."""
@@ -97,6 +115,13 @@ class Backend:
         return write_id(current()) in self.state.results
 
 
+class BaseHandlers:
+    """The base of the classes that implement RPCs."""
+
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+
+
 def write_id(call: Call, suffix: str = "") -> str:
     """The request id for a write of this call. It is scoped to the caller, so that another caller who sends the same id
     does not get this result."""
@@ -110,7 +135,7 @@ def derived_id(prefix: str, *, length: int = 10) -> str:
     return f"{prefix}-{digest[:length]}"
 
 
-def refuse_violations(violations: Sequence[Violation] | Iterable[Violation]) -> None:
+def refuse_violations(violations: Iterable[Violation]) -> None:
     """Raises one InvalidArgument (reason InvalidSpec) that lists all violations."""
     found = tuple(violations)
     if not found:

@@ -8,7 +8,7 @@ import hashlib
 import heapq
 import json
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final, Generic, Protocol, TypeVar
 
 from cloudless.coordinator.core.state import State
@@ -71,28 +71,44 @@ def everything(_item: Any) -> bool:
     return True
 
 
-def query(call: Call, options: Any, *, where: Callable[[Any], bool] = everything, asked: str = "") -> Query[Any]:
-    """Builds the query for `ListOptions`. `asked` encodes the kind's own filters, for the page token. Raises
+def query(
+    call: Call, options: Any, *, where: Callable[[Any], bool] = everything, filters: str = "", role: Role = Role.VIEWER
+) -> Query[Any]:
+    """Builds the query for `ListOptions`. `filters` encodes the kind's own filters, for the page token. Raises
     InvalidArgument (BadSelector)."""
     namespace = namespace_or_default(options.namespace)
     every = bool(options.all_namespaces)
 
     def visible(of: str) -> bool:
         # The caller's bindings are read each time: they may change while a watch is open.
-        return not of or (call.caller.may(Role.VIEWER, of) if every else of == namespace)
+        return not of or (call.caller.may(role, of) if every else of == namespace)
 
-    spelled = json.dumps([options.label_selector, every or namespace, asked])
+    encoded = json.dumps([options.label_selector, every or namespace, filters])
     return Query(
         selector=selectors.parse(options.label_selector),
         visible=visible,
         where=where,
-        digest=hashlib.sha256(spelled.encode()).hexdigest()[:12],
+        digest=hashlib.sha256(encoded.encode()).hexdigest()[:12],
     )
+
+
+def inline_query(call: Call, request: Any, role: Role) -> Query[Any]:
+    """As `query`, for a request that has the fields of `ListOptions` itself. Its digest is the one that older
+    coordinators put into page tokens."""
+    digest = f"{request.all_namespaces or namespace_or_default(request.namespace)}/{request.label_selector}"[:200]
+    return replace(query(call, request, role=role), digest=digest)
 
 
 def cluster_wide(where: Callable[[Any], bool] = everything) -> Query[Any]:
     """The query for a cluster-wide kind that has no labels."""
     return Query(selectors.EVERYTHING, lambda namespace: True, where, "")
+
+
+def page_size(paging: Paging) -> int:
+    """The requested size, or the default. Raises InvalidArgument (BadPageSize)."""
+    if not 0 <= paging.page_size <= PAGE_SIZE_MAX:
+        raise InvalidArgument(f"page_size must be 0 to {PAGE_SIZE_MAX}", reason="BadPageSize")
+    return paging.page_size or PAGE_SIZE_DEFAULT
 
 
 def page(
@@ -105,9 +121,7 @@ def page(
 
     Raises InvalidArgument (BadPageToken, BadPageSize).
     """
-    if not 0 <= paging.page_size <= PAGE_SIZE_MAX:
-        raise InvalidArgument(f"page_size must be 0 to {PAGE_SIZE_MAX}", reason="BadPageSize")
-    size, token = paging.page_size or PAGE_SIZE_DEFAULT, paging.page_token
+    size, token = page_size(paging), paging.page_token
     revision, last = decode_token(token, collection, query.digest) if token else (snapshot.index, None)
     candidates = _matching(collection, snapshot.state, query, last)
     # nsmallest is stable, bounded by the page, and sorts no more than it returns.
@@ -148,11 +162,11 @@ def decode_token(token: str, collection: Collection[Any], digest: str) -> tuple[
     )
     try:
         fields = json.loads(base64.b64decode(token + "=" * (-len(token) % 4), altchars=b"-_", validate=True))
-        name, asked, revision, last = fields
+        name, issued_for, revision, last = fields
     except (ValueError, TypeError, binascii.Error, RecursionError):
         raise bad from None
     # Tokens are unsigned, so reject any whose key does not fit the kind, or whose revision overflows an int64.
-    if name != collection.name or asked != digest or type(revision) is not int or not 0 <= revision < 2**63:
+    if name != collection.name or issued_for != digest or type(revision) is not int or not 0 <= revision < 2**63:
         raise bad
     parts = [last] if collection.key_parts == 1 else last
     if not isinstance(parts, list) or len(parts) != collection.key_parts:

@@ -14,7 +14,7 @@ from cloudless.coordinator.access.api_tokens.state import TABLE, ApiToken, Revok
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import ANY_USER, CERTIFIED_USER
-from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
+from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations, required
 from cloudless.coordinator.rpc.call import Principal, current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
@@ -28,10 +28,7 @@ DESCRIPTION_LENGTH_MAX: Final = 200
 _TOKENS: Final = Collection.of(TABLE)
 
 
-class ApiTokens:
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
-
+class ApiTokens(BaseHandlers):
     async def CreateApiToken(self, request: Any, context: Any) -> Any:
         caller = current().caller
         bindings = tuple(from_proto(binding, RoleBinding) for binding in request.bindings)

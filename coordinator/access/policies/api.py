@@ -26,11 +26,10 @@ from cloudless.coordinator.rpc.access import (
     administer,
     in_filter,
     in_workloads,
-    namespace_or_default,
     view,
     view_visible,
 )
-from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
+from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
@@ -41,7 +40,6 @@ from cloudless.core.policy import Policy, PolicySpec
 from cloudless.core.rules import defaults
 from cloudless.core.rules.validation import validate
 from cloudless.core.spec import Metadata, WorkloadSpec
-from cloudless.core.syntax import selectors
 from cloudless.core.syntax.labels import NAME_LENGTH_MAX, is_dns_label
 from cloudless.core.violations import Violation
 from cloudless.errors import InvalidArgument, NotFound, PermissionDenied
@@ -51,10 +49,7 @@ TESTED_MAX: Final = 100  # most workloads, and most policies, in one test
 _POLICIES: Final = Collection.of(TABLE)
 
 
-class Policies:
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
-
+class Policies(BaseHandlers):
     async def PutPolicy(self, request: Any, context: Any) -> Any:
         metadata, spec = await read(request, _policy)
         key = (metadata.namespace, metadata.name)
@@ -74,18 +69,7 @@ class Policies:
         return policy_pb2.GetPolicyResponse(policy=_to_proto(policy))
 
     async def ListPolicies(self, request: Any, context: Any) -> Any:
-        snapshot, call = self._backend.store.snapshot, current()
-        namespace, every = namespace_or_default(request.namespace), bool(request.all_namespaces)
-
-        def visible(of: str) -> bool:
-            return not of or (call.caller.may(Role.VIEWER, of) if every else of == namespace)
-
-        query = listing.Query(
-            selector=selectors.parse(request.label_selector),
-            visible=visible,
-            where=listing.everything,
-            digest=f"{every or namespace}/{request.label_selector}"[:200],
-        )
+        snapshot, query = self._backend.store.snapshot, listing.inline_query(current(), request, Role.VIEWER)
         page = listing.page(_POLICIES, snapshot, query, request, _to_proto)
         return policy_pb2.ListPoliciesResponse(
             policies=page.items, next_page_token=page.next_page_token, revision=page.revision
@@ -103,8 +87,8 @@ class Policies:
             if len(items) > TESTED_MAX:
                 raise InvalidArgument(f"{len(items)} {what} in one test; at most {TESTED_MAX}", reason="BatchTooLarge")
         state, caller = self._backend.state, current().caller
-        in_turn = partial(work_pool.run, caller.share, size_bytes=request.ByteSize())
-        await in_turn(check_parts, request)
+        run_in_pool = partial(work_pool.run, caller.share, size_bytes=request.ByteSize())
+        await run_in_pool(check_parts, request)
         given: dict[tuple[str, str], Policy] = {}
         for number, message in enumerate(request.policies):
             metadata, spec = await read(message, _policy, f"policies[{number}].")
@@ -115,10 +99,10 @@ class Policies:
         asked = policies_of(state)
         if given or request.only_given:
             stored = {} if request.only_given else dict(state.table(Policy))
-            asked = await in_turn(PolicySet, (stored | given).values())
+            asked = await run_in_pool(PolicySet, (stored | given).values())
         workloads = [await read(message, _workload, f"workloads[{n}].") for n, message in enumerate(request.workloads)]
         asking = [(metadata, spec, *self._actor(request.actor, metadata)) for metadata, spec in workloads]
-        verdicts = await in_turn(_verdicts, asked, asking)
+        verdicts = await run_in_pool(_verdicts, asked, asking)
         return policy_pb2.TestPoliciesResponse(verdicts=verdicts, policies=len(asked))
 
     def _actor(self, asked: str, metadata: Metadata) -> tuple[str, str]:
@@ -166,21 +150,21 @@ def _policy(message: Any, path: str = "") -> tuple[Metadata, PolicySpec]:
         remedy = f"use at most {POLICY_BYTES_MAX}; split the policy"
         violations.insert(0, Violation("spec", f"the policy has {size_bytes} bytes", remedy))
     # Reject unknown fields from a newer client: dropping one could remove a denial.
-    if _says_more(message.spec):
+    if _has_unknown_fields(message.spec):
         remedy = "upgrade the coordinators, or remove the unsupported fields"
         violations.append(Violation("spec", "the policy has fields that this version does not support", remedy))
     refuse_violations(Violation(f"{path}{v.path}", v.message, v.remedy) for v in violations)
     return metadata, spec
 
 
-def _says_more(message: Any) -> bool:
+def _has_unknown_fields(message: Any) -> bool:
     """Whether the message, or one in it, has a field that this version does not know."""
     if len(UnknownFieldSet(message)):
         return True
     for field, value in message.ListFields():
         if field.message_type is None or field.message_type.GetOptions().map_entry:
             continue
-        if any(map(_says_more, value)) if field.is_repeated else _says_more(value):
+        if any(map(_has_unknown_fields, value)) if field.is_repeated else _has_unknown_fields(value):
             return True
     return False
 
@@ -216,16 +200,16 @@ def _to_proto(policy: Policy) -> Any:
     return to_proto(policy, policy_pb2.Policy)
 
 
-def _written(request: Any) -> Iterable[str]:
+def _put_namespaces(request: Any) -> Iterable[str]:
     """A policy without a namespace is fabric-wide, so writing it needs the role in every namespace."""
     return (request.metadata.namespace or EVERYWHERE,)
 
 
-def _deleted(request: Any) -> Iterable[str]:
+def _delete_namespaces(request: Any) -> Iterable[str]:
     return (request.namespace or EVERYWHERE,)
 
 
-def _read(request: Any) -> Iterable[str]:
+def _get_namespaces(request: Any) -> Iterable[str]:
     """Every user may read a fabric-wide policy, because it may deny their workloads."""
     return (request.namespace,) if request.namespace else ()
 
@@ -235,9 +219,9 @@ SERVICERS: Final = (
         policy_pb2.DESCRIPTOR.services_by_name["PolicyService"],
         Policies,
         (
-            Method("PutPolicy", administer(_written), WRITE, "PUT /v1/policies/{name}"),
-            Method("DeletePolicy", administer(_deleted), WRITE, "DELETE /v1/policies/{name}"),
-            Method("GetPolicy", view(_read), READ, "GET /v1/policies/{name}"),
+            Method("PutPolicy", administer(_put_namespaces), WRITE, "PUT /v1/policies/{name}"),
+            Method("DeletePolicy", administer(_delete_namespaces), WRITE, "DELETE /v1/policies/{name}"),
+            Method("GetPolicy", view(_get_namespaces), READ, "GET /v1/policies/{name}"),
             Method("ListPolicies", view_visible(in_filter), READ, "GET /v1/policies"),
             Method("TestPolicies", view(in_workloads), READ, "POST /v1/policies:test"),
         ),

@@ -13,9 +13,8 @@ from cloudless.coordinator.access.secrets import audit_api, delivery, key_api, m
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.access.secrets.state import DeleteSecret, PutSecret
 from cloudless.coordinator.access.secrets.table import TABLE
-from cloudless.coordinator.core.commands import NoOp
 from cloudless.coordinator.core.outcome import ApplyResult
-from cloudless.coordinator.core.preconditions import DECIDED_BEFORE, expect_revision
+from cloudless.coordinator.core.preconditions import expect_revision
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import (
@@ -26,7 +25,7 @@ from cloudless.coordinator.rpc.access import (
     operate,
     operate_visible,
 )
-from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required, write_id
+from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
@@ -37,13 +36,11 @@ from cloudless.core.rules.secret import EXPIRY_MS_MAX, audience_violations, vali
 from cloudless.core.rules.validation import validate_metadata
 from cloudless.core.secret import OPAQUE, Secret, SecretRecord, kept_versions
 from cloudless.core.spec import Metadata
-from cloudless.core.syntax import selectors
 from cloudless.core.syntax.labels import NAME_LENGTH_MAX, is_dns_label, is_dns_name
 from cloudless.core.violations import Violation
-from cloudless.errors import Conflict, NotFound
+from cloudless.errors import NotFound
 
 _PARTS_MAX: Final = 5000  # per request, because it is validated on the event loop
-_ATTEMPTS: Final = 5
 _SECRETS: Final = Collection.of(TABLE)
 
 
@@ -121,14 +118,7 @@ class Secrets:
         return secret_pb2.GetSecretResponse(secret=_to_proto(record.secret))
 
     async def ListSecrets(self, request: Any, context: Any) -> Any:
-        snapshot, caller = self._backend.store.snapshot, current().caller
-        namespace, every = namespace_or_default(request.namespace), bool(request.all_namespaces)
-        query = listing.Query(
-            selector=selectors.parse(request.label_selector),
-            visible=lambda of: caller.may(Role.OPERATOR, of) if every else of == namespace,
-            where=listing.everything,
-            digest=f"{every or namespace}/{request.label_selector}"[:200],
-        )
+        snapshot, query = self._backend.store.snapshot, listing.inline_query(current(), request, Role.OPERATOR)
         page = listing.page(_SECRETS, snapshot, query, request, lambda record: _to_proto(record.secret))
         return secret_pb2.ListSecretsResponse(
             secrets=page.items, next_page_token=page.next_page_token, revision=page.revision
@@ -142,23 +132,11 @@ class Secrets:
         await self._backend.write(DeleteSecret(namespace, name))
         return secret_pb2.DeleteSecretResponse()
 
-    async def _write(self, seal: Callable[[State, Envelope], Any]) -> Any:
-        """Proposes the command that `seal` builds from the current state, and retries if the state changed
-        meanwhile."""
+    async def _write(self, seal: Callable[[State, Envelope], PutSecret]) -> ApplyResult:
         if master_keys.keys_of(self._backend.state).candidate is not None:
             # A migration may have begun. Even a rejected entry would leave values under the former key in the log.
             await self._backend.store.read_barrier()
-        for attempt in range(_ATTEMPTS):
-            state, suffix = self._backend.state, f"#{attempt}" if attempt else ""
-            # A retry gets the result of the first attempt, and must not be validated against the state that it
-            # produced.
-            answered = write_id(current(), suffix) in state.results
-            try:
-                return await self._backend.write(NoOp() if answered else seal(state, self._envelope), suffix=suffix)
-            except Conflict as error:
-                if error.reason != DECIDED_BEFORE or attempt == _ATTEMPTS - 1:
-                    raise
-        raise AssertionError("unreachable")
+        return await self._backend.write_prepared(lambda state: seal(state, self._envelope))
 
     def _violations(
         self, wanted: Secret, data: Mapping[str, bytes] | None, before: SecretRecord | None

@@ -9,15 +9,12 @@ from typing import Any, Final
 from cloudless.api.v1 import audit_pb2, secret_pb2
 from cloudless.coordinator.access.audit.queries import Filter
 from cloudless.coordinator.rpc.access import administer, in_namespace, namespace_or_default
-from cloudless.coordinator.rpc.backend import Backend, required
+from cloudless.coordinator.rpc.backend import BaseHandlers, required
 from cloudless.coordinator.rpc.method import READ, Method, Servicer
 from cloudless.coordinator.rpc.services.audit import page
 
 
-class SecretAuditLog:
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
-
+class SecretAuditLog(BaseHandlers):
     async def GetSecretAuditLog(self, request: Any, context: Any) -> Any:
         wanted = Filter(
             (namespace_or_default(request.namespace),),

@@ -23,28 +23,22 @@ from cloudless.coordinator.access.secrets.master_keys import (
 from cloudless.coordinator.access.secrets.table import master_key_of
 from cloudless.coordinator.cluster.keyring import key_id
 from cloudless.coordinator.core import versions
-from cloudless.coordinator.core.commands import NoOp
-from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import CLUSTER_ADMIN
-from cloudless.coordinator.rpc.backend import Backend, write_id
+from cloudless.coordinator.rpc.backend import Backend, BaseHandlers
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
 from cloudless.core.access.master_key import SealedKey
 from cloudless.core.secret import SecretRecord
-from cloudless.errors import CloudlessError, Conflict, DeadlineExceeded, FailedPrecondition, Unavailable
+from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition, Unavailable
 
 ANSWER_MARGIN_MS: Final = 15_000  # beyond the timeout of the source
 ROTATION_WAIT_MS: Final = 120_000
-_ATTEMPTS: Final = 5
 
 log = structlog.get_logger(__name__)
 
 
-class MasterKey:
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
-
+class MasterKey(BaseHandlers):
     async def GetMasterKeyInfo(self, request: Any, context: Any) -> Any:
         backend = self._backend
         state, keys = backend.state, keys_of(backend.state)
@@ -71,7 +65,8 @@ class MasterKey:
     async def RotateMasterKey(self, request: Any, context: Any) -> Any:
         backend = self._backend
         if versions.schema_of_all(backend.state) < 15:
-            await self._rotate_in_one_entry()
+            # During an upgrade, older coordinators support only the single-entry command. No secret has a history then.
+            await backend.write_prepared(lambda state: proposals.rotate_master_key(state, Envelope.of(backend.keyring)))
         else:
             if not backend.remembers():
                 await _check_readable(backend)
@@ -85,21 +80,6 @@ class MasterKey:
         state = backend.state
         secrets = len(state.table(SecretRecord))
         return secret_pb2.RotateMasterKeyResponse(master_key=master_key_of(state), secrets=secrets)
-
-    async def _rotate_in_one_entry(self) -> None:
-        """Rotates with the single-entry command that older coordinators support during an upgrade. No secret has a
-        history then."""
-        backend, envelope = self._backend, Envelope.of(self._backend.keyring)
-        for attempt in range(_ATTEMPTS):
-            state, suffix = backend.state, f"#{attempt}" if attempt else ""
-            answered = write_id(current(), suffix) in state.results
-            try:
-                await backend.write(NoOp() if answered else proposals.rotate_master_key(state, envelope), suffix=suffix)
-            except Conflict as error:
-                if error.reason != DECIDED_BEFORE or attempt == _ATTEMPTS - 1:
-                    raise
-            else:
-                return
 
     async def MigrateMasterKey(self, request: Any, context: Any) -> Any:
         begun = await migrate(self._backend, actor=current().caller.actor, delete_backups=request.delete_backups)

@@ -64,7 +64,7 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
         finally:
             self._writing.remove((key, spec))
         if audits and result.changed != "unchanged":
-            await self._admissions.tell_audits(f"ingress/{key[0]}/{key[1]}", key[0], audits)
+            await self._admissions.report_audits(f"ingress/{key[0]}/{key[1]}", key[0], audits)
         return result, state
 
     def renderer(self, state: State) -> Callable[[Ingress], Message]:
@@ -93,7 +93,7 @@ class Ingresses(KindHandlers[Ingress, IngressSpec]):
         remedy = f"use hosts that `cloudlessctl describe policy {decision.denials[0].policy}` allows"
         denial = denied(metadata.namespace, metadata.name, decision.denials, kind="ingress", remedy=remedy)
         if not dry_run:
-            await self._admissions.tell(denial, metadata.namespace)
+            await self._admissions.report_denial(denial, metadata.namespace)
         raise denial
 
 

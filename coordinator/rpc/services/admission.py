@@ -39,17 +39,17 @@ EVALUATIONS = LoopCounter(
 log = structlog.get_logger(__name__)
 
 _ATTEMPTS: Final = 5
-_TELL_S: Final = 1.0  # the longest that a denial waits for its event to be recorded
-_QUIET_MS: Final = 60_000  # minimum time between events for the same denial
-_TOLD_MAX: Final = 1024
+_EVENT_TIMEOUT_S: Final = 1.0  # the longest that a denial waits for its event to be recorded
+_EVENT_INTERVAL_MS: Final = 60_000  # minimum time between events for the same denial
+_REPORTED_MAX: Final = 1024
 
 
 class Admissions:
-    """One per coordinator. `_told` rate-limits the events for repeated denials."""
+    """One per coordinator. `_reported_at_ms` rate-limits the events for repeated denials."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
-        self._told: dict[tuple[str, str], int] = {}
+        self._reported_at_ms: dict[tuple[str, str], int] = {}
 
     async def write(self, command: Any, namespace: str, *, suffix: str = "", erase_data: bool = False) -> Any:
         """As `Backend.write`. Raises PermissionDenied (PolicyDenied) where policies deny it, and without `erase_data`
@@ -63,7 +63,7 @@ class Admissions:
                 try:
                     decided = await self.decided(state, command, namespace)
                 except Denied as denial:
-                    await self.tell(denial, namespace)
+                    await self.report_denial(denial, namespace)
                     raise
                 if not erase_data:
                     await refuse_erasure(self._backend, decided)
@@ -89,28 +89,28 @@ class Admissions:
             EVALUATIONS.inc("audited" if admission.audits else "allowed")
         return done
 
-    async def tell(self, denial: Denied, namespace: str) -> None:
+    async def report_denial(self, denial: Denied, namespace: str) -> None:
         """Logs a denial and records its event. Best effort, because the denial must not wait for a leader."""
         caller, first = current().caller, denial.findings[0]
         log.warning("policy.denied", caller=caller.actor, workload=denial.what, policy=first.policy, rule=first.rule)
         now_ms = self._backend.clock.monotonic_ms()
         key = (caller.actor, denial.what)
-        before = self._told.get(key)
-        if before is not None and now_ms - before < _QUIET_MS:
+        before = self._reported_at_ms.get(key)
+        if before is not None and now_ms - before < _EVENT_INTERVAL_MS:
             return
-        if len(self._told) >= _TOLD_MAX:
-            self._told.clear()
-        self._told[key] = now_ms
+        if len(self._reported_at_ms) >= _REPORTED_MAX:
+            self._reported_at_ms.clear()
+        self._reported_at_ms[key] = now_ms
         await self._record(violation(denial.what, namespace, denial.findings, denial.message))
 
-    async def tell_audits(self, what: str, namespace: str, findings: Sequence[PolicyFinding]) -> None:
+    async def report_audits(self, what: str, namespace: str, findings: Sequence[PolicyFinding]) -> None:
         """For a write whose command does not carry its findings: one event, with the first. Best effort."""
         event = violation(what, namespace, findings, told(findings[0]))
         await self._record(replace(event, type="security.policy_audit"))
 
     async def _record(self, event: RecordEvent) -> None:
         try:
-            async with asyncio.timeout(_TELL_S):
+            async with asyncio.timeout(_EVENT_TIMEOUT_S):
                 await self._backend.store.propose(event, actor=current().caller.actor)
         except (CloudlessError, TimeoutError) as error:
             log.warning("policy.denial_not_recorded", cause=str(error) or "it took too long")

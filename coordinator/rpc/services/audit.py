@@ -14,6 +14,7 @@ from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.access.audit import queries
 from cloudless.coordinator.access.core.audit import RECORDS, ResetAudit
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
+from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import (
     CERTIFIED_ADMIN,
     CLUSTER_ADMIN,
@@ -22,9 +23,8 @@ from cloudless.coordinator.rpc.access import (
     in_filter,
     namespace_or_default,
 )
-from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.backend import Backend, BaseHandlers
 from cloudless.coordinator.rpc.call import current
-from cloudless.coordinator.rpc.listing import PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
 from cloudless.core.access.audit import OUTCOMES, AuditRecord
 from cloudless.core.model import Role
@@ -37,10 +37,7 @@ _CHECKPOINTS_PER_MESSAGE: Final = 200
 _TOKEN_LENGTH_MAX: Final = 18
 
 
-class AuditService:
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
-
+class AuditService(BaseHandlers):
     async def ListAuditRecords(self, request: Any, context: Any) -> Any:
         if request.outcome and request.outcome not in OUTCOMES:
             raise InvalidArgument("the outcome is not known", reason="BadOutcome", remedy=f"use {', '.join(OUTCOMES)}")
@@ -102,20 +99,16 @@ class AuditService:
         return audit_pb2.ResetAuditLogResponse()
 
 
-async def page(backend: Backend, wanted: queries.Filter, request: Any) -> dict[str, Any]:
+async def page(backend: Backend, wanted: queries.Filter, request: listing.Paging) -> dict[str, Any]:
     """The fields of a list response. Raises InvalidArgument (BadPageSize, BadPageToken)."""
-    token = request.page_token
-    if not 0 <= request.page_size <= PAGE_SIZE_MAX:
-        raise InvalidArgument(f"page_size must be 0 to {PAGE_SIZE_MAX}", reason="BadPageSize")
+    size, token = listing.page_size(request), request.page_token
     if token and not (token.isascii() and token.isdigit() and len(token) <= _TOKEN_LENGTH_MAX):
         raise InvalidArgument(
             "the page token was not issued for this list", reason="BadPageToken", remedy="start again without one"
         )
     if not token:
         await backend.audit_recorder.commit()
-    records, following = await queries.newest(
-        backend.store, wanted, before=int(token or 0), limit=request.page_size or PAGE_SIZE_DEFAULT
-    )
+    records, following = await queries.newest(backend.store, wanted, before=int(token or 0), limit=size)
     return {"records": _messages(records), "next_page_token": str(following) if following else ""}
 
 

@@ -25,7 +25,7 @@ from cloudless.coordinator.core.authority import (
 )
 from cloudless.coordinator.core.commands import RenewCertificate
 from cloudless.coordinator.rpc.access import CERTIFIED_ADMIN, CLUSTER_ADMIN, LOGIN
-from cloudless.coordinator.rpc.backend import Backend, required
+from cloudless.coordinator.rpc.backend import Backend, BaseHandlers, required
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import LOCAL, READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.rpc.services.users import ISSUED
@@ -44,10 +44,7 @@ _STATUS: Final = "`cloudlessctl cluster ca status`"
 log = structlog.get_logger(__name__)
 
 
-class Authorities:
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
-
+class Authorities(BaseHandlers):
     async def GetAuthorityStatus(self, request: Any, context: Any) -> Any:
         return pb.GetAuthorityStatusResponse(status=self._status())
 
@@ -62,12 +59,12 @@ class Authorities:
                     remedy="run `cloudlessctl cluster ca finish` first",
                 )
             if authority.phase == STABLE and not backend.remembers():
-                _check_followed(backend)
+                _check_in_current_phase(backend)
                 if expected != authority.signing:
                     raise Conflict("this is not the signing root", reason="RotationChanged", remedy=f"see {_STATUS}")
                 if (stuck := stuck_agents(backend.state)) and not request.force:
                     raise FailedPrecondition(
-                        f"older agents may trust only an earlier root, and would refuse assignments: {_listed(stuck)}",
+                        f"older agents may trust only an earlier root, and would refuse assignments: {_joined(stuck)}",
                         reason="RootInUse",
                         remedy="upgrade or remove them; --force rotates without them",
                     )
@@ -84,12 +81,12 @@ class Authorities:
                 remedy=f"start the coordinators that {_STATUS} names, or run `cloudlessctl cluster ca abort`",
             )
         if authority.phase != STABLE and not backend.remembers():
-            _check_followed(backend)
-            self._check_nobody_is_cut_off(authority, force=request.force)
+            _check_in_current_phase(backend)
+            self._check_no_member_is_cut_off(authority, force=request.force)
             await backend.write(FinishAuthorityRotation(authority.step))
         return pb.FinishAuthorityRotationResponse(status=self._status())
 
-    def _check_nobody_is_cut_off(self, authority: Authority, *, force: bool) -> None:
+    def _check_no_member_is_cut_off(self, authority: Authority, *, force: bool) -> None:
         state = self._backend.state
         members = {name for name, record in state.coordinators.items() if not record.removed}
         if force and 2 * len(members.intersection(authority.acknowledged)) <= len(members):
@@ -104,7 +101,7 @@ class Authorities:
         names = list(dict.fromkeys(blocking))
         if names and not force:
             raise FailedPrecondition(
-                f"these members depend on root {authority.other[:16]}: {_listed(names)}",
+                f"these members depend on root {authority.other[:16]}: {_joined(names)}",
                 reason="RootInUse",
                 remedy=f"{_STATUS} shows what each one needs; --force finishes without them",
             )
@@ -145,14 +142,14 @@ class Authorities:
 
     async def _current(self) -> Authority:
         await self._backend.store.read_barrier()
-        return self._known()
+        return self._local()
 
-    def _known(self) -> Authority:
+    def _local(self) -> Authority:
         authority, own = authority_of(self._backend.state), self._backend.authority.public
         return authority if authority.step else Authority((own,), signing=own.sha256)
 
     def _status(self) -> pb.AuthorityStatus:
-        authority = self._known()
+        authority = self._local()
         roles = {authority.other: "next" if authority.phase == PREPARING else "trusted", authority.signing: "signing"}
         roots = [
             pb.RootStatus(
@@ -170,11 +167,11 @@ class Authorities:
         )
 
 
-def _listed(names: list[str]) -> str:
+def _joined(names: list[str]) -> str:
     return ", ".join(names[:_NAMED_MAX]) + (f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else "")
 
 
-def _check_followed(backend: Backend) -> None:
+def _check_in_current_phase(backend: Backend) -> None:
     if ca_files.as_stored(authority_of(backend.state)) != backend.authority.rotation:
         raise Unavailable(
             f"coordinator {backend.config.id} has not reached the current phase of the CA rotation yet",
@@ -196,7 +193,7 @@ async def reissue(backend: Backend, csr_der: bytes) -> IssuedCertificate | None:
     if record is None or who.trust_domain != backend.trust_domain:
         return None
     note_for_audit(actor=member)
-    _check_followed(backend)
+    _check_in_current_phase(backend)
     ttl_ms = backend.config.identity.node_certificate_ttl_ms if who.kind == NODE else record.ttl_ms
     issued = backend.authority.sign_csr(csr_der, who, ttl_ms)
     if who.kind == NODE:

@@ -20,7 +20,7 @@ from cloudless.build import version
 from cloudless.coordinator.backup import coverage
 from cloudless.coordinator.backup.create import Backups
 from cloudless.coordinator.cluster.join import read_identity
-from cloudless.coordinator.core.commands import CreateToken, RecordEvent, RemoveCoordinator
+from cloudless.coordinator.core.commands import RecordEvent, RemoveCoordinator
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.engine.interface import EngineStatus, MemberStatus
 from cloudless.coordinator.fsm.snapshot import state_hash
@@ -28,6 +28,7 @@ from cloudless.coordinator.rpc.access import CERTIFIED_ADMIN, CLUSTER_ADMIN, Rul
 from cloudless.coordinator.rpc.backend import Backend, derived_id, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import LOCAL, WRITE, Method, Servicer
+from cloudless.coordinator.rpc.services.tokens import issue_join_token
 from cloudless.coordinator.rpc.validation import coordinator_violations
 from cloudless.coordinator.workloads.core.views import workload_status
 from cloudless.core.model import Coordinator, JoinToken, NodeState, Severity
@@ -73,7 +74,7 @@ def _disk(directory: Path) -> tuple[int, int]:
 
 
 class Cluster:
-    """Changes of the coordinators are refused with FailedPrecondition: NotReplicated, LastVoter,
+    """Membership changes are refused with FailedPrecondition: NotReplicated, LastVoter,
     MajoritySilent, ChangeUnderWay, UnknownMember, NotCaughtUp; with Conflict (CoordinatorIdUsed) and NotFound
     (CoordinatorUnknown)."""
 
@@ -171,16 +172,8 @@ class Cluster:
             expires_at_ms=now_ms + (request.ttl_ms or backend.config.identity.token_ttl_ms),
             created_by=current().caller.actor,
         )
-        await backend.write(CreateToken(token=token))
-        # A retry with the same request id finds the first token, and signs the same claims.
-        stored = backend.state.tokens.get(token.id, token)
-        jwt = backend.signer.sign(
-            stored,
-            trust_domain=backend.trust_domain,
-            root_sha256=backend.authority.pinned_root_sha256,
-            endpoints=backend.enroll_addresses,
-        )
-        return control_pb2.AddCoordinatorResponse(token=to_proto(stored, types_pb2.JoinToken), jwt=jwt)
+        stored, jwt = await issue_join_token(backend, token)
+        return control_pb2.AddCoordinatorResponse(token=stored, jwt=jwt)
 
     async def RemoveCoordinator(self, request: Any, context: Any) -> Any:
         """Removes it from the engine's members, then marks it as removed. Safe to retry after an interruption at any
@@ -195,16 +188,16 @@ class Cluster:
                 reason="CoordinatorUnknown",
                 remedy="see the coordinators with `cloudlessctl cluster status`",
             )
-        await self._hand_over(name)
+        await self._transfer_leadership_from(name)
         if name == backend.config.id:
             # Reverse the order, because a removed member cannot write. The engine's checks therefore run first.
             _check_not_last(backend.state, backend.store.status(), name)
-            await self._of_members(backend.store.membership.check_removal(name))
+            await self._change_members(backend.store.membership.check_removal(name))
             if record is not None:
                 await backend.write(RemoveCoordinator(name))
-            await self._of_members(backend.store.membership.remove(name))
+            await self._change_members(backend.store.membership.remove(name))
         else:
-            await self._of_members(backend.store.membership.remove(name))
+            await self._change_members(backend.store.membership.remove(name))
             if record is not None:
                 await backend.write(RemoveCoordinator(name))
         log.warning("coordinator.removed", coordinator=name, by=current().caller.actor)
@@ -251,7 +244,7 @@ class Cluster:
         async with self._backups.take(with_tables=with_tables) as made:
             async for piece in made.pieces:
                 yield control_pb2.BackupResponse(data=piece, total_bytes=made.total_bytes)
-        if call.metadata.get(CONSISTENCY_METADATA) != STALE and _is_elsewhere(request.machine_id, context.peer()):
+        if call.metadata.get(CONSISTENCY_METADATA) != STALE and _is_remote(request.machine_id, context.peer()):
             await self._record_download(state, taken_at_ms)
 
     async def _record_download(self, state: State, taken_at_ms: int) -> None:
@@ -269,7 +262,7 @@ class Cluster:
         except CloudlessError as error:
             log.warning("backup.download_not_recorded", cause=error.message)
 
-    async def _hand_over(self, name: str) -> None:
+    async def _transfer_leadership_from(self, name: str) -> None:
         """Transfers leadership away from a leader that is being removed, so that writes do not wait for an election. A
         failure does not stop the removal."""
         store = self._backend.store
@@ -284,7 +277,7 @@ class Cluster:
             log.info("leadership.transferred", leader=leader, by=current().caller.actor)
 
     @staticmethod
-    async def _of_members(change: Awaitable[None]) -> None:
+    async def _change_members(change: Awaitable[None]) -> None:
         """Awaits a membership change. An unknown member, or an engine without members, is not an error."""
         try:
             await change
@@ -293,7 +286,7 @@ class Cluster:
                 raise
 
 
-def _is_elsewhere(client_machine_id: str, peer: str) -> bool:
+def _is_remote(client_machine_id: str, peer: str) -> bool:
     """`peer` is as gRPC gives it: `ipv4:192.0.2.7:40000`."""
     if client_machine_id:
         return client_machine_id != machine_id()

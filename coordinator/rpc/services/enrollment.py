@@ -7,6 +7,8 @@ from __future__ import annotations
 import dataclasses
 import hashlib
 import secrets
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any, Final
 
 import structlog
@@ -20,7 +22,7 @@ from cloudless.coordinator.fsm.apply.nodes import admitting_token
 from cloudless.coordinator.fsm.apply.tokens import approving_token
 from cloudless.coordinator.rpc.access import OPEN
 from cloudless.coordinator.rpc.backend import Backend
-from cloudless.coordinator.rpc.call import note_for_audit
+from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.interceptors.authentication import REFUSED
 from cloudless.coordinator.rpc.method import WRITE, Method, Servicer
 from cloudless.coordinator.rpc.services.authority import reissue
@@ -48,43 +50,19 @@ class Enrollment:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         # (node, certificate expiry) of the readmission requests already reported
-        self._told: set[tuple[str, int]] = set()
+        self._reported: set[tuple[str, int]] = set()
 
     async def Enroll(self, request: Any, context: Any) -> Any:
-        with tracing.span(tracer, "enroll"):
-            try:
-                response = await self._enroll(request)
-            except CloudlessError as error:
-                ENROLLMENTS.labels("refused").inc()
-                _say_refused(error, context, node=request.node_name[:64])
-                raise
-        ENROLLMENTS.labels("enrolled").inc()
-        ISSUED.labels(NODE).inc()
-        return response
+        with _observed("enroll", ENROLLMENTS, "enrolled", NODE, node=request.node_name[:64]):
+            return await self._enroll(request)
 
     async def Readmit(self, request: Any, context: Any) -> Any:
-        with tracing.span(tracer, "readmit"):
-            try:
-                response = await self._readmit(request)
-            except CloudlessError as error:
-                ENROLLMENTS.labels("refused").inc()
-                _say_refused(error, context, node=request.node_name[:64])
-                raise
-        ENROLLMENTS.labels("readmitted").inc()
-        ISSUED.labels(NODE).inc()
-        return response
+        with _observed("readmit", ENROLLMENTS, "readmitted", NODE, node=request.node_name[:64]):
+            return await self._readmit(request)
 
     async def JoinCoordinator(self, request: Any, context: Any) -> Any:
-        with tracing.span(tracer, "join_coordinator"):
-            try:
-                response = await self._join(request)
-            except CloudlessError as error:
-                JOINS.labels("refused").inc()
-                _say_refused(error, context, coordinator=request.coordinator_id[:64])
-                raise
-        JOINS.labels("admitted").inc()
-        ISSUED.labels(COORDINATOR).inc()
-        return response
+        with _observed("join_coordinator", JOINS, "admitted", COORDINATOR, coordinator=request.coordinator_id[:64]):
+            return await self._join(request)
 
     async def _enroll(self, request: Any) -> Any:
         backend = self._backend
@@ -93,7 +71,7 @@ class Enrollment:
         key = read_csr(request.csr_der).public_key_sha256
         request_id = _request_id(claims.id, request.node_name, key)
         # Another coordinator may have just created the token; apply decides in that case.
-        if claims.id in backend.state.tokens and not self._is_repeat(request_id, request.node_name, key):
+        if claims.id in backend.state.tokens and not self._is_retry(request_id, request.node_name, key):
             # Check here too, so that a spent token cannot make this coordinator sign a certificate or fill its log.
             command = EnrollNode(claims.id, request.node_name, public_key_sha256=key)
             admitting_token(backend.state, command, now_ms=backend.clock.now_ms())
@@ -130,7 +108,7 @@ class Enrollment:
             )
         token = self._approval(node)
         if token is None:
-            await self._tell_of(node)
+            await self._report_approval_needed(node)
             raise PermissionDenied(
                 f"the certificate of {name} has expired, and its readmission is not approved yet",
                 reason="ApprovalNeeded",
@@ -156,10 +134,10 @@ class Enrollment:
                 return last
         return approving_token(state, node.id, now_ms=now_ms)
 
-    async def _tell_of(self, node: Node) -> None:
+    async def _report_approval_needed(self, node: Node) -> None:
         """Records the event once per expired certificate, however often and whichever coordinator the device asks."""
         asked = (node.id, node.certificate_expires_at_ms)
-        if asked in self._told:
+        if asked in self._reported:
             return
         event = RecordEvent(
             type="security.approval_needed",
@@ -168,7 +146,7 @@ class Enrollment:
             description=f"{node.id} is back after its certificate had expired: cloudlessctl node approve {node.id}",
         )
         await self._backend.store.propose(event, actor=f"node/{node.id}", request_id=f"readmit/{asked[0]}/{asked[1]}")
-        self._told.add(asked)
+        self._reported.add(asked)
 
     async def _join(self, request: Any) -> Any:
         """Idempotent for the same token, id and key: a retry does not use the token again."""
@@ -192,7 +170,7 @@ class Enrollment:
             ip_addresses=("127.0.0.1", "::1"),
         )
         command = dataclasses.replace(command, certificate_serial=issued.serial)
-        await backend.store.propose(command, actor=f"coordinator/{name}", request_id=_once("join"))
+        await backend.store.propose(command, actor=f"coordinator/{name}", request_id=_unique_id("join"))
         log.info("security.cert_issued", coordinator=name, serial=issued.serial, expires_at_ms=issued.expires_at_ms)
         return control_pb2.JoinCoordinatorResponse(
             certificate_chain_pem=issued.chain_pem.decode(),
@@ -234,7 +212,7 @@ class Enrollment:
         note_for_audit(token_id=claims.id)
         return claims
 
-    def _is_repeat(self, request_id: str, name: str, key: str) -> bool:
+    def _is_retry(self, request_id: str, name: str, key: str) -> bool:
         """Whether the device was admitted by this very enrolment, and is still the node of this name."""
         state = self._backend.state
         node = state.nodes.get(name)
@@ -255,19 +233,30 @@ class Enrollment:
         if before is not None and before.public_key_sha256 != issued.public_key_sha256:
             # This is refused until the old node is removed. Use a fresh request id, so that a retry does not get the
             # cached refusal.
-            request_id = _once()
+            request_id = _unique_id()
         await backend.store.propose(command, actor=actor, request_id=request_id)
         after = backend.state.nodes.get(name)
         if after is None:
             # That was the cached result of an earlier enrolment, and the node has been removed since. Enrol it again.
-            await backend.store.propose(command, actor=actor, request_id=_once())
+            await backend.store.propose(command, actor=actor, request_id=_unique_id())
         elif after.certificate_serial != issued.serial:
-            await backend.store.propose(RenewCertificate(**certificate), actor=actor, request_id=_once())
+            await backend.store.propose(RenewCertificate(**certificate), actor=actor, request_id=_unique_id())
 
 
-def _say_refused(error: CloudlessError, context: Any, **who: str) -> None:
-    REFUSED.labels(error.reason).inc()
-    log.warning("security.auth_failed", reason=error.reason, detail=error.message, peer=context.peer(), **who)
+@contextmanager
+def _observed(span: str, results: Counter, success: str, kind: str, **who: str) -> Iterator[None]:
+    """Traces and counts a request for a certificate of this `kind`, and logs its refusal."""
+    with tracing.span(tracer, span):
+        try:
+            yield
+        except CloudlessError as error:
+            results.labels("refused").inc()
+            REFUSED.labels(error.reason).inc()
+            peer = current().context.peer()
+            log.warning("security.auth_failed", reason=error.reason, detail=error.message, peer=peer, **who)
+            raise
+    results.labels(success).inc()
+    ISSUED.labels(kind).inc()
 
 
 def _request_id(token_id: str, name: str, public_key_sha256: str) -> str:
@@ -276,7 +265,7 @@ def _request_id(token_id: str, name: str, public_key_sha256: str) -> str:
     return f"enroll/{same}"
 
 
-def _once(kind: str = "enroll") -> str:
+def _unique_id(kind: str = "enroll") -> str:
     return f"{kind}/{secrets.token_hex(16)}"
 
 

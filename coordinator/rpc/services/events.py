@@ -13,7 +13,7 @@ from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import in_filter, namespace_or_default, view_visible
-from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.backend import BaseHandlers
 from cloudless.coordinator.rpc.call import Call, current
 from cloudless.coordinator.rpc.listing import PAGE_BYTES_MAX
 from cloudless.coordinator.rpc.method import READ, Method, Servicer
@@ -27,10 +27,7 @@ _ALL_OF_ENTRY: Final = 2**31
 Matches = Callable[[Event], bool]
 
 
-class Events:
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
-
+class Events(BaseHandlers):
     async def ListEvents(self, request: Any, context: Any) -> Any:
         if not 0 <= request.limit <= LIMIT_MAX:
             raise InvalidArgument(f"limit must be 0 to {LIMIT_MAX}", reason="BadLimit")

@@ -12,11 +12,15 @@ import structlog
 from cloudless.api.v1 import control_pb2, session_pb2
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import CLUSTER_OPERATOR, CLUSTER_VIEWER
-from cloudless.coordinator.rpc.backend import Backend, required
+from cloudless.coordinator.rpc.backend import BaseHandlers, required
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import NODES
 from cloudless.coordinator.rpc.method import READ, Audit, Method, Servicer
-from cloudless.coordinator.rpc.services.logs_exec import beside, raise_failure, received
+from cloudless.coordinator.rpc.services.channels import (
+    frames,
+    start_message,
+    uploading,
+)
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.coordinator.sessions.channels import Channel
 from cloudless.errors import CloudlessError, InvalidArgument, ResourceExhausted
@@ -29,18 +33,13 @@ ImportStream = GrpcMessageStream[control_pb2.ImportImageResponse, control_pb2.Im
 log = structlog.get_logger(__name__)
 
 
-class Images:
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
-
+class Images(BaseHandlers):
     async def ImportImage(self, stream: ImportStream, context: Any) -> None:
-        first = await stream.receive()
-        if first is None or first.WhichOneof("message") != "start":
-            raise InvalidArgument("the first message of ImportImage must be `start`", reason="FirstMessageMissing")
-        node = listing.exact(NODES, self._backend.state, required(first.start.node_id, "node_id"))
-        opening = session_pb2.OpenChannel(import_image=session_pb2.ImportOpen(reference=first.start.reference))
+        start = await start_message(stream, "ImportImage")
+        node = listing.exact(NODES, self._backend.state, required(start.node_id, "node_id"))
+        opening = session_pb2.OpenChannel(import_image=session_pb2.ImportOpen(reference=start.reference))
         upload = _Upload(stream)
-        async with await self._backend.hub.open_channel(node.id, opening) as channel, beside(upload.run(channel)):
+        async with await self._backend.hub.open_channel(node.id, opening) as channel, uploading(upload.run(channel)):
             images = await _images(channel)
         log.info(
             "image.imported",
@@ -65,8 +64,7 @@ class Images:
             pull_image=session_pb2.PullImageOpen(reference=required(request.image, "image"))
         )
         async with await self._backend.hub.open_channel(node.id, opening) as channel:
-            while True:
-                frame = await received(channel)
+            async for frame in frames(channel):
                 kind = frame.WhichOneof("frame")
                 if kind == "pulling":
                     yield control_pb2.PullImageResponse(progress=frame.pulling)
@@ -79,9 +77,6 @@ class Images:
                         digest=frame.image.digest,
                     )
                     yield control_pb2.PullImageResponse(image=frame.image)
-                elif kind == "end":
-                    raise_failure(frame.end)
-                    return
 
     async def PruneImages(self, request: Any, context: Any) -> Any:
         if request.unused_for_ms < 0:
@@ -110,7 +105,7 @@ class _Upload:
             raise
 
     async def _forward(self, channel: Channel) -> None:
-        told = 0
+        reported_bytes = 0
         async for message in self._stream:
             kind = message.WhichOneof("message")
             if kind == "end":
@@ -120,27 +115,23 @@ class _Upload:
                 raise InvalidArgument("after `start`, ImportImage takes `data` and `end`", reason="BadImportMessage")
             await channel.send(session_pb2.ChannelResponse(data=message.data))
             self.received_bytes += len(message.data)
-            if self.received_bytes - told >= PROGRESS_BYTES:
-                told = self.received_bytes
-                await self._stream.send(control_pb2.ImportImageResponse(received_bytes=told))
+            if self.received_bytes - reported_bytes >= PROGRESS_BYTES:
+                reported_bytes = self.received_bytes
+                await self._stream.send(control_pb2.ImportImageResponse(received_bytes=reported_bytes))
         raise InvalidArgument("the archive ended without `end`", reason="ArchiveIncomplete")
 
 
 async def _images(channel: Channel) -> list[session_pb2.ImageInfo]:
     """Collects the images that the node reports until it ends the channel. Raises the node's error, if any."""
     images: list[session_pb2.ImageInfo] = []
-    while True:
-        frame = await received(channel)
-        kind = frame.WhichOneof("frame")
-        if kind == "image":
+    async for frame in frames(channel):
+        if frame.WhichOneof("frame") == "image":
             if len(images) == IMAGES_MAX:
                 raise ResourceExhausted(
                     f"node {channel.node_id} reports more than {IMAGES_MAX} images", reason="TooManyImages"
                 )
             images.append(frame.image)
-        elif kind == "end":
-            raise_failure(frame.end)
-            return images
+    return images
 
 
 SERVICER: Final = Servicer(

@@ -8,24 +8,27 @@ the channel closes and the node stops the operation.
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
-from collections.abc import AsyncIterator, Coroutine
+from collections.abc import AsyncIterator
 from typing import Any, Final
 
 import structlog
 
-from cloudless.aio.waiting import first_done
 from cloudless.api.v1 import control_pb2, session_pb2
 from cloudless.coordinator.rpc.access import namespace_or_default
-from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current
+from cloudless.coordinator.rpc.services.channels import (
+    frames,
+    raise_failure,
+    received,
+    start_message,
+    uploading,
+)
 from cloudless.coordinator.rpc.services.replicas import Replicas
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.coordinator.sessions.channels import Channel
 from cloudless.core.model import Replica
 from cloudless.core.syntax.labels import is_dns_label
-from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable, from_code
+from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 
 COMMAND_BYTES_MAX: Final = 128 * 1024
 ALL_LINES: Final = -1
@@ -35,18 +38,13 @@ ExecStream = GrpcMessageStream[control_pb2.ExecResponse, control_pb2.ExecRequest
 log = structlog.get_logger(__name__)
 
 
-class Interactive(Replicas):
-    """Handlers of WorkloadService that stream from and to a replica."""
-
-    _backend: Backend
-
+class LogsAndExec(Replicas):
     async def Logs(self, request: Any, context: Any) -> AsyncIterator[Any]:
         if request.tail_lines < ALL_LINES or request.since_ms < 0:
             raise InvalidArgument("tail_lines must be -1 or more, and since_ms 0 or more", reason="BadLogsRequest")
         node_id, opening = self._log_source(request)
         async with await self._backend.hub.open_channel(node_id, opening) as channel:
-            while True:
-                frame = await received(channel)
+            async for frame in frames(channel):
                 kind = frame.WhichOneof("frame")
                 if kind == "log":
                     chunk = frame.log
@@ -55,9 +53,6 @@ class Interactive(Replicas):
                     )
                 elif kind == "ready" and frame.ready.log_position:
                     yield control_pb2.LogsResponse(position=frame.ready.log_position)
-                elif kind == "end":
-                    raise_failure(frame.end)
-                    return
 
     def _log_source(self, request: Any) -> tuple[str, session_pb2.OpenChannel]:
         """The node that has the log, and what to ask it."""
@@ -72,7 +67,7 @@ class Interactive(Replicas):
                 raise InvalidArgument("an access log needs the names of an ingress and a node", reason="BadLogsRequest")
             access_log = session_pb2.AccessLogOpen(ingress=request.ingress, **shared)
             return request.node_id, session_pb2.OpenChannel(access_log=access_log)
-        replica_id, node_id = self._logged(request.namespace, request.replica_id)
+        replica_id, node_id = self._log_location(request.namespace, request.replica_id)
         logs = session_pb2.LogsOpen(
             replica_id=replica_id,
             container=request.container,
@@ -84,10 +79,7 @@ class Interactive(Replicas):
         return node_id, session_pb2.OpenChannel(logs=logs)
 
     async def Exec(self, stream: ExecStream, context: Any) -> None:
-        first = await stream.receive()
-        if first is None or first.WhichOneof("message") != "start":
-            raise InvalidArgument("the first message of Exec must be `start`", reason="FirstMessageMissing")
-        start = first.start
+        start = await start_message(stream, "Exec")
         if not start.command or sum(len(word) for word in start.command) > COMMAND_BYTES_MAX:
             raise InvalidArgument(f"a command of 1 to {COMMAND_BYTES_MAX} bytes is required", reason="FieldRequired")
         replica = self._placed(self._exact_replica(start.namespace, start.replica_id))
@@ -104,11 +96,11 @@ class Interactive(Replicas):
         log.info("exec.started", caller=current().caller.actor, replica=replica.id, tty=start.tty)
         async with (
             await self._backend.hub.open_channel(replica.node_id, opening) as channel,
-            beside(_to_node(stream, channel)),
+            uploading(_to_node(stream, channel)),
         ):
             await _to_client(channel, stream)
 
-    def _logged(self, namespace: str, text: str) -> tuple[str, str]:
+    def _log_location(self, namespace: str, text: str) -> tuple[str, str]:
         """The ids of the replica and of the node that has its log. A deleted replica needs its full id, and its last
         node is found in the events. Raises the errors of `_replica` and `_placed`."""
         try:
@@ -131,39 +123,6 @@ class Interactive(Replicas):
                 remedy=f"see `cloudlessctl describe replica {replica.id}`",
             )
         return replica
-
-
-@contextlib.asynccontextmanager
-async def beside(upward: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
-    """Runs the client's side of a channel while the block runs the node's, and ends it with the block. Where the
-    channel broke because the client's side failed, that failure is raised as the root cause."""
-    task = asyncio.create_task(upward)
-    try:
-        yield
-    except Unavailable:
-        if task.done() and not task.cancelled():
-            await task
-        raise
-    finally:
-        task.cancel()
-        await first_done(task)
-        if not task.cancelled():
-            task.exception()  # mark it as retrieved
-
-
-async def received(channel: Channel) -> session_pb2.ChannelRequest:
-    """The next frame of a channel that has not ended. Raises Unavailable (ChannelBroken) for one that ended without
-    its last frame."""
-    frame = await channel.receive()
-    if frame is None:
-        raise Unavailable(f"node {channel.node_id} ended the channel too early", reason="ChannelBroken")
-    return frame
-
-
-def raise_failure(end: session_pb2.ChannelEnd) -> None:
-    """Raises the error that the node ended a channel with, if it did."""
-    if end.error_code:
-        raise from_code(end.error_code, end.error_message, reason=end.error_reason, remedy=end.error_remedy)
 
 
 async def _to_client(channel: Channel, stream: ExecStream) -> None:

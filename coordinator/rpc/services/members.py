@@ -5,6 +5,8 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import AsyncIterator
+from contextlib import aclosing
 from typing import Any, Final
 
 import structlog
@@ -14,22 +16,25 @@ from cloudless.coordinator.cluster.join import read_identity
 from cloudless.coordinator.core.commands import RecordEvent
 from cloudless.coordinator.rpc.access import MEMBER
 from cloudless.coordinator.rpc.addresses import split
-from cloudless.coordinator.rpc.backend import Backend, required
+from cloudless.coordinator.rpc.backend import BaseHandlers, required
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import LOCAL, WRITE, Audit, Method, Servicer
-from cloudless.coordinator.rpc.services.peers import PeerCalls
+from cloudless.coordinator.rpc.peers import ACTOR_METADATA
+from cloudless.coordinator.rpc.services.channels import start_message
+from cloudless.coordinator.rpc.streams import GrpcMessageStream
+from cloudless.coordinator.sessions.channels import relay
 from cloudless.core.model import Severity
 from cloudless.errors import PermissionDenied
 
 log = structlog.get_logger(__name__)
 
 
-class Members(PeerCalls):
-    """Refuses callers that are not coordinators of this fabric: PermissionDenied (CoordinatorUnknown,
-    CoordinatorRemoved)."""
+RelayCall = GrpcMessageStream[member_pb2.RelayChannelResponse, member_pb2.RelayChannelRequest]
 
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
+
+class Members(BaseHandlers):
+    """Refuses callers that are not coordinators of this fabric: PermissionDenied (CoordinatorUnknown,
+    CoordinatorRemoved). `Observe` and `RelayChannel` use only this process's sessions, so they need no leader."""
 
     async def FetchIdentity(self, request: Any, context: Any) -> Any:
         """Records an event before it returns the files, so that the log has a record of every copy of the CA."""
@@ -57,6 +62,27 @@ class Members(PeerCalls):
         await self._backend.store.membership.add_learner(name, address)
         log.info("member.added", coordinator=name, member_address=address)
         return member_pb2.AddLearnerResponse(cluster_id=self._backend.cluster_id())
+
+    async def Observe(self, request: Any, context: Any) -> AsyncIterator[Any]:
+        async with aclosing(self._backend.hub.observe()) as answers:
+            async for answer in answers:
+                yield answer
+
+    async def RelayChannel(self, stream: RelayCall, context: Any) -> None:
+        """A channel to a node that is connected here. The coordinator that the user called has already checked the
+        user's permissions. Raises what `SessionHub.open_channel_here` does."""
+        start = await start_message(stream, "RelayChannel")
+        node_id = required(start.node_id, "node_id")
+        call = current()
+        log.info(
+            "channel.relayed",
+            node=node_id,
+            kind=start.open.WhichOneof("open") or "unknown",
+            actor=str(call.metadata.get(ACTOR_METADATA, ""))[:200],
+            coordinator=call.caller.name,
+        )
+        async with await self._backend.hub.open_channel_here(node_id, start.open) as channel:
+            await relay(channel, stream)
 
     async def _admitted(self) -> str:
         """The calling coordinator, which the fabric has admitted and not removed."""

@@ -51,7 +51,7 @@ _PUT_VOLUME: Final[Any] = next(command for command in COMMANDS if command.__name
 
 
 @dataclass(frozen=True, slots=True)
-class _Ground:
+class _Inputs:
     """The immutable inputs from which a request is answered."""
 
     state: State
@@ -73,32 +73,32 @@ class Planning:
         self._admissions = Admissions(backend)
 
     async def ExplainPlacement(self, request: Any, context: Any) -> Any:
-        ground = self._ground()
+        inputs = self._inputs()
         namespace, name = namespace_or_default(request.namespace), required(request.name, "name")
-        record = ground.state.workloads.get((namespace, name))
+        record = inputs.state.workloads.get((namespace, name))
         if record is None:
-            raise NotFound(f"workload {name!r} was not found in namespace {namespace}", reason="WorkloadNotFound")
-        replica = self._replica(ground.state, record, request.replica_id) if request.replica_id else None
-        return await work_pool.run(current().caller.share, _explain, ground, record, replica)
+            raise listing.not_found("workload", name, namespace)
+        replica = self._replica(inputs.state, record, request.replica_id) if request.replica_id else None
+        return await work_pool.run(current().caller.share, _explain, inputs, record, replica)
 
     async def PlanWorkloads(self, request: Any, context: Any) -> Any:
-        ground = self._ground()
-        asked = await read(request, puts_of, ground.state)
-        puts = [await self._admissions.decided(ground.state, put, put.metadata.namespace) for put in asked]
+        inputs = self._inputs()
+        asked = await read(request, puts_of, inputs.state)
+        puts = [await self._admissions.decided(inputs.state, put, put.metadata.namespace) for put in asked]
         volumes = _volume_puts(request.volumes)
-        forecast = await work_pool.run(current().caller.share, _plan, ground, volumes, puts)
-        stakes = await forecast_stakes(self._backend, ground.state, forecast, away=())
+        forecast = await work_pool.run(current().caller.share, _plan, inputs, volumes, puts)
+        stakes = await forecast_stakes(self._backend, inputs.state, forecast, away=())
         return control_pb2.PlanWorkloadsResponse(
             changes=_changes(forecast), workloads=_outlooks(forecast, stakes), data=_data(stakes)
         )
 
     async def Simulate(self, request: Any, context: Any) -> Any:
-        ground = self._ground()
+        inputs = self._inputs()
         if request.at_ms < 0:
             raise InvalidArgument(f"at_ms is {request.at_ms}", reason="BadTime", remedy="give a time after 1970")
-        away = _away(ground, request.drop_nodes, request.drop_zones, request.at_ms)
-        forecast = await work_pool.run(current().caller.share, _without, ground, away, request.at_ms)
-        stakes = await forecast_stakes(self._backend, ground.state, forecast, away=away)
+        away = _away(inputs, request.drop_nodes, request.drop_zones, request.at_ms)
+        forecast = await work_pool.run(current().caller.share, _without, inputs, away, request.at_ms)
+        stakes = await forecast_stakes(self._backend, inputs.state, forecast, away=away)
         return control_pb2.SimulateResponse(
             changes=_changes(forecast),
             workloads=_outlooks(forecast, stakes),
@@ -106,10 +106,10 @@ class Planning:
             data=_data(stakes),
         )
 
-    def _ground(self) -> _Ground:
+    def _inputs(self) -> _Inputs:
         snapshot = self._backend.store.snapshot
         usage = self._backend.hub.usages()
-        return _Ground(snapshot.state, snapshot.index, self._backend.store.now_ms(), self._weights, usage)
+        return _Inputs(snapshot.state, snapshot.index, self._backend.store.now_ms(), self._weights, usage)
 
     @staticmethod
     def _replica(state: State, record: WorkloadRecord, text: str) -> Replica:
@@ -123,19 +123,19 @@ class Planning:
         return found
 
 
-def _explain(ground: _Ground, record: WorkloadRecord, replica: Replica | None) -> Any:
-    arguments: dict[str, Any] = {"weights": ground.weights, "usage": ground.usage, "now_ms": ground.now_ms}
-    waiting = (r for r in ground.state.replicas_of(record.metadata.namespace, record.metadata.name) if not r.node_id)
-    meant = replica or next(waiting, None)
-    arguments["ordinal"] = None if meant is None else meant.ordinal
-    decision = place(ground.state, record, 1, **arguments)[0]
+def _explain(inputs: _Inputs, record: WorkloadRecord, replica: Replica | None) -> Any:
+    arguments: dict[str, Any] = {"weights": inputs.weights, "usage": inputs.usage, "now_ms": inputs.now_ms}
+    waiting = (r for r in inputs.state.replicas_of(record.metadata.namespace, record.metadata.name) if not r.node_id)
+    subject = replica or next(waiting, None)
+    arguments["ordinal"] = None if subject is None else subject.ordinal
+    decision = place(inputs.state, record, 1, **arguments)[0]
     answer = control_pb2.ExplainPlacementResponse(decision=to_proto(decision, types_pb2.PlacementDecision))
     if replica is not None:
         answer.recorded.CopyFrom(to_proto(replica.placement, types_pb2.PlacementDecision))
     for name in ("locality", "reliability", "cost", "utilization", "network"):
-        answer.weights[name] = getattr(ground.weights, name)
+        answer.weights[name] = getattr(inputs.weights, name)
     if not decision.node_id:
-        for fit in would_fit_if(ground.state, record, **arguments):
+        for fit in would_fit_if(inputs.state, record, **arguments):
             answer.remedies.add(change=fit.change, node_id=fit.node_id, path=fit.path)
     return answer
 
@@ -157,8 +157,8 @@ def _in_plan(request: Any) -> set[str]:
     return {*in_workloads(request), *(namespace_or_default(each.metadata.namespace) for each in request.volumes)}
 
 
-def _plan(ground: _Ground, volumes: list[Command], puts: list[PutWorkload]) -> Forecast:
-    what_if = ground.what_if()
+def _plan(inputs: _Inputs, volumes: list[Command], puts: list[PutWorkload]) -> Forecast:
+    what_if = inputs.what_if()
     for volume in volumes:
         what_if.apply(volume)
     for put in puts:
@@ -167,15 +167,15 @@ def _plan(ground: _Ground, volumes: list[Command], puts: list[PutWorkload]) -> F
     return what_if.forecast()
 
 
-def _without(ground: _Ground, away: set[str], at_ms: int) -> Forecast:
-    what_if = ground.what_if(at_ms=at_ms)
+def _without(inputs: _Inputs, away: set[str], at_ms: int) -> Forecast:
+    what_if = inputs.what_if(at_ms=at_ms)
     what_if.drop_nodes(away)
     return what_if.forecast()
 
 
-def _away(ground: _Ground, nodes: Any, zones: Any, at_ms: int) -> set[str]:
+def _away(inputs: _Inputs, nodes: Any, zones: Any, at_ms: int) -> set[str]:
     """The ids of the nodes to simulate as offline. Raises NotFound for an unknown node or zone."""
-    known = ground.state.nodes
+    known = inputs.state.nodes
     for name in nodes:
         if name not in known:
             raise NotFound(f"node {name[:80]!r} was not found", reason="NodeNotFound")

@@ -9,7 +9,6 @@ end to end and the coordinator does not accumulate data.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
 from typing import Any, Final
 
 import structlog
@@ -19,10 +18,16 @@ from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import REPLICAS
-from cloudless.coordinator.rpc.services.logs_exec import Interactive, beside, raise_failure, received
+from cloudless.coordinator.rpc.services.channels import (
+    forward_data,
+    frames,
+    relay_port,
+    start_message,
+    uploading,
+)
+from cloudless.coordinator.rpc.services.logs_exec import LogsAndExec
 from cloudless.coordinator.rpc.services.usage import CONTAINERS_MAX, usage_by_node
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
-from cloudless.coordinator.sessions.channels import Channel
 from cloudless.core.model import ReplicaPhase
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, ResourceExhausted
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase
@@ -39,21 +44,21 @@ CopyStream = GrpcMessageStream[control_pb2.CopyResponse, control_pb2.CopyRequest
 log = structlog.get_logger(__name__)
 
 
-class Inside(Interactive):
+class ReplicaAccess(LogsAndExec):
     """Handlers of WorkloadService for access to replicas, other than logs and exec."""
 
     async def PortForward(self, stream: PortStream, context: Any) -> None:
-        start = await started(stream, "PortForward")
+        start = await start_message(stream, "PortForward")
         if not 0 < start.port <= PORT_MAX:
             raise InvalidArgument(f"the port must be 1 to {PORT_MAX}, not {start.port}", reason="BadPort")
         replica = self._placed(self._exact_replica(start.namespace, start.replica_id))
         opening = session_pb2.OpenChannel(port=session_pb2.PortOpen(replica_id=replica.id, port=start.port))
         log.info("port.opened", caller=current().caller.actor, replica=replica.id, port=start.port)
         channel = await self._backend.hub.open_channel(replica.node_id, opening)
-        await carry_port(stream, channel, "PortForward", control_pb2.PortForwardResponse)
+        await relay_port(stream, channel, "PortForward", control_pb2.PortForwardResponse)
 
     async def Copy(self, stream: CopyStream, context: Any) -> None:
-        start = await started(stream, "Copy")
+        start = await start_message(stream, "Copy")
         if not start.path or len(start.path.encode()) > PATH_BYTES_MAX or "\0" in start.path:
             raise InvalidArgument(f"a path of 1 to {PATH_BYTES_MAX} bytes is required", reason="FieldRequired")
         asked = session_pb2.CopyOpen(path=start.path, upload=start.upload, contents=start.contents)
@@ -76,10 +81,9 @@ class Inside(Interactive):
         log.info("copy.started", caller=current().caller.actor, upload=start.upload, **target)
         async with (
             await self._backend.hub.open_channel(node_id, session_pb2.OpenChannel(copy=asked)) as channel,
-            beside(_to_node(stream, channel, "Copy", whole=start.upload)),
+            uploading(forward_data(stream, channel, "Copy", whole=start.upload)),
         ):
-            while True:
-                frame = await received(channel)
+            async for frame in frames(channel):
                 kind = frame.WhichOneof("frame")
                 if kind == "data":
                     await stream.send(control_pb2.CopyResponse(data=frame.data))
@@ -91,9 +95,6 @@ class Inside(Interactive):
                     await stream.send(control_pb2.CopyResponse(started=True))
                 elif kind == "copied":
                     await stream.send(control_pb2.CopyResponse(report=frame.copied))
-                elif kind == "end":
-                    raise_failure(frame.end)
-                    return
 
     def _ready_volume(self, namespace: str, name: str) -> PersistentVolume:
         volume = self._backend.state.table(PersistentVolume).get((namespace, name))
@@ -124,7 +125,7 @@ class Inside(Interactive):
                 and (not request.workload or replica.workload == request.workload)
                 and (not request.node_id or replica.node_id == request.node_id)
             ),
-            asked=json.dumps([request.workload, request.node_id]),
+            filters=json.dumps([request.workload, request.node_id]),
         )
         state = self._backend.state
         running = (
@@ -144,53 +145,3 @@ class Inside(Interactive):
                     f"more than {CONTAINERS_MAX} containers", reason="TooManyContainers", remedy="select some of them"
                 )
         return response
-
-
-async def carry_port(stream: Any, channel: Channel, method: str, answer: Callable[..., Any]) -> None:
-    """A connection to a replica's port, from the call's stream to the node's channel, until both sides have ended."""
-    async with channel, beside(_to_node(stream, channel, method)):
-        while True:
-            frame = await received(channel)
-            kind = frame.WhichOneof("frame")
-            if kind == "data":
-                await stream.send(answer(data=frame.data))
-            elif kind == "data_end":
-                await stream.send(answer(data_end=True))
-            elif kind == "received_bytes":
-                await stream.send(answer(received_bytes=frame.received_bytes))
-            elif kind == "ready":
-                await stream.send(answer(connected=True))
-            elif kind == "end":
-                raise_failure(frame.end)
-                return
-
-
-async def started(stream: Any, method: str) -> Any:
-    first = await stream.receive()
-    if first is None or first.WhichOneof("message") != "start":
-        raise InvalidArgument(f"the first message of {method} must be `start`", reason="FirstMessageMissing")
-    return first.start
-
-
-async def _to_node(stream: Any, channel: Channel, method: str, *, whole: bool = False) -> None:
-    """Forwards bytes until the client ends its side. Closes the channel on an unexpected message or, if the data is
-    only valid as a `whole`, when the stream ends without `data_end`."""
-    ended = False
-    async for message in stream:
-        kind = message.WhichOneof("message")
-        if kind == "received_bytes":
-            await channel.send(session_pb2.ChannelResponse(received_bytes=message.received_bytes))
-        elif kind == "data" and not ended:
-            await channel.send(session_pb2.ChannelResponse(data=message.data))
-        elif kind == "data_end" and not ended:
-            ended = True
-            await channel.send(session_pb2.ChannelResponse(data_end=True))
-        else:
-            await channel.close()
-            raise InvalidArgument(f"after `start`, {method} takes `data` and `data_end`", reason="BadMessage")
-    if ended:
-        return
-    if whole:
-        await channel.close()
-        raise InvalidArgument("the archive ended without `data_end`", reason="ArchiveIncomplete")
-    await channel.send(session_pb2.ChannelResponse(data_end=True))

@@ -5,24 +5,22 @@
 from __future__ import annotations
 
 import json
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from typing import Any
 
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import namespace_or_default
-from cloudless.coordinator.rpc.backend import Backend, required
+from cloudless.coordinator.rpc.backend import BaseHandlers, required
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import REPLICAS
 from cloudless.coordinator.workloads.core.replica_deletion import deletion_plan
 from cloudless.core.model import Replica
 
 
-class Replicas:
+class Replicas(BaseHandlers):
     """Handlers of WorkloadService that concern replicas."""
-
-    _backend: Backend
 
     async def GetReplica(self, request: Any, context: Any) -> Any:
         return control_pb2.GetReplicaResponse(replica=_to_proto(self._replica(request.namespace, request.id)))
@@ -74,16 +72,10 @@ def _without_scores(replica: Replica) -> Any:
     return message
 
 
-def _query(request: Any) -> listing.Query[Replica]:
-    return listing.query(
-        current(),
-        request.options,
-        where=_where(request.workload, request.node_id),
-        asked=json.dumps([request.workload, request.node_id]),
-    )
+def _query(request: control_pb2.ListReplicasRequest | control_pb2.WatchReplicasRequest) -> listing.Query[Replica]:
+    workload, node_id = request.workload, request.node_id
 
+    def where(replica: Replica) -> bool:
+        return workload in ("", replica.workload) and node_id in ("", replica.node_id)
 
-def _where(workload: str, node_id: str) -> Callable[[Replica], bool]:
-    return lambda replica: (
-        (not workload or replica.workload == workload) and (not node_id or replica.node_id == node_id)
-    )
+    return listing.query(current(), request.options, where=where, filters=json.dumps([workload, node_id]))

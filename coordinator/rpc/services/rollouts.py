@@ -10,32 +10,28 @@ from typing import Any
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.core.commands import ControlRollout, StartRun
-from cloudless.coordinator.rpc.access import namespace_or_default
-from cloudless.coordinator.rpc.backend import Backend, required
+from cloudless.coordinator.rpc.access import Named, namespace_or_default
+from cloudless.coordinator.rpc.backend import BaseHandlers
 from cloudless.coordinator.rpc.services.admission import Admissions
-from cloudless.coordinator.rpc.services.workloads import changed
+from cloudless.coordinator.rpc.services.workloads import changed, find_workload
 from cloudless.core.model import JobRun, RolloutAction, RunPhase, WorkloadRecord
 from cloudless.core.spec import Metadata
-from cloudless.core.syntax.labels import NAME_LENGTH_MAX, is_dns_label
-from cloudless.errors import InvalidArgument, NotFound
+from cloudless.errors import InvalidArgument
 
 
 @dataclass(frozen=True, slots=True)
-class _Asked:
-    """What a request to control a rollout asks for."""
-
+class _RolloutRequest:
     action: RolloutAction | None = None
 
 
-class Rollouts:
+class Rollouts(BaseHandlers):
     """Handlers of WorkloadService for rollouts, revisions and runs."""
 
-    _backend: Backend
     _admissions: Admissions
 
     async def ControlRollout(self, request: Any, context: Any) -> Any:
         namespace, name = self._named(request)
-        action = from_proto(request, _Asked).action
+        action = from_proto(request, _RolloutRequest).action
         if action is None:
             raise InvalidArgument(
                 "action is required", reason="FieldRequired", remedy="use PAUSE, RESUME, PROMOTE or UNDO"
@@ -49,7 +45,7 @@ class Rollouts:
         return to_proto(changed(self._backend.state, (namespace, name), result), control_pb2.ControlRolloutResponse)
 
     async def ListRevisions(self, request: Any, context: Any) -> Any:
-        record = self._known(request)
+        record = find_workload(self._backend.state, request)
         revisions = (to_proto(revision, types_pb2.WorkloadRevision) for revision in record.history)
         return control_pb2.ListRevisionsResponse(revisions=revisions)
 
@@ -61,23 +57,11 @@ class Rollouts:
         run = run_started(record, result.message)
         return control_pb2.StartRunResponse(run=to_proto(run, types_pb2.JobRun))
 
-    def _named(self, request: Any) -> tuple[str, str]:
+    def _named(self, request: Named) -> tuple[str, str]:
         """The namespace and name of an existing workload. A retry skips the check, and gets its first result."""
         if not self._backend.remembers():
-            self._known(request)
+            find_workload(self._backend.state, request)
         return namespace_or_default(request.namespace), request.name
-
-    def _known(self, request: Any) -> WorkloadRecord:
-        namespace, name = namespace_or_default(request.namespace), required(request.name, "name")
-        found = None
-        if is_dns_label(namespace) and is_dns_label(name):
-            found = self._backend.state.workloads.get((namespace, name))
-        if found is None:
-            raise NotFound(
-                f"workload {name[:NAME_LENGTH_MAX]!r} was not found in namespace {namespace[:NAME_LENGTH_MAX]}",
-                reason="WorkloadNotFound",
-            )
-        return found
 
 
 def run_started(record: WorkloadRecord, number: str) -> JobRun:

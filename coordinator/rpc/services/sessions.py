@@ -20,18 +20,18 @@ from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.interceptors.authentication import is_superseded
 from cloudless.coordinator.rpc.method import LOCAL, WRITE, Method, Servicer
-from cloudless.coordinator.rpc.services.logs_exec import beside, raise_failure, received
-from cloudless.coordinator.rpc.services.port_forward_cp import carry_port, started
+from cloudless.coordinator.rpc.services.channels import (
+    raise_failure,
+    received,
+    relay_port,
+    start_message,
+    uploading,
+)
 from cloudless.coordinator.rpc.services.users import ISSUED
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.coordinator.sessions.channels import Channel
 from cloudless.coordinator.sessions.image_peers import Neighbours
-from cloudless.errors import (
-    CloudlessError,
-    InvalidArgument,
-    ResourceExhausted,
-    Unavailable,
-)
+from cloudless.errors import CloudlessError, ResourceExhausted, Unavailable
 from cloudless.identity.spiffe import NODE, SpiffeId
 
 log = structlog.get_logger(__name__)
@@ -41,15 +41,15 @@ T = TypeVar("T")
 ReachStream = GrpcMessageStream[session_pb2.ReachReplicaResponse, session_pb2.ReachReplicaRequest]
 BlobStream = GrpcMessageStream[session_pb2.FetchBlobResponse, session_pb2.FetchBlobRequest]
 # A transfer that stalls this long is aborted, because it holds a slot that others wait for.
-_STILL_S: Final = 60.0
-_TELL_TIMEOUT_S: Final = 2.0
+_STALL_S: Final = 60.0
+_EVENT_TIMEOUT_S: Final = 2.0
 REACHED_MAX: Final = 64  # connections of one node to replicas on others
 
 
 class Sessions:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
-        self._reaching: Count[str] = Count()  # connections to replicas on other nodes, by node
+        self._tunnels: Count[str] = Count()  # connections to replicas on other nodes, by node
         self._neighbours = Neighbours(
             backend.hub,
             lambda: backend.state,
@@ -68,58 +68,55 @@ class Sessions:
 
     async def FetchBlob(self, stream: BlobStream, context: Any) -> None:
         """Relays a blob from another node. Backpressure works from end to end, so little is buffered here."""
-        first = await stream.receive()
-        if first is None or first.WhichOneof("message") != "start":
-            raise InvalidArgument("the first message of FetchBlob must be `start`", reason="FirstMessageMissing")
-        node_id, wanted = current().caller.name, first.start
-        await self._tell_altered(node_id, wanted)
+        node_id, wanted = current().caller.name, await start_message(stream, "FetchBlob")
+        await self._report_altered(node_id, wanted)
         async with self._neighbours.source(node_id, wanted) as source:
             found = session_pb2.BlobSource(node_id=source.node_id, blob_bytes=source.blob_bytes)
             await stream.send(session_pb2.FetchBlobResponse(source=found))
             ended = asyncio.Event()
-            async with beside(_acknowledge(stream, source.channel, ended)):
-                while (frame := await _moving(received(source.channel))).WhichOneof("frame") == "data":
-                    await _moving(stream.send(session_pb2.FetchBlobResponse(data=frame.data)))
+            async with uploading(_acknowledge(stream, source.channel, ended)):
+                while (frame := await _unless_stalled(received(source.channel))).WhichOneof("frame") == "data":
+                    await _unless_stalled(stream.send(session_pb2.FetchBlobResponse(data=frame.data)))
                 if not frame.data_end:
                     raise_failure(frame.end)
                     raise Unavailable(f"node {source.node_id} ended the blob early", reason="ChannelBroken")
                 await stream.send(session_pb2.FetchBlobResponse(data_end=True))
                 # Let both nodes end their calls. Ending one here would cause an error on a node that is still writing.
                 with contextlib.suppress(CloudlessError):
-                    await _moving(received(source.channel))
-                    await _moving(ended.wait())
+                    await _unless_stalled(received(source.channel))
+                    await _unless_stalled(ended.wait())
 
     async def ReachReplica(self, stream: ReachStream, context: Any) -> None:
         """Tunnels a connection from a node that has no path to other nodes, only to replicas that the source namespace
         may connect to."""
-        node_id, wanted = current().caller.name, await started(stream, "ReachReplica")
+        node_id, wanted = current().caller.name, await start_message(stream, "ReachReplica")
         replica = tunnel_access.admit(
             self._backend.state, node_id, namespace=wanted.namespace, replica_id=wanted.replica_id, port=wanted.port
         )
-        if self._reaching[node_id] >= REACHED_MAX:
+        if self._tunnels[node_id] >= REACHED_MAX:
             raise ResourceExhausted(
                 f"node {node_id} has {REACHED_MAX} connections to other nodes through this coordinator",
                 reason="TooManyConnections",
             )
-        self._reaching[node_id] += 1
+        self._tunnels[node_id] += 1
         try:
             opening = session_pb2.OpenChannel(port=session_pb2.PortOpen(replica_id=replica.id, port=wanted.port))
             log.info("port.reached", node=node_id, namespace=wanted.namespace, replica=replica.id, port=wanted.port)
             channel = await self._backend.hub.open_channel(replica.node_id, opening)
-            await carry_port(stream, channel, "ReachReplica", session_pb2.ReachReplicaResponse)
+            await relay_port(stream, channel, "ReachReplica", session_pb2.ReachReplicaResponse)
         finally:
-            self._reaching[node_id] -= 1
-            if not self._reaching[node_id]:
-                del self._reaching[node_id]
+            self._tunnels[node_id] -= 1
+            if not self._tunnels[node_id]:
+                del self._tunnels[node_id]
 
-    async def _tell_altered(self, node_id: str, wanted: session_pb2.FetchBlobStart) -> None:
+    async def _report_altered(self, node_id: str, wanted: session_pb2.FetchBlobStart) -> None:
         event = self._neighbours.altered(node_id, wanted)
         if event is None:
             return
         log.warning("image.altered", node=node_id, from_node=wanted.altered_by, blob=wanted.digest)
         once = f"image-altered/{wanted.altered_by}/{wanted.digest}"
         with contextlib.suppress(CloudlessError, TimeoutError):  # without a leader, only the log line remains
-            async with asyncio.timeout(_TELL_TIMEOUT_S):
+            async with asyncio.timeout(_EVENT_TIMEOUT_S):
                 await self._backend.store.propose(event, actor=f"node/{node_id}", request_id=once)
 
     async def RenewCertificate(self, request: Any, context: Any) -> Any:
@@ -148,12 +145,12 @@ class Sessions:
         )
 
 
-async def _moving(work: Awaitable[T]) -> T:
+async def _unless_stalled(work: Awaitable[T]) -> T:
     try:
-        async with asyncio.timeout(_STILL_S):
+        async with asyncio.timeout(_STALL_S):
             return await work
     except TimeoutError:
-        raise Unavailable(f"the transfer stalled for {_STILL_S:.0f} s", reason="TransferStalled") from None
+        raise Unavailable(f"the transfer stalled for {_STALL_S:.0f} s", reason="TransferStalled") from None
 
 
 async def _acknowledge(stream: BlobStream, channel: Channel, ended: asyncio.Event) -> None:

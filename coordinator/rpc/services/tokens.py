@@ -12,7 +12,7 @@ from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.commands import CreateToken, RevokeToken
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import CERTIFIED_ADMIN, CLUSTER_ADMIN
-from cloudless.coordinator.rpc.backend import Backend, derived_id, refuse_violations, required
+from cloudless.coordinator.rpc.backend import Backend, BaseHandlers, derived_id, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import TOKENS
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
@@ -20,10 +20,7 @@ from cloudless.coordinator.rpc.validation import token_violations
 from cloudless.core.model import JoinToken
 
 
-class Tokens:
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
-
+class Tokens(BaseHandlers):
     async def CreateToken(self, request: Any, context: Any) -> Any:
         backend = self._backend
         now_ms = backend.clock.now_ms()
@@ -44,16 +41,8 @@ class Tokens:
             expires_at_ms=now_ms + (request.ttl_ms or backend.config.identity.token_ttl_ms),
             created_by=current().caller.actor,
         )
-        await backend.write(CreateToken(token=token))
-        # A retry with the same request id finds the first token, and signs the same claims.
-        stored = backend.state.tokens.get(token.id, token)
-        jwt = backend.signer.sign(
-            stored,
-            trust_domain=backend.trust_domain,
-            root_sha256=backend.authority.pinned_root_sha256,
-            endpoints=backend.enroll_addresses,
-        )
-        return control_pb2.CreateTokenResponse(token=to_proto(stored, types_pb2.JoinToken), jwt=jwt)
+        stored, jwt = await issue_join_token(backend, token)
+        return control_pb2.CreateTokenResponse(token=stored, jwt=jwt)
 
     async def ListTokens(self, request: Any, context: Any) -> Any:
         snapshot = self._backend.store.snapshot
@@ -66,6 +55,20 @@ class Tokens:
         token = listing.exact(TOKENS, self._backend.state, required(request.id, "id"))
         await self._backend.write(RevokeToken(token_id=token.id))
         return control_pb2.RevokeTokenResponse()
+
+
+async def issue_join_token(backend: Backend, token: JoinToken) -> tuple[types_pb2.JoinToken, str]:
+    """Stores the token. Returns its record and its JWT."""
+    await backend.write(CreateToken(token=token))
+    # A retry with the same request id finds the first token, and signs the same claims.
+    stored = backend.state.tokens.get(token.id, token)
+    jwt = backend.signer.sign(
+        stored,
+        trust_domain=backend.trust_domain,
+        root_sha256=backend.authority.pinned_root_sha256,
+        endpoints=backend.enroll_addresses,
+    )
+    return to_proto(stored, types_pb2.JoinToken), jwt
 
 
 SERVICER: Final = Servicer(

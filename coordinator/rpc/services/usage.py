@@ -9,7 +9,9 @@ from dataclasses import dataclass
 from typing import Final
 
 from cloudless.api.v1 import session_pb2
-from cloudless.coordinator.rpc.services.logs_exec import raise_failure, received
+from cloudless.coordinator.rpc.services.channels import (
+    frames,
+)
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.core.model import Replica
 from cloudless.errors import CloudlessError, ResourceExhausted
@@ -57,12 +59,11 @@ async def _ask(
     found: list[session_pb2.ContainerUsage] = []
     try:
         async with asyncio.timeout(timeout_s), await hub.open_channel(node_id, opening) as channel:
-            while (frame := await received(channel)).WhichOneof("frame") != "end":
+            async for frame in frames(channel):
                 if frame.WhichOneof("frame") == "usage":
                     found.append(frame.usage)
                 if len(found) > CONTAINERS_MAX:
                     raise ResourceExhausted(f"node {node_id} reports too many containers")
-            raise_failure(frame.end)
     except TimeoutError:
         return NodeAnswer(node_id, replica_ids, failure=f"node {node_id} did not answer within {timeout_s:g} s")
     except CloudlessError as error:

@@ -14,7 +14,7 @@ from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.cluster.member_certificates import record_issued
 from cloudless.coordinator.core.commands import PutUser, RevokeUser
 from cloudless.coordinator.rpc.access import ANY_USER, CERTIFIED_ADMIN, CERTIFIED_USER, CLUSTER_ADMIN
-from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
+from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations, required
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import LOCAL, READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.rpc.validation import user_violations
@@ -32,10 +32,7 @@ ISSUED = from_zero(
 log = structlog.get_logger(__name__)
 
 
-class Users:
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
-
+class Users(BaseHandlers):
     async def PutUser(self, request: Any, context: Any) -> Any:
         backend = self._backend
         bindings = tuple(from_proto(binding, RoleBinding) for binding in request.bindings)

@@ -21,12 +21,12 @@ from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.rpc.request_reading import SMALL_BYTES
 from cloudless.coordinator.rpc.services.admission import Admissions
-from cloudless.coordinator.rpc.services.port_forward_cp import Inside
+from cloudless.coordinator.rpc.services.port_forward_cp import ReplicaAccess
 from cloudless.coordinator.rpc.services.rollouts import Rollouts
 from cloudless.coordinator.rpc.services.workloads import Update, Workloads
 
 
-class WorkloadService(Workloads, Rollouts, Inside):
+class WorkloadService(Workloads, Rollouts, ReplicaAccess):
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._admissions = Admissions(backend)

@@ -17,8 +17,8 @@ from cloudless.coordinator.core.commands import EXISTS, DeleteWorkload, PutWorkl
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.rpc import listing, watching
-from cloudless.coordinator.rpc.access import namespace_or_default
-from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
+from cloudless.coordinator.rpc.access import Named
+from cloudless.coordinator.rpc.backend import Backend, BaseHandlers, refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import WORKLOADS
 from cloudless.coordinator.rpc.interceptors.audit import record_refusal
@@ -36,16 +36,16 @@ from cloudless.core.rules import defaults, validation
 from cloudless.core.rules.stateful import ordinal_name_violations
 from cloudless.core.rules.validation import Violation
 from cloudless.core.spec import Metadata, WorkloadSpec, WorkloadType
-from cloudless.core.syntax.labels import COMPOSE_SERVICE, NAME_LENGTH_MAX, is_dns_label
+from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.core.translated import image_volumes
 from cloudless.errors import AlreadyExists, CloudlessError, Conflict, InvalidArgument, NotFound, Unavailable, from_code
 from cloudless.request_size import WORKLOAD_BYTES_MAX
 
 BATCH_MAX: Final = 500
 _STARTS_PER_TURN: Final = 32
-_CHANGED_SINCE: Final = "RevisionMismatch"  # the reason that apply gives
-_KEPT_SPECS: Final = 512
-_KEPT_BYTES_MAX: Final = 4096
+_REVISION_MISMATCH: Final = "RevisionMismatch"  # the reason that apply gives
+_CACHED_SPECS: Final = 512
+_CACHED_BYTES_MAX: Final = 4096
 
 
 @quick_frozen
@@ -67,16 +67,15 @@ class Update:
 
 
 @quick_frozen
-class Changed:
-    """The answer to each change of one workload."""
+class ChangeResponse:
+    """The response to any change of one workload."""
 
     workload: Workload = Workload()
 
 
-class Workloads:
+class Workloads(BaseHandlers):
     """Handlers of WorkloadService that concern workloads."""
 
-    _backend: Backend
     _admissions: Admissions
 
     async def CreateWorkload(self, request: Any, context: Any) -> Any:
@@ -85,7 +84,7 @@ class Workloads:
             put = PutWorkload(metadata, spec, expected_revision=0)
             result = await self._admissions.write(put, metadata.namespace)
         except Conflict as error:
-            if error.reason != _CHANGED_SINCE:
+            if error.reason != _REVISION_MISMATCH:
                 raise
             raise AlreadyExists(
                 f"workload {metadata.name!r} exists in namespace {metadata.namespace}",
@@ -96,26 +95,28 @@ class Workloads:
         return to_proto(changed(self._backend.state, key, result), control_pb2.CreateWorkloadResponse)
 
     async def UpdateWorkload(self, request: Any, context: Any) -> Any:
-        """`request` is an `Update`, and the answer is `Changed`; or both are messages."""
+        """`request` is an `Update`, and the response is `ChangeResponse`; or both are messages."""
         state = self._backend.state
         asked, metadata, spec = (
             _updated(request, state) if isinstance(request, Update) else await read(request, _updated, state)
         )
         key = metadata.namespace, metadata.name
-        expected = self._existing(state, key) if asked.expected_revision is None else asked.expected_revision
+        expected = (
+            self._default_expected_revision(state, key) if asked.expected_revision is None else asked.expected_revision
+        )
         put = PutWorkload(metadata, spec, expected)
         try:
             result = await self._admissions.write(put, metadata.namespace, erase_data=asked.erase_data)
         except NotFound:
             raise _not_found(*key) from None
         except Conflict as error:
-            if error.reason == _CHANGED_SINCE and key not in self._backend.state.workloads:
+            if error.reason == _REVISION_MISMATCH and key not in self._backend.state.workloads:
                 raise _not_found(*key) from None
             raise
         answer = changed(self._backend.state, key, result)
         return answer if asked is request else to_proto(answer, control_pb2.UpdateWorkloadResponse)
 
-    def _existing(self, state: State, key: tuple[str, str]) -> int | None:
+    def _default_expected_revision(self, state: State, key: tuple[str, str]) -> int | None:
         """The expected revision for an update that names none: EXISTS, which apply checks, because the workload may be
         deleted concurrently or created by an earlier attempt of this call. While an older coordinator lacks support for
         that, checks the local state instead."""
@@ -137,7 +138,7 @@ class Workloads:
                     self._apply(puts[number], suffix=f"/{number}", erase_data=request.erase_data) for number in wave
                 )
                 for number, outcome in zip(
-                    wave, await asyncio.gather(*await _started(writes), return_exceptions=True), strict=True
+                    wave, await asyncio.gather(*await _start_tasks(writes), return_exceptions=True), strict=True
                 ):
                     if isinstance(outcome, BaseException):
                         raise outcome
@@ -145,12 +146,12 @@ class Workloads:
         return control_pb2.ApplyWorkloadsResponse(outcomes=outcomes)
 
     async def DeleteWorkload(self, request: Any, context: Any) -> Any:
-        namespace, name = _named(request)
+        namespace, name = listing.checked_key("workload", request)
         await self._backend.write(DeleteWorkload(namespace=namespace, name=name))
         return control_pb2.DeleteWorkloadResponse()
 
     async def ScaleWorkload(self, request: Any, context: Any) -> Any:
-        namespace, name = _named(request)
+        namespace, name = listing.checked_key("workload", request)
         refuse_violations(validation.validate_replicas(request.replicas, "replicas"))
         record = self._backend.state.workloads.get((namespace, name))
         if record is not None and not self._backend.remembers():
@@ -160,17 +161,17 @@ class Workloads:
         return to_proto(changed(self._backend.state, (namespace, name), result), control_pb2.ScaleWorkloadResponse)
 
     async def RestartWorkload(self, request: Any, context: Any) -> Any:
-        namespace, name = _named(request)
+        namespace, name = listing.checked_key("workload", request)
         record = self._backend.state.workloads.get((namespace, name))
         if record is not None and record.spec.step is not None:
-            refuse_violations([_of_a_run(record.spec.step.run)])
+            refuse_violations([_owned_by_run(record.spec.step.run)])
         restart = RestartWorkload(namespace=namespace, name=name)
         result = await self._admissions.write(restart, namespace, erase_data=request.erase_data)
         return to_proto(changed(self._backend.state, (namespace, name), result), control_pb2.RestartWorkloadResponse)
 
     async def GetWorkload(self, request: Any, context: Any) -> Any:
         state, answer = self._backend.state, control_pb2.GetWorkloadResponse()
-        fill(workload_view(state, _find(state, *_named(request))), answer.workload)
+        fill(workload_view(state, find_workload(state, request)), answer.workload)
         return answer
 
     async def ListWorkloads(self, request: Any, context: Any) -> Any:
@@ -207,41 +208,32 @@ class Workloads:
         return _accepted(put, result)
 
 
-def changed(state: State, key: tuple[str, str], result: Any) -> Changed:
+def changed(state: State, key: tuple[str, str], result: Any) -> ChangeResponse:
     """The response to a successful change, with the current workload. If it has been deleted since, returns a stub:
     NotFound would imply that the change failed."""
     record = state.workloads.get(key)
     if record is not None:
-        return Changed(workload_view(state, record))
+        return ChangeResponse(workload_view(state, record))
     namespace, name = key
-    return Changed(Workload(Metadata(name, namespace), revision=result.revision, deleting=True))
+    return ChangeResponse(Workload(Metadata(name, namespace), revision=result.revision, deleting=True))
 
 
-def _find(state: State, namespace: str, name: str) -> WorkloadRecord:
-    record = state.workloads.get((namespace, name))
-    if record is None:
-        raise _not_found(namespace, name)
+def find_workload(state: State, request: Named) -> WorkloadRecord:
+    key = listing.checked_key("workload", request)
+    if (record := state.workloads.get(key)) is None:
+        raise _not_found(*key)
     return record
 
 
 def _not_found(namespace: str, name: str) -> NotFound:
-    return NotFound(f"workload {name!r} was not found in namespace {namespace}", reason="WorkloadNotFound")
+    return listing.not_found("workload", name, namespace)
 
 
 def _to_proto(state: State, record: WorkloadRecord) -> Any:
     return to_proto(workload_view(state, record), types_pb2.Workload)
 
 
-def _named(request: Any) -> tuple[str, str]:
-    """The request's namespace and name. Raises NotFound if either is invalid, so that arbitrarily long text reaches
-    neither the log nor the deduplication cache."""
-    namespace, name = namespace_or_default(request.namespace), required(request.name, "name")
-    if not is_dns_label(namespace) or not is_dns_label(name):
-        raise _not_found(namespace[:NAME_LENGTH_MAX], name[:NAME_LENGTH_MAX])
-    return namespace, name
-
-
-async def _started(calls: Iterable[Coroutine[Any, Any, Any]]) -> list[asyncio.Task[Any]]:
+async def _start_tasks(calls: Iterable[Coroutine[Any, Any, Any]]) -> list[asyncio.Task[Any]]:
     """Starts a few tasks per loop iteration, because each one runs for a while before its first await."""
     tasks = []
     for call in calls:
@@ -252,28 +244,28 @@ async def _started(calls: Iterable[Coroutine[Any, Any, Any]]) -> list[asyncio.Ta
 
 
 def _created(request: Any, state: State) -> tuple[Metadata, WorkloadSpec]:
-    metadata, spec, violations = _filled(from_proto(request, Manifest), state)
+    metadata, spec, violations = _with_defaults(from_proto(request, Manifest), state)
     refuse_violations(violations)
     return metadata, spec
 
 
 def _updated(request: Any, state: State) -> tuple[Update, Metadata, WorkloadSpec]:
     asked = request if isinstance(request, Update) else from_proto(request, Update)
-    metadata, spec, violations = _filled(asked, state, updating=True)
+    metadata, spec, violations = _with_defaults(asked, state, updating=True)
     if violations:
         refuse_violations(violations)
     return asked, metadata, spec
 
 
-def _filled(
+def _with_defaults(
     asked: Manifest | Update, state: State, *, updating: bool = False
 ) -> tuple[Metadata, WorkloadSpec, tuple[Violation, ...]]:
     """The requested workload with its defaults, and all its violations. When `updating`, an existing workload's names
     are not validated again."""
     metadata = defaults.metadata_of(asked.metadata)
     data = encode(asked.spec, spec_pb2.WorkloadSpec)
-    small = len(data) <= _KEPT_BYTES_MAX
-    spec, spec_violations = (_spec_kept if small else _spec)(data)
+    small = len(data) <= _CACHED_BYTES_MAX
+    spec, spec_violations = (_cached_spec if small else _spec)(data)
     if not asked.spec.disruption.offline_grace_ms and versions.schema_of_all(state) < schemas.AUTO_GRACE_SCHEMA:
         # During a rolling upgrade, a default that older coordinators do not know must not make the write fail.
         spec = stored_defaults.with_fixed_grace(spec)
@@ -283,7 +275,7 @@ def _filled(
             metadata, spec, asked=asked.spec, stored=stored.spec, stored_metadata=stored.metadata
         )
         spec = with_autoscaled_count(state, stored, spec)
-    if COMPOSE_SERVICE in metadata.labels and _starts_keeping(state, stored, spec):
+    if COMPOSE_SERVICE in metadata.labels and _gets_image_volumes(state, stored, spec):
         spec = image_volumes.with_keeping(spec, keep=True)
     if updating and stored is not None and not metadata.annotations:
         violations = validation.validate_labels(metadata.labels, "metadata.labels") + spec_violations
@@ -291,7 +283,7 @@ def _filled(
         violations = validation.validate_metadata(metadata) + spec_violations
     violations += tuple(ordinal_name_violations(metadata.name, spec))
     if stored is not None and stored.spec.step is not None:
-        violations = (_of_a_run(stored.spec.step.run), *violations)
+        violations = (_owned_by_run(stored.spec.step.run), *violations)
     if small and not violations and not metadata.annotations:
         return metadata, spec, ()  # names and labels alone do not make it large
     size_bytes = len(encode(asked.metadata, spec_pb2.Metadata)) + len(data)
@@ -301,14 +293,14 @@ def _filled(
     return metadata, spec, violations
 
 
-def _starts_keeping(state: State, stored: WorkloadRecord | None, spec: WorkloadSpec) -> bool:
+def _gets_image_volumes(state: State, stored: WorkloadRecord | None, spec: WorkloadSpec) -> bool:
     """Whether a Compose service gets volumes for its image's VOLUMEs. That alone must not replace its replicas."""
     if spec.type is not WorkloadType.SERVICE or versions.schema_of_all(state) < image_volumes.SCHEMA:
         return False
     return stored is None or template_of(stored.spec) != template_of(spec)
 
 
-def _of_a_run(run_id: int) -> Violation:
+def _owned_by_run(run_id: int) -> Violation:
     what = f"this job runs a step of workflow run {run_id}, and cannot be changed"
     return Violation("metadata.name", what, "choose another name, or cancel or rerun the run")
 
@@ -320,7 +312,7 @@ def _spec(data: bytes) -> tuple[WorkloadSpec, tuple[Violation, ...]]:
 
 
 # Cached, because writes often repeat the workload's own spec or another workload's.
-_spec_kept = lru_cache(_KEPT_SPECS)(_spec)
+_cached_spec = lru_cache(_CACHED_SPECS)(_spec)
 
 
 def puts_of(request: Any, state: State) -> list[PutWorkload]:
@@ -334,7 +326,7 @@ def puts_of(request: Any, state: State) -> list[PutWorkload]:
     puts: list[PutWorkload] = []
     violations: list[Violation] = []
     for number, workload in enumerate(request.workloads):
-        metadata, spec, found = _filled(from_proto(workload, Manifest), state)
+        metadata, spec, found = _with_defaults(from_proto(workload, Manifest), state)
         violations += (Violation(f"workloads[{number}].{v.path}", v.message, v.remedy) for v in found)
         puts.append(PutWorkload(metadata, spec))
     names = Counter((put.metadata.namespace, put.metadata.name) for put in puts)
@@ -366,7 +358,7 @@ async def _dry_run(backend: Backend, admissions: Admissions, puts: list[PutWorkl
             return _accepted(put, result)
         return _refused(put, from_code(result.code, result.message, reason=result.reason, remedy=result.remedy))
 
-    return list(await asyncio.gather(*await _started(map(outcome, puts))))
+    return list(await asyncio.gather(*await _start_tasks(map(outcome, puts))))
 
 
 def _accepted(put: PutWorkload, result: Any) -> Any:

@@ -12,7 +12,7 @@ import structlog
 
 from cloudless.api.v1 import storage_pb2 as pb
 from cloudless.coordinator.rpc.access import AGENT
-from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.backend import Backend, BaseHandlers
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import LOCAL, Method, Servicer
 from cloudless.coordinator.sessions.hub import SessionHub
@@ -35,10 +35,7 @@ def sessions_of(backend: Backend) -> StorageSessions:
     return _SESSIONS[backend.hub]
 
 
-class Storage:
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
-
+class Storage(BaseHandlers):
     async def ConnectStorage(self, stream: Any, context: Any) -> None:
         node_id, peer = current().caller.name, _host(unquote(context.peer()).partition(":")[2])
         await sessions_of(self._backend).serve(node_id, stream, lambda request: self._certify(node_id, peer, request))

@@ -10,7 +10,7 @@ from cloudless.api.v1 import volume_pb2, volumesnapshot_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import in_namespace, namespace_or_default, operate
-from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
+from cloudless.coordinator.rpc.backend import BaseHandlers, refuse_violations, required
 from cloudless.coordinator.rpc.method import WRITE, Method, Servicer
 from cloudless.coordinator.volumes.core.transfers import shown, undecided
 from cloudless.coordinator.volumes.snapshots import rules, starts
@@ -78,10 +78,7 @@ def _volume(state: State, namespace: str, name: str) -> PersistentVolume:
     return volume
 
 
-class Transfers:
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
-
+class Transfers(BaseHandlers):
     async def TransferVolume(self, request: Any, context: Any) -> Any:
         backend, asked = self._backend, from_proto(request, TransferVolumeRequest)
         await backend.store.read_barrier()

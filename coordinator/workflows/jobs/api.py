@@ -10,7 +10,7 @@ from typing import Any, Final
 from cloudless.api.v1 import step_job_pb2 as pb
 from cloudless.api.v1.convert import from_proto
 from cloudless.coordinator.rpc.access import AGENT, in_namespace, operate
-from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.rpc.backend import BaseHandlers
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.workflows.jobs import jobs, logs, reports
@@ -20,10 +20,7 @@ from cloudless.coordinator.workflows.runs.engine import engine_of
 from cloudless.errors import FailedPrecondition
 
 
-class StepJobs:
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
-
+class StepJobs(BaseHandlers):
     async def GetStepLogs(self, request: Any, context: Any) -> AsyncIterator[Any]:
         async for response in logs.step_logs(self._backend, request):
             yield response

@@ -11,7 +11,10 @@ from cloudless.api.v1 import session_pb2
 from cloudless.api.v1.step_job_pb2 import GetStepLogsResponse
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.backend import Backend
-from cloudless.coordinator.rpc.services.logs_exec import ALL_LINES, raise_failure, received
+from cloudless.coordinator.rpc.services.channels import (
+    frames,
+)
+from cloudless.coordinator.rpc.services.logs_exec import ALL_LINES
 from cloudless.coordinator.tables.view import View
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.coordinator.workflows.jobs.jobs import job_name
@@ -188,7 +191,6 @@ async def _from_node(
         tail_lines=request.tail_lines or ALL_LINES,
     )
     async with await backend.hub.open_channel(node_id, session_pb2.OpenChannel(logs=asked)) as channel:
-        while (frame := await received(channel)).WhichOneof("frame") != "end":
+        async for frame in frames(channel):
             if frame.log.data:
                 yield frame.log.data
-        raise_failure(frame.end)

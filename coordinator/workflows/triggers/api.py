@@ -72,10 +72,8 @@ class Triggers:
         return triggers_of(self._backend, await self._version(request))
 
     async def ListPipelines(self, request: Any, context: Any) -> Any:
-        if not 0 <= request.page_size <= listing.PAGE_SIZE_MAX:
-            raise InvalidArgument(f"page_size must be 0 to {listing.PAGE_SIZE_MAX}", reason="BadPageSize")
         caller, namespace = current().caller, namespace_or_default(request.namespace)
-        size, after = request.page_size or listing.PAGE_SIZE_DEFAULT, tuple(request.page_token.split("/", 1))
+        size, after = listing.page_size(request), tuple(request.page_token.split("/", 1))
         await self._engine.index.settle()
         table = self._backend.state.table(WorkflowVersion)
         names = {key[0] for key in table} if request.all_namespaces else {namespace}
@@ -244,12 +242,10 @@ class Datasets:
         )
 
     async def ListDatasets(self, request: Any, context: Any) -> Any:
-        if not 0 <= request.page_size <= listing.PAGE_SIZE_MAX:
-            raise InvalidArgument(f"page_size must be 0 to {listing.PAGE_SIZE_MAX}", reason="BadPageSize")
-        known = await self._lineage(request)
+        size, known = listing.page_size(request), await self._lineage(request)
         names = known.names()
         rest = names[bisect.bisect_right(names, request.page_token) :]
-        page = _described(known, rest[: request.page_size or listing.PAGE_SIZE_DEFAULT])
+        page = _described(known, rest[:size])
         token = page[-1].name if len(page) < len(rest) else ""
         return lineage_pb2.ListDatasetsResponse(datasets=page, next_page_token=token, now_ms=self._now_ms())
 
