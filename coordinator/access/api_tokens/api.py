@@ -1,13 +1,11 @@
 """ApiTokenService."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Any, Final
 
-from cloudless.api.v1 import auth_pb2
+from cloudless.api.v1 import auth_pb2 as pb
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.access.api_tokens import issuing
 from cloudless.coordinator.access.api_tokens.state import TABLE, ApiToken, RevokeApiToken, find, is_usable, not_found
@@ -29,7 +27,7 @@ _TOKENS: Final = Collection.of(TABLE)
 
 
 class ApiTokens(BaseHandlers):
-    async def CreateApiToken(self, request: Any, context: Any) -> Any:
+    async def CreateApiToken(self, request: pb.CreateApiTokenRequest, context: Any) -> pb.CreateApiTokenResponse:
         caller = current().caller
         bindings = tuple(from_proto(binding, RoleBinding) for binding in request.bindings)
         refuse_violations(_violations(request, User(caller.name, bindings)))
@@ -40,21 +38,21 @@ class ApiTokens(BaseHandlers):
             ttl_ms=request.ttl_ms or TTL_MS,
             description=request.description,
         )
-        return auth_pb2.CreateApiTokenResponse(token=_to_proto(token), bearer_token=text)
+        return pb.CreateApiTokenResponse(token=_to_proto(token), bearer_token=text)
 
-    async def ListApiTokens(self, request: Any, context: Any) -> Any:
+    async def ListApiTokens(self, request: pb.ListApiTokensRequest, context: Any) -> pb.ListApiTokensResponse:
         snapshot, caller, now_ms = self._backend.store.snapshot, current().caller, self._backend.clock.now_ms()
         query = listing.cluster_wide(lambda token: _manages(caller, token) and is_usable(snapshot.state, token, now_ms))
         page = listing.page(_TOKENS, snapshot, query, request, _to_proto)
-        return auth_pb2.ListApiTokensResponse(tokens=page.items, next_page_token=page.next_page_token)
+        return pb.ListApiTokensResponse(tokens=page.items, next_page_token=page.next_page_token)
 
-    async def RevokeApiToken(self, request: Any, context: Any) -> Any:
+    async def RevokeApiToken(self, request: pb.RevokeApiTokenRequest, context: Any) -> pb.RevokeApiTokenResponse:
         token = find(self._backend.state, required(request.id, "id"))
         if not self._backend.remembers() and (token is None or not _manages(current().caller, token)):
             raise not_found()
         if token is not None and _manages(current().caller, token):
             await self._backend.write(RevokeApiToken(token.id))
-        return auth_pb2.RevokeApiTokenResponse()
+        return pb.RevokeApiTokenResponse()
 
 
 def _manages(caller: Principal, token: ApiToken) -> bool:
@@ -63,7 +61,7 @@ def _manages(caller: Principal, token: ApiToken) -> bool:
     return token.id == caller.token_id if caller.token_id else token.owner == caller.actor
 
 
-def _violations(request: Any, holder: User) -> Iterator[Violation]:
+def _violations(request: pb.CreateApiTokenRequest, holder: User) -> Iterator[Violation]:
     yield from user_violations(holder, ttl_ms=0)
     if not holder.bindings:
         yield Violation("bindings", "a token needs at least one role", "add one, such as viewer in default")
@@ -74,12 +72,12 @@ def _violations(request: Any, holder: User) -> Iterator[Violation]:
         )
 
 
-def _to_proto(token: ApiToken) -> Any:
-    return to_proto(replace(token, secret_sha256=""), auth_pb2.ApiToken)
+def _to_proto(token: ApiToken) -> pb.ApiToken:
+    return to_proto(replace(token, secret_sha256=""), pb.ApiToken)
 
 
 SERVICER: Final = Servicer(
-    auth_pb2.DESCRIPTOR.services_by_name["ApiTokenService"],
+    pb.DESCRIPTOR.services_by_name["ApiTokenService"],
     ApiTokens,
     (
         Method("CreateApiToken", CERTIFIED_USER, WRITE, "POST /v1/apitokens"),

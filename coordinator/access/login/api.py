@@ -1,7 +1,5 @@
 """LoginService."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 import base64
@@ -13,7 +11,8 @@ from contextlib import contextmanager
 from typing import Any, Final
 from urllib.parse import urlencode
 
-from cloudless.api.v1 import auth_pb2, login_pb2
+from cloudless.api.v1 import auth_pb2
+from cloudless.api.v1 import login_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.config.oidc import is_protected_url
 from cloudless.coordinator.access.api_tokens import issuing
@@ -44,7 +43,7 @@ class Logins:
         self._provider = Provider(self._config, backend.clock) if self._config.issuer else None
         self._limit = LoginLimit(backend.clock)
 
-    async def StartDeviceLogin(self, request: Any, context: Any) -> Any:
+    async def StartDeviceLogin(self, request: pb.StartDeviceLoginRequest, context: Any) -> pb.StartDeviceLoginResponse:
         with self._limited(context) as provider:
             answer = await provider.post("device_authorization_endpoint", {"scope": self._scope})
             if "error" in answer:
@@ -58,7 +57,7 @@ class Logins:
         ):
             raise misconfigured("its device authorization lacks a code or an HTTPS link")
         expires_in_ms = _duration_ms(answer.get("expires_in"), default_ms=LOGIN_MS)
-        return login_pb2.StartDeviceLoginResponse(
+        return pb.StartDeviceLoginResponse(
             login=self._seal(_DEVICE, {"device_code": answer["device_code"]}, expires_in_ms),
             user_code=answer["user_code"],
             interval_ms=_duration_ms(answer.get("interval"), default_ms=5_000),
@@ -66,15 +65,17 @@ class Logins:
             **links,
         )
 
-    async def PollDeviceLogin(self, request: Any, context: Any) -> Any:
+    async def PollDeviceLogin(self, request: pb.PollDeviceLoginRequest, context: Any) -> pb.PollDeviceLoginResponse:
         with self._limited(context) as provider:
             login = self._open(_DEVICE, request.login)
             answer = await provider.post("token_endpoint", {"grant_type": _DEVICE_GRANT, **login})
             if answer.get("error") in ("authorization_pending", "slow_down"):
-                return login_pb2.PollDeviceLoginResponse(slow_down=answer["error"] == "slow_down")
-            return login_pb2.PollDeviceLoginResponse(result=await self._complete(provider, answer, _DEVICE, nonce=""))
+                return pb.PollDeviceLoginResponse(slow_down=answer["error"] == "slow_down")
+            return pb.PollDeviceLoginResponse(result=await self._complete(provider, answer, _DEVICE, nonce=""))
 
-    async def StartBrowserLogin(self, request: Any, context: Any) -> Any:
+    async def StartBrowserLogin(
+        self, request: pb.StartBrowserLoginRequest, context: Any
+    ) -> pb.StartBrowserLoginResponse:
         with self._limited(context) as provider:
             redirect_uri = request.redirect_uri
             if redirect_uri not in self._config.redirect_uris and not _LOOPBACK_REDIRECT.fullmatch(redirect_uri):
@@ -94,14 +95,16 @@ class Logins:
             "code_challenge_method": "S256",
             **shared,
         }
-        return login_pb2.StartBrowserLoginResponse(
+        return pb.StartBrowserLoginResponse(
             login=self._seal(_BROWSER, {**shared, "code_verifier": verifier}, LOGIN_MS),
             authorization_url=endpoint + ("&" if "?" in endpoint else "?") + urlencode(query),
             state=state,
             expires_in_ms=LOGIN_MS,
         )
 
-    async def FinishBrowserLogin(self, request: Any, context: Any) -> Any:
+    async def FinishBrowserLogin(
+        self, request: pb.FinishBrowserLoginRequest, context: Any
+    ) -> pb.FinishBrowserLoginResponse:
         with self._limited(context) as provider:
             login = self._open(_BROWSER, request.login)
             state, nonce = login.pop("state"), login.pop("nonce")
@@ -114,7 +117,7 @@ class Logins:
                 )
             form = {"grant_type": "authorization_code", "code": request.code, **login}
             result = await self._complete(provider, await provider.post("token_endpoint", form), _BROWSER, nonce=nonce)
-            return login_pb2.FinishBrowserLoginResponse(result=result)
+            return pb.FinishBrowserLoginResponse(result=result)
 
     @contextmanager
     def _limited(self, context: Any) -> Iterator[Provider]:
@@ -136,7 +139,9 @@ class Logins:
     def _open(self, flow: str, ticket: str) -> dict[str, str]:
         return self._tickets().open(flow, ticket, now_ms=self._backend.clock.now_ms())
 
-    async def _complete(self, provider: Provider, answer: Mapping[str, Any], flow: str, *, nonce: str) -> Any:
+    async def _complete(
+        self, provider: Provider, answer: Mapping[str, Any], flow: str, *, nonce: str
+    ) -> pb.LoginResult:
         """Exchanges the token endpoint's answer for an API token. The provider's own tokens are discarded."""
         if "error" in answer:
             raise _refusal(answer)
@@ -153,7 +158,7 @@ class Logins:
             description=description,
             groups=identity.groups_of(claims, config),
         )
-        return login_pb2.LoginResult(
+        return pb.LoginResult(
             token=to_proto(replace(token, secret_sha256=""), auth_pb2.ApiToken),
             bearer_token=text,
             coordinators=backend.api_addresses,
@@ -197,7 +202,7 @@ def _duration_ms(seconds: object, *, default_ms: int) -> int:
 
 
 SERVICER: Final = Servicer(
-    login_pb2.DESCRIPTOR.services_by_name["LoginService"],
+    pb.DESCRIPTOR.services_by_name["LoginService"],
     Logins,
     (
         Method("StartDeviceLogin", LOGIN, LOCAL, "POST /v1/login/device"),

@@ -1,7 +1,5 @@
 """PolicyService: writes and reads policies, and tests workloads against them."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 import asyncio
@@ -12,7 +10,8 @@ from typing import Any, Final
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from cloudless.aio import work_pool
-from cloudless.api.v1 import policy_pb2, types_pb2
+from cloudless.api.v1 import policy_pb2 as pb
+from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.access.core.policy.evaluation import PolicySet
 from cloudless.coordinator.access.core.policy.placement import policies_of
@@ -50,7 +49,7 @@ _POLICIES: Final = Collection.of(TABLE)
 
 
 class Policies(BaseHandlers):
-    async def PutPolicy(self, request: Any, context: Any) -> Any:
+    async def PutPolicy(self, request: pb.PutPolicyRequest, context: Any) -> pb.PutPolicyResponse:
         metadata, spec = await read(request, _policy)
         key = (metadata.namespace, metadata.name)
         expected = expected_revision(request)
@@ -59,30 +58,30 @@ class Policies(BaseHandlers):
             same = before is not None and (before.metadata, before.spec) == (metadata, spec)
             changed = "created" if before is None else "unchanged" if same else "updated"
             shown = before if before is not None and same else Policy(metadata, spec)
-            return policy_pb2.PutPolicyResponse(policy=_to_proto(shown), changed=changed)
+            return pb.PutPolicyResponse(policy=_to_proto(shown), changed=changed)
         result = await self._backend.write(PutPolicy(metadata, spec, expected))
         stored = self._backend.state.table(Policy).get(key) or Policy(metadata, spec, revision=result.revision)
-        return policy_pb2.PutPolicyResponse(policy=_to_proto(stored), changed=result.changed)
+        return pb.PutPolicyResponse(policy=_to_proto(stored), changed=result.changed)
 
-    async def GetPolicy(self, request: Any, context: Any) -> Any:
+    async def GetPolicy(self, request: pb.GetPolicyRequest, context: Any) -> pb.GetPolicyResponse:
         policy = _find(self._backend.state, request.namespace, required(request.name, "name"))
-        return policy_pb2.GetPolicyResponse(policy=_to_proto(policy))
+        return pb.GetPolicyResponse(policy=_to_proto(policy))
 
-    async def ListPolicies(self, request: Any, context: Any) -> Any:
+    async def ListPolicies(self, request: pb.ListPoliciesRequest, context: Any) -> pb.ListPoliciesResponse:
         snapshot, query = self._backend.store.snapshot, listing.inline_query(current(), request, Role.VIEWER)
         page = listing.page(_POLICIES, snapshot, query, request, _to_proto)
-        return policy_pb2.ListPoliciesResponse(
+        return pb.ListPoliciesResponse(
             policies=page.items, next_page_token=page.next_page_token, revision=page.revision
         )
 
-    async def DeletePolicy(self, request: Any, context: Any) -> Any:
+    async def DeletePolicy(self, request: pb.DeletePolicyRequest, context: Any) -> pb.DeletePolicyResponse:
         if not self._backend.remembers():  # on a retry, the first attempt has already deleted it
             _find(self._backend.state, request.namespace, required(request.name, "name"))
         expected = expected_revision(request)
         await self._backend.write(DeletePolicy(request.namespace, request.name, expected))
-        return policy_pb2.DeletePolicyResponse()
+        return pb.DeletePolicyResponse()
 
-    async def TestPolicies(self, request: Any, context: Any) -> Any:
+    async def TestPolicies(self, request: pb.TestPoliciesRequest, context: Any) -> pb.TestPoliciesResponse:
         for what, items in (("workloads", request.workloads), ("policies", request.policies)):
             if len(items) > TESTED_MAX:
                 raise InvalidArgument(f"{len(items)} {what} in one test; at most {TESTED_MAX}", reason="BatchTooLarge")
@@ -103,7 +102,7 @@ class Policies(BaseHandlers):
         workloads = [await read(message, _workload, f"workloads[{n}].") for n, message in enumerate(request.workloads)]
         asking = [(metadata, spec, *self._actor(request.actor, metadata)) for metadata, spec in workloads]
         verdicts = await run_in_pool(_verdicts, asked, asking)
-        return policy_pb2.TestPoliciesResponse(verdicts=verdicts, policies=len(asked))
+        return pb.TestPoliciesResponse(verdicts=verdicts, policies=len(asked))
 
     def _actor(self, asked: str, metadata: Metadata) -> tuple[str, str]:
         """The actor to test the workload for, and its role in the namespace. Raises PermissionDenied for an actor other
@@ -122,17 +121,17 @@ class Policies(BaseHandlers):
         return asked[:200], "" if role is None else str(role)
 
 
-def _verdicts(policies: PolicySet, asking: list[tuple[Metadata, WorkloadSpec, str, str]]) -> list[Any]:
+def _verdicts(policies: PolicySet, asking: list[tuple[Metadata, WorkloadSpec, str, str]]) -> list[pb.PolicyVerdict]:
     verdicts = []
     for metadata, spec, actor, role in asking:
         decision = policies.evaluate(metadata, spec, actor=actor, role=role)
         verdicts.append(
-            policy_pb2.PolicyVerdict(
+            pb.PolicyVerdict(
                 namespace=metadata.namespace,
                 name=metadata.name,
                 allowed=decision.allowed,
-                denials=[to_proto(finding, policy_pb2.PolicyFinding) for finding in decision.denials],
-                audits=[to_proto(finding, policy_pb2.PolicyFinding) for finding in decision.audits],
+                denials=[to_proto(finding, pb.PolicyFinding) for finding in decision.denials],
+                audits=[to_proto(finding, pb.PolicyFinding) for finding in decision.audits],
                 signatures=[
                     to_proto(demand, types_pb2.SignatureDemand) for demand in signatures_of(policies, metadata, spec)
                 ],
@@ -196,27 +195,27 @@ def _not_an_admin(actor: str, metadata: Metadata) -> PermissionDenied:
     )
 
 
-def _to_proto(policy: Policy) -> Any:
-    return to_proto(policy, policy_pb2.Policy)
+def _to_proto(policy: Policy) -> pb.Policy:
+    return to_proto(policy, pb.Policy)
 
 
-def _put_namespaces(request: Any) -> Iterable[str]:
+def _put_namespaces(request: pb.PutPolicyRequest) -> Iterable[str]:
     """A policy without a namespace is fabric-wide, so writing it needs the role in every namespace."""
     return (request.metadata.namespace or EVERYWHERE,)
 
 
-def _delete_namespaces(request: Any) -> Iterable[str]:
+def _delete_namespaces(request: pb.DeletePolicyRequest) -> Iterable[str]:
     return (request.namespace or EVERYWHERE,)
 
 
-def _get_namespaces(request: Any) -> Iterable[str]:
+def _get_namespaces(request: pb.GetPolicyRequest) -> Iterable[str]:
     """Every user may read a fabric-wide policy, because it may deny their workloads."""
     return (request.namespace,) if request.namespace else ()
 
 
 SERVICERS: Final = (
     Servicer(
-        policy_pb2.DESCRIPTOR.services_by_name["PolicyService"],
+        pb.DESCRIPTOR.services_by_name["PolicyService"],
         Policies,
         (
             Method("PutPolicy", administer(_put_namespaces), WRITE, "PUT /v1/policies/{name}"),

@@ -1,13 +1,11 @@
 """The RPCs of SecretService that manage secrets. Their requests carry values; their responses never do."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
-from cloudless.api.v1 import secret_pb2
+from cloudless.api.v1 import secret_pb2 as pb
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.access.secrets import audit_api, delivery, key_api, master_keys, proposals, token_api
 from cloudless.coordinator.access.secrets.encryption import Envelope
@@ -49,7 +47,7 @@ class Secrets:
         self._backend = backend
         self._envelope = Envelope.of(backend.keyring)
 
-    async def PutSecret(self, request: Any, context: Any) -> Any:
+    async def PutSecret(self, request: pb.PutSecretRequest, context: Any) -> pb.PutSecretResponse:
         check_parts(request, _PARTS_MAX)
         wanted, data = _wanted(request, request.type), dict(request.data)
         metadata = wanted.metadata
@@ -64,22 +62,22 @@ class Secrets:
         else:
             result = await self._write(lambda state, envelope: _put(state, envelope, wanted, data))
             state = self._backend.state
-        return secret_pb2.PutSecretResponse(
+        return pb.PutSecretResponse(
             secret=_shown(state, wanted, result),
             changed=result.changed,
             removed_audiences=sorted(set(before.secret.audiences) - set(wanted.audiences)) if before else (),
         )
 
-    async def CreateSecret(self, request: Any, context: Any) -> Any:
+    async def CreateSecret(self, request: pb.CreateSecretRequest, context: Any) -> pb.CreateSecretResponse:
         check_parts(request, _PARTS_MAX)
         wanted, data = _wanted(request, request.type or OPAQUE), dict(request.data)
         refuse_violations(self._violations(wanted, data, None))
         if (wanted.metadata.namespace, wanted.metadata.name) in self._backend.state.table(SecretRecord):
             await self._backend.store.read_barrier()  # it may just have been deleted
         result = await self._write(lambda state, envelope: proposals.create_secret(state, envelope, wanted, data))
-        return secret_pb2.CreateSecretResponse(secret=_shown(self._backend.state, wanted, result))
+        return pb.CreateSecretResponse(secret=_shown(self._backend.state, wanted, result))
 
-    async def UpdateSecret(self, request: Any, context: Any) -> Any:
+    async def UpdateSecret(self, request: pb.UpdateSecretRequest, context: Any) -> pb.UpdateSecretResponse:
         check_parts(request, _PARTS_MAX)
         name, data = required(request.name, "name"), dict(request.data)
         expected = expected_revision(request)
@@ -96,9 +94,9 @@ class Secrets:
         await self._backend.store.read_barrier()
         result = await self._write(update)
         secret = _to_proto(self._find(request.namespace, name).secret)
-        return secret_pb2.UpdateSecretResponse(secret=secret, changed=result.changed)
+        return pb.UpdateSecretResponse(secret=secret, changed=result.changed)
 
-    async def RollbackSecret(self, request: Any, context: Any) -> Any:
+    async def RollbackSecret(self, request: pb.RollbackSecretRequest, context: Any) -> pb.RollbackSecretResponse:
         name = required(request.name, "name")
 
         def roll_back(state: State, envelope: Envelope) -> PutSecret:
@@ -107,30 +105,30 @@ class Secrets:
 
         await self._backend.store.read_barrier()
         await self._write(roll_back)
-        return secret_pb2.RollbackSecretResponse(secret=_to_proto(self._find(request.namespace, name).secret))
+        return pb.RollbackSecretResponse(secret=_to_proto(self._find(request.namespace, name).secret))
 
-    async def ListSecretVersions(self, request: Any, context: Any) -> Any:
+    async def ListSecretVersions(
+        self, request: pb.ListSecretVersionsRequest, context: Any
+    ) -> pb.ListSecretVersionsResponse:
         record = self._find(request.namespace, required(request.name, "name"))
-        return secret_pb2.ListSecretVersionsResponse(versions=[_to_proto(v.secret) for v in kept_versions(record)])
+        return pb.ListSecretVersionsResponse(versions=[_to_proto(v.secret) for v in kept_versions(record)])
 
-    async def GetSecret(self, request: Any, context: Any) -> Any:
+    async def GetSecret(self, request: pb.GetSecretRequest, context: Any) -> pb.GetSecretResponse:
         record = self._find(request.namespace, required(request.name, "name"))
-        return secret_pb2.GetSecretResponse(secret=_to_proto(record.secret))
+        return pb.GetSecretResponse(secret=_to_proto(record.secret))
 
-    async def ListSecrets(self, request: Any, context: Any) -> Any:
+    async def ListSecrets(self, request: pb.ListSecretsRequest, context: Any) -> pb.ListSecretsResponse:
         snapshot, query = self._backend.store.snapshot, listing.inline_query(current(), request, Role.OPERATOR)
         page = listing.page(_SECRETS, snapshot, query, request, lambda record: _to_proto(record.secret))
-        return secret_pb2.ListSecretsResponse(
-            secrets=page.items, next_page_token=page.next_page_token, revision=page.revision
-        )
+        return pb.ListSecretsResponse(secrets=page.items, next_page_token=page.next_page_token, revision=page.revision)
 
-    async def DeleteSecret(self, request: Any, context: Any) -> Any:
+    async def DeleteSecret(self, request: pb.DeleteSecretRequest, context: Any) -> pb.DeleteSecretResponse:
         namespace, name = namespace_or_default(request.namespace), required(request.name, "name")
         if not (is_dns_label(namespace) and is_dns_name(name)):
             raise _missing(namespace, name)
         # The apply function decides whether the secret exists, so a retry gets the result of the first attempt.
         await self._backend.write(DeleteSecret(namespace, name))
-        return secret_pb2.DeleteSecretResponse()
+        return pb.DeleteSecretResponse()
 
     async def _write(self, seal: Callable[[State, Envelope], PutSecret]) -> ApplyResult:
         if master_keys.keys_of(self._backend.state).candidate is not None:
@@ -162,7 +160,7 @@ class Secrets:
         return found
 
 
-def _wanted(request: Any, type: str) -> Secret:
+def _wanted(request: pb.CreateSecretRequest | pb.PutSecretRequest, type: str) -> Secret:
     metadata = from_proto(request.metadata, Metadata)
     return Secret(
         replace(metadata, namespace=namespace_or_default(metadata.namespace)),
@@ -173,7 +171,7 @@ def _wanted(request: Any, type: str) -> Secret:
     )
 
 
-def _updated(secret: Secret, request: Any) -> Secret:
+def _updated(secret: Secret, request: pb.UpdateSecretRequest) -> Secret:
     # A misspelt audience must not leave the caller believing that it is gone.
     if unknown := sorted(set(request.remove_audiences) - set(secret.audiences)):
         what, has = f"the secret has no audience {unknown[0][:80]!r}", ", ".join(secret.audiences) or "none"
@@ -202,14 +200,14 @@ def _put(state: State, envelope: Envelope, wanted: Secret, data: Mapping[str, by
     )
 
 
-def _shown(state: State, wanted: Secret, result: ApplyResult) -> Any:
+def _shown(state: State, wanted: Secret, result: ApplyResult) -> pb.Secret:
     """The secret after a write; it may have been deleted since."""
     stored = state.table(SecretRecord).get((wanted.metadata.namespace, wanted.metadata.name))
     return _to_proto(replace(wanted, revision=result.revision) if stored is None else stored.secret)
 
 
-def _to_proto(secret: Secret) -> Any:
-    return to_proto(secret, secret_pb2.Secret)
+def _to_proto(secret: Secret) -> pb.Secret:
+    return to_proto(secret, pb.Secret)
 
 
 def _missing(namespace: str, name: str) -> NotFound:
@@ -221,7 +219,7 @@ def _missing(namespace: str, name: str) -> NotFound:
 
 SERVICERS: Final = (
     Servicer(
-        secret_pb2.DESCRIPTOR.services_by_name["SecretService"],
+        pb.DESCRIPTOR.services_by_name["SecretService"],
         Secrets,
         (
             # Key names and sizes reveal something about the values, so reading needs the role that writing needs.

@@ -1,12 +1,11 @@
 """The RPC of SecretService that lists the audit records of one secret."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 from typing import Any, Final
 
-from cloudless.api.v1 import audit_pb2, secret_pb2
+from cloudless.api.v1 import audit_pb2 as pb
+from cloudless.api.v1 import secret_pb2
 from cloudless.coordinator.access.audit.queries import Filter
 from cloudless.coordinator.rpc.access import administer, in_namespace, namespace_or_default
 from cloudless.coordinator.rpc.backend import BaseHandlers, required
@@ -15,14 +14,16 @@ from cloudless.coordinator.rpc.services.audit import page
 
 
 class SecretAuditLog(BaseHandlers):
-    async def GetSecretAuditLog(self, request: Any, context: Any) -> Any:
+    async def GetSecretAuditLog(
+        self, request: pb.GetSecretAuditLogRequest, context: Any
+    ) -> pb.GetSecretAuditLogResponse:
         wanted = Filter(
             (namespace_or_default(request.namespace),),
             since_ms=request.since_ms,
             until_ms=request.until_ms,
             resource=f"secret/{required(request.name, 'name')}",
         )
-        return audit_pb2.GetSecretAuditLogResponse(**await page(self._backend, wanted, request))
+        return pb.GetSecretAuditLogResponse(**await page(self._backend, wanted, request))
 
 
 SERVICER: Final = Servicer(

@@ -1,7 +1,5 @@
 """The RPCs of SessionService that deliver secret values to the nodes whose replicas use them."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 from collections.abc import Sequence
@@ -10,7 +8,7 @@ from typing import Any, Final
 import structlog
 from prometheus_client import Counter
 
-from cloudless.api.v1 import session_pb2
+from cloudless.api.v1 import session_pb2 as pb
 from cloudless.coordinator.access.secrets import consumers
 from cloudless.coordinator.access.secrets.access_tokens import refuse_expired
 from cloudless.coordinator.access.secrets.encryption import Envelope
@@ -34,7 +32,9 @@ class Delivery:
         self._backend = backend
         self._envelope = Envelope.of(backend.keyring)
 
-    async def GetPullCredentials(self, request: Any, context: Any) -> Any:
+    async def GetPullCredentials(
+        self, request: pb.GetPullCredentialsRequest, context: Any
+    ) -> pb.GetPullCredentialsResponse:
         """Serves only secrets that a replica assigned to the calling node lists in `imagePullSecrets`. Raises
         PermissionDenied (SecretNotAssigned, SecretWrongAudience), NotFound (SecretMissing), FailedPrecondition
         (SecretExpired), Corrupt (SecretUnreadable)."""
@@ -43,7 +43,7 @@ class Delivery:
         if not may_have_secrets(state, node, namespace=namespace, names=names):
             GIVEN.labels("denied").inc()
             raise PermissionDenied(f"no replica assigned to node {node} uses these secrets", reason="SecretNotAssigned")
-        answer = session_pb2.GetPullCredentialsResponse()
+        answer = pb.GetPullCredentialsResponse()
         for name in names:
             record = state.table(SecretRecord).get((namespace, name))
             if record is None:
@@ -75,7 +75,7 @@ class Delivery:
         log.info("security.secrets_given", node=node, namespace=namespace, secrets=names)
         return answer
 
-    async def GetSecretData(self, request: Any, context: Any) -> Any:
+    async def GetSecretData(self, request: pb.GetSecretDataRequest, context: Any) -> pb.GetSecretDataResponse:
         """Serves only a secret that a replica assigned to the calling node uses as a volume or in its environment.
         Raises as `GetPullCredentials` does."""
         backend, node = self._backend, current().caller.name
@@ -97,7 +97,7 @@ class Delivery:
             workload = state.replicas[request.replica_id].workload
             note_for_audit(detail=f"version {record.secret.version} for workload {workload}")
             self._check(record.secret, [] if consumers.admits(record.secret, workload) else [workload])
-        answer = session_pb2.GetSecretDataResponse(data=self._envelope.open(record), version=record.secret.version)
+        answer = pb.GetSecretDataResponse(data=self._envelope.open(record), version=record.secret.version)
         GIVEN.labels("given").inc()
         log.info("security.secrets_given", node=node, namespace=namespace, secrets=(name,))
         return answer
@@ -120,7 +120,7 @@ class Delivery:
 
 
 SERVICER: Final = Servicer(
-    session_pb2.DESCRIPTOR.services_by_name["SessionService"],
+    pb.DESCRIPTOR.services_by_name["SessionService"],
     Delivery,
     (
         Method("GetPullCredentials", AGENT, LOCAL, None, audit=Audit.SECRET),

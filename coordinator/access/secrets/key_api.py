@@ -1,7 +1,5 @@
 """The RPCs of SecretService that show, rotate and migrate the master key. `key_controller` does the work."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 import asyncio
@@ -10,7 +8,7 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.api.v1 import secret_pb2
+from cloudless.api.v1 import secret_pb2 as pb
 from cloudless.coordinator.access.secrets import proposals, resealing, sealed_keys
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.access.secrets.master_keys import (
@@ -39,11 +37,11 @@ log = structlog.get_logger(__name__)
 
 
 class MasterKey(BaseHandlers):
-    async def GetMasterKeyInfo(self, request: Any, context: Any) -> Any:
+    async def GetMasterKeyInfo(self, request: pb.GetMasterKeyInfoRequest, context: Any) -> pb.GetMasterKeyInfoResponse:
         backend = self._backend
         state, keys = backend.state, keys_of(backend.state)
         records = state.table(SecretRecord)
-        return secret_pb2.GetMasterKeyInfoResponse(
+        return pb.GetMasterKeyInfoResponse(
             master_key=master_key_of(state),
             source=backend.keyring.source,
             key_id=key_id(keys.external[-1]) if keys.external else "",
@@ -62,7 +60,7 @@ class MasterKey(BaseHandlers):
             notice=backend.keyring.notice,
         )
 
-    async def RotateMasterKey(self, request: Any, context: Any) -> Any:
+    async def RotateMasterKey(self, request: pb.RotateMasterKeyRequest, context: Any) -> pb.RotateMasterKeyResponse:
         backend = self._backend
         if versions.schema_of_all(backend.state) < 15:
             # During an upgrade, older coordinators support only the single-entry command. No secret has a history then.
@@ -79,11 +77,11 @@ class MasterKey(BaseHandlers):
                 )
         state = backend.state
         secrets = len(state.table(SecretRecord))
-        return secret_pb2.RotateMasterKeyResponse(master_key=master_key_of(state), secrets=secrets)
+        return pb.RotateMasterKeyResponse(master_key=master_key_of(state), secrets=secrets)
 
-    async def MigrateMasterKey(self, request: Any, context: Any) -> Any:
+    async def MigrateMasterKey(self, request: pb.MigrateMasterKeyRequest, context: Any) -> pb.MigrateMasterKeyResponse:
         begun = await migrate(self._backend, actor=current().caller.actor, delete_backups=request.delete_backups)
-        return secret_pb2.MigrateMasterKeyResponse(begun=begun)
+        return pb.MigrateMasterKeyResponse(begun=begun)
 
 
 async def migrate(backend: Backend, *, actor: str, delete_backups: bool) -> bool:
@@ -152,7 +150,7 @@ async def _until(backend: Backend, condition: Callable[[State], bool], timeout_m
 
 
 SERVICER: Final = Servicer(
-    secret_pb2.DESCRIPTOR.services_by_name["SecretService"],
+    pb.DESCRIPTOR.services_by_name["SecretService"],
     MasterKey,
     (
         Method("GetMasterKeyInfo", CLUSTER_ADMIN, READ, "GET /v1/secrets:master-key"),

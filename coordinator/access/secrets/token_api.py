@@ -1,13 +1,11 @@
 """The RPCs of SecretService that issue and revoke access tokens, and return values to their bearers."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Any, Final
 
-from cloudless.api.v1 import secret_pb2
+from cloudless.api.v1 import secret_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.access.secrets import access_tokens
 from cloudless.coordinator.access.secrets.access_tokens import CreateAccessToken, RevokeAccessTokens, UseAccessToken
@@ -15,7 +13,7 @@ from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.access.secrets.token_signing import CALLER_KIND, AccessTokenSigner, Claims
 from cloudless.coordinator.access.secrets.value_cache import ValueCache
 from cloudless.coordinator.core.table import Key
-from cloudless.coordinator.rpc.access import Rule, in_namespace, namespace_or_default, operate
+from cloudless.coordinator.rpc.access import Named, Rule, in_namespace, namespace_or_default, operate
 from cloudless.coordinator.rpc.backend import Backend, derived_id, refuse_violations, required
 from cloudless.coordinator.rpc.bearer import Verifier
 from cloudless.coordinator.rpc.call import Principal, current, note_for_audit
@@ -38,7 +36,9 @@ class AccessTokens:
         self._cache = ValueCache(Envelope.of(backend.keyring))
         self._signer = _signer(backend)
 
-    async def GenerateAccessToken(self, request: Any, context: Any) -> Any:
+    async def GenerateAccessToken(
+        self, request: pb.GenerateAccessTokenRequest, context: Any
+    ) -> pb.GenerateAccessTokenResponse:
         namespace, name = key = _key(request)
         audience, ttl_ms = required(request.audience, "audience"), request.ttl_ms or TTL_MS_DEFAULT
         refuse_violations(audience_violations((audience,), "audience"))
@@ -61,20 +61,20 @@ class AccessTokens:
                 reason="RequestIdReused",
                 remedy="send a new request",
             )
-        return secret_pb2.GenerateAccessTokenResponse(
+        return pb.GenerateAccessTokenResponse(
             token=self._signer.sign(stored, namespace=namespace, secret=name), record=_to_proto(stored)
         )
 
-    async def ListAccessTokens(self, request: Any, context: Any) -> Any:
+    async def ListAccessTokens(self, request: pb.ListAccessTokensRequest, context: Any) -> pb.ListAccessTokensResponse:
         key, state, now_ms = _key(request), self._backend.state, self._backend.clock.now_ms()
         if key not in state.table(SecretRecord):
             raise NotFound(f"secret {key[0]}/{key[1]} does not exist", reason="SecretMissing")
         tokens = sorted(access_tokens.tokens_of(state, key), key=lambda each: each.created_at_ms)
-        return secret_pb2.ListAccessTokensResponse(
-            tokens=[_to_proto(each) for each in tokens if each.expires_at_ms > now_ms]
-        )
+        return pb.ListAccessTokensResponse(tokens=[_to_proto(each) for each in tokens if each.expires_at_ms > now_ms])
 
-    async def RevokeAccessToken(self, request: Any, context: Any) -> Any:
+    async def RevokeAccessToken(
+        self, request: pb.RevokeAccessTokenRequest, context: Any
+    ) -> pb.RevokeAccessTokenResponse:
         if bool(request.token_id) == request.all:
             raise InvalidArgument("exactly one of token_id and all is required", reason="FieldRequired")
         if request.token_id and not is_dns_label(request.token_id):  # a whole token must not reach the log
@@ -82,13 +82,15 @@ class AccessTokens:
                 "this is not the id of a token", reason="BadTokenId", remedy="`cloudlessctl secret tokens` lists them"
             )
         result = await self._backend.write(RevokeAccessTokens(*_key(request), request.token_id))
-        return secret_pb2.RevokeAccessTokenResponse(changed=result.changed)
+        return pb.RevokeAccessTokenResponse(changed=result.changed)
 
-    async def ValidateAccessToken(self, request: Any, context: Any) -> Any:
+    async def ValidateAccessToken(
+        self, request: pb.ValidateAccessTokenRequest, context: Any
+    ) -> pb.ValidateAccessTokenResponse:
         token, _ = self._check(await self._bearer(request))
-        return secret_pb2.ValidateAccessTokenResponse(record=_to_proto(token))
+        return pb.ValidateAccessTokenResponse(record=_to_proto(token))
 
-    async def GetSecretValue(self, request: Any, context: Any) -> Any:
+    async def GetSecretValue(self, request: pb.GetSecretValueRequest, context: Any) -> pb.GetSecretValueResponse:
         caller = await self._bearer(request)
         token, record = self._check(caller)
         data = self._values(record, request.key)  # first, so that a misspelt key costs no use
@@ -97,9 +99,9 @@ class AccessTokens:
             # counted.
             use = UseAccessToken(caller.claims.namespace, caller.claims.secret, token.id)
             await self._backend.store.propose(use, actor=caller.actor)
-        return secret_pb2.GetSecretValueResponse(data=data, version=record.secret.version)
+        return pb.GetSecretValueResponse(data=data, version=record.secret.version)
 
-    async def _bearer(self, request: Any) -> Principal:
+    async def _bearer(self, request: pb.GetSecretValueRequest | pb.ValidateAccessTokenRequest) -> Principal:
         """Returns the caller if its token covers the request. Raises PermissionDenied."""
         call = current()
         claims: Claims = call.caller.claims
@@ -135,15 +137,15 @@ class AccessTokens:
         return {key: data[key]}
 
 
-def _key(request: Any) -> Key:
+def _key(request: Named) -> Key:
     namespace, name = namespace_or_default(request.namespace), required(request.name, "name")
     if not (is_dns_label(namespace) and is_dns_name(name)):
         raise InvalidArgument("the name or the namespace of the secret is not valid", reason="BadName")
     return namespace, name
 
 
-def _to_proto(token: AccessToken) -> Any:
-    return to_proto(token, secret_pb2.AccessToken)
+def _to_proto(token: AccessToken) -> pb.AccessToken:
+    return to_proto(token, pb.AccessToken)
 
 
 def _signer(backend: Backend) -> AccessTokenSigner:
@@ -156,7 +158,7 @@ def _verifier(backend: Backend) -> Verifier:
 
 
 SERVICER: Final = Servicer(
-    secret_pb2.DESCRIPTOR.services_by_name["SecretService"],
+    pb.DESCRIPTOR.services_by_name["SecretService"],
     AccessTokens,
     (
         Method("GenerateAccessToken", operate(in_namespace), WRITE, "POST /v1/secrets/{name}/tokens"),

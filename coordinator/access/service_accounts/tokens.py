@@ -4,14 +4,12 @@ Nothing is stored, so renewals cost no log entries. A token names only its repli
 the role of its account, are read from the state at each use.
 """
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 import hmac
 from typing import Any, Final
 
-from cloudless.api.v1 import auth_pb2
+from cloudless.api.v1 import auth_pb2 as pb
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import AGENT, WORKER
 from cloudless.coordinator.rpc.backend import Backend
@@ -33,7 +31,9 @@ class ReplicaTokens:
         self._backend = backend
         self._key = backend.signer.derive("service account tokens")
 
-    async def IssueReplicaToken(self, request: Any, context: Any) -> Any:
+    async def IssueReplicaToken(
+        self, request: pb.IssueReplicaTokenRequest, context: Any
+    ) -> pb.IssueReplicaTokenResponse:
         backend, node = self._backend, current().caller.name
         state = backend.state
         replica = state.replicas.get(request.replica_id)
@@ -49,7 +49,7 @@ class ReplicaTokens:
             )
         ttl_ms = backend.config.identity.service_account_token_ttl_ms
         claims = f"{PREFIX}{replica.id}_{backend.clock.now_ms() + ttl_ms}"
-        return auth_pb2.IssueReplicaTokenResponse(bearer_token=f"{claims}_{self._mac(claims, replica)}", ttl_ms=ttl_ms)
+        return pb.IssueReplicaTokenResponse(bearer_token=f"{claims}_{self._mac(claims, replica)}", ttl_ms=ttl_ms)
 
     def verify(self, text: str) -> Principal:
         """Raises Unauthenticated: TokenUnknown, TokenExpired."""
@@ -114,7 +114,7 @@ def _is_builtin_worker(state: State, replica: Replica) -> bool:
 
 
 SERVICER: Final = Servicer(
-    auth_pb2.DESCRIPTOR.services_by_name["ReplicaTokenService"],
+    pb.DESCRIPTOR.services_by_name["ReplicaTokenService"],
     ReplicaTokens,
     (Method("IssueReplicaToken", AGENT, LOCAL, None),),
     verifier=lambda backend: Verifier(PREFIX, ReplicaTokens(backend).verify),

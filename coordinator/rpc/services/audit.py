@@ -1,7 +1,5 @@
 """AuditService: lists and exports the audit log."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable
@@ -9,7 +7,7 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.api.v1 import audit_pb2
+from cloudless.api.v1 import audit_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.access.audit import queries
 from cloudless.coordinator.access.core.audit import RECORDS, ResetAudit
@@ -38,7 +36,7 @@ _TOKEN_LENGTH_MAX: Final = 18
 
 
 class AuditService(BaseHandlers):
-    async def ListAuditRecords(self, request: Any, context: Any) -> Any:
+    async def ListAuditRecords(self, request: pb.ListAuditRecordsRequest, context: Any) -> pb.ListAuditRecordsResponse:
         if request.outcome and request.outcome not in OUTCOMES:
             raise InvalidArgument("the outcome is not known", reason="BadOutcome", remedy=f"use {', '.join(OUTCOMES)}")
         caller = current().caller
@@ -55,9 +53,11 @@ class AuditService(BaseHandlers):
             action=request.action,
             outcome=request.outcome,
         )
-        return audit_pb2.ListAuditRecordsResponse(**await page(self._backend, wanted, request))
+        return pb.ListAuditRecordsResponse(**await page(self._backend, wanted, request))
 
-    async def ExportAuditLog(self, request: Any, context: Any) -> AsyncIterator[Any]:
+    async def ExportAuditLog(
+        self, request: pb.ExportAuditLogRequest, context: Any
+    ) -> AsyncIterator[pb.ExportAuditLogResponse]:
         """Raises Unavailable (AuditLogPruned) if pruning overtakes it."""
         backend, store = self._backend, self._backend.store
         signed = True
@@ -69,14 +69,14 @@ class AuditService(BaseHandlers):
             signed = False
         state = store.snapshot.state
         newest = state.audit_checkpoint
-        message = audit_pb2.ExportAuditLogResponse(trust_domain=backend.trust_domain, coordinator=backend.config.id)
+        message = pb.ExportAuditLogResponse(trust_domain=backend.trust_domain, coordinator=backend.config.id)
         async for checkpoint in queries.checkpoints(store, newest.first_sequence, newest.sequence - 1):
-            message.checkpoints.append(to_proto(checkpoint, audit_pb2.AuditCheckpoint))
+            message.checkpoints.append(to_proto(checkpoint, pb.AuditCheckpoint))
             if len(message.checkpoints) == _CHECKPOINTS_PER_MESSAGE:
                 yield message
-                message = audit_pb2.ExportAuditLogResponse()
+                message = pb.ExportAuditLogResponse()
         if newest.signature:
-            message.checkpoints.append(to_proto(newest, audit_pb2.AuditCheckpoint))
+            message.checkpoints.append(to_proto(newest, pb.AuditCheckpoint))
         yield message
         following = newest.first_sequence
         async for rows in queries.rows(store, following, newest.sequence if signed else state.audit_sequence):
@@ -84,11 +84,11 @@ class AuditService(BaseHandlers):
                 raise _pruned()
             following = rows[-1][0] + 1
             records = (AuditRecord(*queries.typed(RECORDS, row)) for row in rows)
-            yield audit_pb2.ExportAuditLogResponse(records=_messages(records))
+            yield pb.ExportAuditLogResponse(records=_messages(records))
         if following <= newest.sequence and store.snapshot.state.audit_checkpoint.first_sequence > following:
             raise _pruned()
 
-    async def ResetAuditLog(self, request: Any, context: Any) -> Any:
+    async def ResetAuditLog(self, request: pb.ResetAuditLogRequest, context: Any) -> pb.ResetAuditLogResponse:
         backend = self._backend
         if not backend.remembers() and not await backend.audit_checkpoints.damaged():
             raise FailedPrecondition(
@@ -96,7 +96,7 @@ class AuditService(BaseHandlers):
                 reason="AuditLogUsable",
             )
         await backend.write(ResetAudit())
-        return audit_pb2.ResetAuditLogResponse()
+        return pb.ResetAuditLogResponse()
 
 
 async def page(backend: Backend, wanted: queries.Filter, request: listing.Paging) -> dict[str, Any]:
@@ -112,8 +112,8 @@ async def page(backend: Backend, wanted: queries.Filter, request: listing.Paging
     return {"records": _messages(records), "next_page_token": str(following) if following else ""}
 
 
-def _messages(records: Iterable[AuditRecord]) -> list[Any]:
-    return [to_proto(record, audit_pb2.AuditRecord) for record in records]
+def _messages(records: Iterable[AuditRecord]) -> list[pb.AuditRecord]:
+    return [to_proto(record, pb.AuditRecord) for record in records]
 
 
 def _pruned() -> Unavailable:
@@ -123,7 +123,7 @@ def _pruned() -> Unavailable:
 
 
 SERVICER: Final = Servicer(
-    audit_pb2.DESCRIPTOR.services_by_name["AuditService"],
+    pb.DESCRIPTOR.services_by_name["AuditService"],
     AuditService,
     (
         Method(

@@ -1,7 +1,5 @@
 """AuthorityService: rotates the CA, and serves the members that follow or missed a rotation."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 import asyncio
@@ -45,10 +43,12 @@ log = structlog.get_logger(__name__)
 
 
 class Authorities(BaseHandlers):
-    async def GetAuthorityStatus(self, request: Any, context: Any) -> Any:
+    async def GetAuthorityStatus(
+        self, request: pb.GetAuthorityStatusRequest, context: Any
+    ) -> pb.GetAuthorityStatusResponse:
         return pb.GetAuthorityStatusResponse(status=self._status())
 
-    async def RotateAuthority(self, request: Any, context: Any) -> Any:
+    async def RotateAuthority(self, request: pb.RotateAuthorityRequest, context: Any) -> pb.RotateAuthorityResponse:
         backend, expected = self._backend, required(request.current_root_sha256, "current_root_sha256")
         async with backend.authority.changing:
             authority = await self._current()
@@ -72,7 +72,9 @@ class Authorities(BaseHandlers):
                 await backend.write(StartAuthorityRotation(backend.authority.public, new, authority.step))
         return pb.RotateAuthorityResponse(status=self._status())
 
-    async def FinishAuthorityRotation(self, request: Any, context: Any) -> Any:
+    async def FinishAuthorityRotation(
+        self, request: pb.FinishAuthorityRotationRequest, context: Any
+    ) -> pb.FinishAuthorityRotationResponse:
         backend, authority = self._backend, await self._current()
         if authority.phase == PREPARING:
             raise FailedPrecondition(
@@ -106,7 +108,9 @@ class Authorities(BaseHandlers):
                 remedy=f"{_STATUS} shows what each one needs; --force finishes without them",
             )
 
-    async def AbortAuthorityRotation(self, request: Any, context: Any) -> Any:
+    async def AbortAuthorityRotation(
+        self, request: pb.AbortAuthorityRotationRequest, context: Any
+    ) -> pb.AbortAuthorityRotationResponse:
         backend, authority = self._backend, await self._current()
         if authority.phase != REVERTING and not backend.remembers():
             if authority.phase == STABLE:
@@ -118,7 +122,7 @@ class Authorities(BaseHandlers):
             await backend.write(AbortAuthorityRotation(authority.step))
         return pb.AbortAuthorityRotationResponse(status=self._status())
 
-    async def GetTrustBundle(self, request: Any, context: Any) -> Any:
+    async def GetTrustBundle(self, request: pb.GetTrustBundleRequest, context: Any) -> pb.GetTrustBundleResponse:
         authority = await self._current()  # a stale answer would make the caller trust a retired root again
         return pb.GetTrustBundleResponse(
             trust_bundle_pem=authority.bundle_pem,
@@ -126,7 +130,9 @@ class Authorities(BaseHandlers):
             history_pem=authority.history_pem,
         )
 
-    async def ReissueCertificate(self, request: Any, context: Any) -> Any:
+    async def ReissueCertificate(
+        self, request: pb.ReissueCertificateRequest, context: Any
+    ) -> pb.ReissueCertificateResponse:
         read_csr(request.csr_der)  # before any work is done for an anonymous caller
         await self._backend.store.read_barrier()
         issued = await reissue(self._backend, request.csr_der)

@@ -1,14 +1,12 @@
 """AccessService: evaluates a method's access rule for the caller, without making the call."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 import difflib
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from cloudless.api.v1 import auth_pb2
+from cloudless.api.v1 import auth_pb2 as pb
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.rpc.access import ANY_USER, API, LOGIN, Rule, Scope, described, namespace_or_default
 from cloudless.coordinator.rpc.backend import refuse_violations, required
@@ -24,7 +22,7 @@ class Access:
     def __init__(self, methods: Mapping[str, Method]) -> None:
         self._by_name = {method.name.lower(): method for path, method in methods.items() if path.startswith(API)}
 
-    async def CanI(self, request: Any, context: Any) -> Any:
+    async def CanI(self, request: pb.CanIRequest, context: Any) -> pb.CanIResponse:
         name, namespace = required(request.method, "method")[:_NAME_LENGTH_MAX], namespace_or_default(request.namespace)
         if namespace != EVERYWHERE:
             refuse_violations(validate_name(namespace, "namespace"))
@@ -37,7 +35,7 @@ class Access:
                 remedy=f"similar: {', '.join(similar)}" if similar else "see the API reference",
             )
         why_not = _why_not(current().caller, method.access, namespace)
-        return auth_pb2.CanIResponse(allowed=not why_not, method=method.name, explanation=why_not)
+        return pb.CanIResponse(allowed=not why_not, method=method.name, explanation=why_not)
 
 
 def _why_not(caller: Principal, rule: Rule, namespace: str) -> str:
@@ -54,7 +52,7 @@ def _why_not(caller: Principal, rule: Rule, namespace: str) -> str:
 def servicer(methods: Callable[[], Mapping[str, Method]]) -> Servicer:
     """`methods` returns the method table, of which this service is itself a part."""
     return Servicer(
-        auth_pb2.DESCRIPTOR.services_by_name["AccessService"],
+        pb.DESCRIPTOR.services_by_name["AccessService"],
         lambda backend: Access(methods()),
         (Method("CanI", ANY_USER, READ, "GET /v1/can-i"),),
     )

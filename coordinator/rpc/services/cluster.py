@@ -1,7 +1,5 @@
 """ClusterService: cluster status, membership changes, leadership transfer and backups."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 import asyncio
@@ -14,7 +12,8 @@ from urllib.parse import unquote
 
 import structlog
 
-from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.api.v1 import control_pb2 as pb
+from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.build import version
 from cloudless.coordinator.backup import coverage
@@ -85,7 +84,7 @@ class Cluster:
         self._counting = {hashed: asyncio.Lock() for hashed in (False, True)}
         self._backups = Backups(backend.store, lambda: read_identity(backend.config.data_dir), backend.clock)
 
-    async def GetStatus(self, request: Any, context: Any) -> Any:
+    async def GetStatus(self, request: pb.GetStatusRequest, context: Any) -> pb.GetStatusResponse:
         backend, hashed = self._backend, not request.omit_state_hash
         # One scan at a time, cached per state: any user may call this, and it scans the whole state.
         async with self._counting[hashed]:
@@ -97,7 +96,7 @@ class Cluster:
         free_bytes, total_bytes = await asyncio.to_thread(_disk, backend.config.data_dir)
         backups = backend.backups()
         weights, pacer = backend.config.scheduler, backend.hub.pacer
-        return control_pb2.GetStatusResponse(
+        return pb.GetStatusResponse(
             version=version(),
             coordinator_id=backend.config.id,
             trust_domain=backend.trust_domain,
@@ -132,9 +131,7 @@ class Cluster:
             backup_interval_ms=backups.interval_ms,
             last_backup_at_ms=backups.last_at_ms,
             backup_failure=backups.failure,
-            backup_copies=[
-                to_proto(copy, control_pb2.BackupCopy) for copy in (*backups.copies, counts.download) if copy
-            ],
+            backup_copies=[to_proto(copy, pb.BackupCopy) for copy in (*backups.copies, counts.download) if copy],
             machine_id=machine_id(),
             fabric_changed_at_ms=counts.fabric_changed_at_ms,
             master_key_source=backend.keyring.source,
@@ -143,17 +140,17 @@ class Cluster:
             authority_expires_at_ms=backend.authority.issuing_expires_at_ms,
         )
 
-    async def ListCoordinators(self, request: Any, context: Any) -> Any:
+    async def ListCoordinators(self, request: pb.ListCoordinatorsRequest, context: Any) -> pb.ListCoordinatorsResponse:
         """Reads the local state, because a client that is looking for a leader needs a response without one."""
         known = self._backend.state.coordinators
-        return control_pb2.ListCoordinatorsResponse(
+        return pb.ListCoordinatorsResponse(
             coordinators=[
                 to_proto(known[name], types_pb2.Coordinator) for name in sorted(known) if not known[name].removed
             ],
             api_addresses=self._backend.api_addresses,
         )
 
-    async def AddCoordinator(self, request: Any, context: Any) -> Any:
+    async def AddCoordinator(self, request: pb.AddCoordinatorRequest, context: Any) -> pb.AddCoordinatorResponse:
         """Creates a single-use join token for the coordinator with this id."""
         backend = self._backend
         refuse_violations(coordinator_violations(request.id, ttl_ms=request.ttl_ms))
@@ -173,9 +170,11 @@ class Cluster:
             created_by=current().caller.actor,
         )
         stored, jwt = await issue_join_token(backend, token)
-        return control_pb2.AddCoordinatorResponse(token=stored, jwt=jwt)
+        return pb.AddCoordinatorResponse(token=stored, jwt=jwt)
 
-    async def RemoveCoordinator(self, request: Any, context: Any) -> Any:
+    async def RemoveCoordinator(
+        self, request: pb.RemoveCoordinatorRequest, context: Any
+    ) -> pb.RemoveCoordinatorResponse:
         """Removes it from the engine's members, then marks it as removed. Safe to retry after an interruption at any
         step."""
         backend, name = self._backend, required(request.id, "id")
@@ -201,15 +200,19 @@ class Cluster:
             if record is not None:
                 await backend.write(RemoveCoordinator(name))
         log.warning("coordinator.removed", coordinator=name, by=current().caller.actor)
-        return control_pb2.RemoveCoordinatorResponse()
+        return pb.RemoveCoordinatorResponse()
 
-    async def PromoteCoordinator(self, request: Any, context: Any) -> Any:
+    async def PromoteCoordinator(
+        self, request: pb.PromoteCoordinatorRequest, context: Any
+    ) -> pb.PromoteCoordinatorResponse:
         name = required(request.id, "id")
         await self._backend.store.membership.promote(name)
         log.info("coordinator.promoted", coordinator=name, by=current().caller.actor)
-        return control_pb2.PromoteCoordinatorResponse()
+        return pb.PromoteCoordinatorResponse()
 
-    async def TransferLeadership(self, request: Any, context: Any) -> Any:
+    async def TransferLeadership(
+        self, request: pb.TransferLeadershipRequest, context: Any
+    ) -> pb.TransferLeadershipResponse:
         status = self._backend.store.status()
         if not request.id and status.engine == "raft" and sum(member.voter for member in status.members) == 1:
             raise FailedPrecondition(
@@ -219,9 +222,9 @@ class Cluster:
             )
         leader = await self._backend.store.membership.transfer(request.id)
         log.info("leadership.transferred", leader=leader, by=current().caller.actor)
-        return control_pb2.TransferLeadershipResponse(leader_id=leader)
+        return pb.TransferLeadershipResponse(leader_id=leader)
 
-    async def Backup(self, request: Any, context: Any) -> AsyncIterator[Any]:
+    async def Backup(self, request: pb.BackupRequest, context: Any) -> AsyncIterator[pb.BackupResponse]:
         """Records an event before it sends the backup. That write also ensures that the backup contains everything
         acknowledged before the call. A stale request gets the local state, even without a leader, and appears only in
         this process's log output."""
@@ -243,7 +246,7 @@ class Cluster:
         state, taken_at_ms = self._backend.state, self._backend.clock.now_ms()
         async with self._backups.take(with_tables=with_tables) as made:
             async for piece in made.pieces:
-                yield control_pb2.BackupResponse(data=piece, total_bytes=made.total_bytes)
+                yield pb.BackupResponse(data=piece, total_bytes=made.total_bytes)
         if call.metadata.get(CONSISTENCY_METADATA) != STALE and _is_remote(request.machine_id, context.peer()):
             await self._record_download(state, taken_at_ms)
 
@@ -305,14 +308,14 @@ def _check_not_last(state: State, status: EngineStatus, name: str) -> None:
         )
 
 
-def _views(state: State, status: EngineStatus, *, asked: str) -> Iterator[Any]:
+def _views(state: State, status: EngineStatus, *, asked: str) -> Iterator[pb.CoordinatorView]:
     """Every coordinator that the fabric knows or the engine has as a member, by id."""
     members = {member.id: member for member in status.members}
     known = {name: record for name, record in state.coordinators.items() if not record.removed or name in members}
     for name in sorted({*known, *members}):
         member = members.get(name)
         record = known.get(name) or Coordinator(id=name, member_address=member.address if member is not None else "")
-        yield control_pb2.CoordinatorView(
+        yield pb.CoordinatorView(
             coordinator=to_proto(record, types_pb2.Coordinator),
             role=_role(member),
             match_index=-1 if member is None else member.match_index,
@@ -331,7 +334,7 @@ def _role(member: MemberStatus | None) -> str:
 
 
 SERVICER: Final = Servicer(
-    control_pb2.DESCRIPTOR.services_by_name["ClusterService"],
+    pb.DESCRIPTOR.services_by_name["ClusterService"],
     Cluster,
     (
         # A coordinator calls it to compare its log with what the leader has recorded for it.

@@ -1,7 +1,5 @@
 """EnrollmentService: exchanges a join token and a certificate signing request for a first certificate."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 import dataclasses
@@ -15,7 +13,7 @@ import structlog
 from opentelemetry import trace
 from prometheus_client import Counter
 
-from cloudless.api.v1 import control_pb2
+from cloudless.api.v1 import control_pb2 as pb
 from cloudless.coordinator.core.commands import EnrollCoordinator, EnrollNode, RecordEvent, RenewCertificate
 from cloudless.coordinator.fsm.apply.coordinators import admitting_coordinator_token, enrolled
 from cloudless.coordinator.fsm.apply.nodes import admitting_token
@@ -52,19 +50,19 @@ class Enrollment:
         # (node, certificate expiry) of the readmission requests already reported
         self._reported: set[tuple[str, int]] = set()
 
-    async def Enroll(self, request: Any, context: Any) -> Any:
+    async def Enroll(self, request: pb.EnrollRequest, context: Any) -> pb.EnrollResponse:
         with _observed("enroll", ENROLLMENTS, "enrolled", NODE, node=request.node_name[:64]):
             return await self._enroll(request)
 
-    async def Readmit(self, request: Any, context: Any) -> Any:
+    async def Readmit(self, request: pb.ReadmitRequest, context: Any) -> pb.ReadmitResponse:
         with _observed("readmit", ENROLLMENTS, "readmitted", NODE, node=request.node_name[:64]):
             return await self._readmit(request)
 
-    async def JoinCoordinator(self, request: Any, context: Any) -> Any:
+    async def JoinCoordinator(self, request: pb.JoinCoordinatorRequest, context: Any) -> pb.JoinCoordinatorResponse:
         with _observed("join_coordinator", JOINS, "admitted", COORDINATOR, coordinator=request.coordinator_id[:64]):
             return await self._join(request)
 
-    async def _enroll(self, request: Any) -> Any:
+    async def _enroll(self, request: pb.EnrollRequest) -> pb.EnrollResponse:
         backend = self._backend
         claims = self._claims(request.token)
         spiffe_id = SpiffeId(backend.trust_domain, NODE, request.node_name)
@@ -82,7 +80,7 @@ class Enrollment:
         log.info(
             "security.cert_issued", node=request.node_name, serial=issued.serial, expires_at_ms=issued.expires_at_ms
         )
-        return control_pb2.EnrollResponse(
+        return pb.EnrollResponse(
             certificate_chain_pem=issued.chain_pem.decode(),
             trust_bundle_pem=backend.authority.trust_bundle_pem.decode(),
             expires_at_ms=issued.expires_at_ms,
@@ -91,7 +89,7 @@ class Enrollment:
             coordinators=backend.api_addresses,
         )
 
-    async def _readmit(self, request: Any) -> Any:
+    async def _readmit(self, request: pb.ReadmitRequest) -> pb.ReadmitResponse:
         """Requires the node's key, so that other clients learn nothing, not even which nodes exist."""
         backend, name = self._backend, request.node_name
         key = read_csr(request.csr_der).public_key_sha256
@@ -103,9 +101,7 @@ class Enrollment:
                 remedy="enrol the device with a new join token",
             )
         if read_csr(request.csr_der).spiffe_id.kind == NODE and (again := await reissue(backend, request.csr_der)):
-            return control_pb2.ReadmitResponse(
-                certificate_chain_pem=again.chain_pem.decode(), expires_at_ms=again.expires_at_ms
-            )
+            return pb.ReadmitResponse(certificate_chain_pem=again.chain_pem.decode(), expires_at_ms=again.expires_at_ms)
         token = self._approval(node)
         if token is None:
             await self._report_approval_needed(node)
@@ -118,9 +114,7 @@ class Enrollment:
         issued = backend.authority.sign_csr(request.csr_der, spiffe_id, backend.config.identity.node_certificate_ttl_ms)
         await self._admit(token.id, name, issued, request_id=_request_id(token.id, name, key))
         log.info("security.node_readmitted", node=name, serial=issued.serial, expires_at_ms=issued.expires_at_ms)
-        return control_pb2.ReadmitResponse(
-            certificate_chain_pem=issued.chain_pem.decode(), expires_at_ms=issued.expires_at_ms
-        )
+        return pb.ReadmitResponse(certificate_chain_pem=issued.chain_pem.decode(), expires_at_ms=issued.expires_at_ms)
 
     def _approval(self, node: Node) -> JoinToken | None:
         """The token that approves the node's readmission. If the last response was probably lost (the node is not
@@ -148,7 +142,7 @@ class Enrollment:
         await self._backend.store.propose(event, actor=f"node/{node.id}", request_id=f"readmit/{asked[0]}/{asked[1]}")
         self._reported.add(asked)
 
-    async def _join(self, request: Any) -> Any:
+    async def _join(self, request: pb.JoinCoordinatorRequest) -> pb.JoinCoordinatorResponse:
         """Idempotent for the same token, id and key: a retry does not use the token again."""
         backend = self._backend
         name = request.coordinator_id
@@ -172,7 +166,7 @@ class Enrollment:
         command = dataclasses.replace(command, certificate_serial=issued.serial)
         await backend.store.propose(command, actor=f"coordinator/{name}", request_id=_unique_id("join"))
         log.info("security.cert_issued", coordinator=name, serial=issued.serial, expires_at_ms=issued.expires_at_ms)
-        return control_pb2.JoinCoordinatorResponse(
+        return pb.JoinCoordinatorResponse(
             certificate_chain_pem=issued.chain_pem.decode(),
             trust_bundle_pem=backend.authority.trust_bundle_pem.decode(),
             expires_at_ms=issued.expires_at_ms,
@@ -270,7 +264,7 @@ def _unique_id(kind: str = "enroll") -> str:
 
 
 SERVICER: Final = Servicer(
-    control_pb2.DESCRIPTOR.services_by_name["EnrollmentService"],
+    pb.DESCRIPTOR.services_by_name["EnrollmentService"],
     Enrollment,
     (
         Method("Enroll", OPEN, WRITE, None),

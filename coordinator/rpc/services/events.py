@@ -1,14 +1,13 @@
 """EventService: lists and watches the events in the replicated state. A watch can resume after any index."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import closing
 from typing import Any, Final
 
-from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.api.v1 import control_pb2 as pb
+from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.core.state import State
@@ -28,7 +27,7 @@ Matches = Callable[[Event], bool]
 
 
 class Events(BaseHandlers):
-    async def ListEvents(self, request: Any, context: Any) -> Any:
+    async def ListEvents(self, request: pb.ListEventsRequest, context: Any) -> pb.ListEventsResponse:
         if not 0 <= request.limit <= LIMIT_MAX:
             raise InvalidArgument(f"limit must be 0 to {LIMIT_MAX}", reason="BadLimit")
         limit = request.limit or LIMIT_DEFAULT
@@ -43,9 +42,9 @@ class Events(BaseHandlers):
                 if len(newest) == limit or size_bytes > PAGE_BYTES_MAX:
                     break
                 newest.append(message)
-        return control_pb2.ListEventsResponse(events=reversed(newest), revision=snapshot.index)
+        return pb.ListEventsResponse(events=reversed(newest), revision=snapshot.index)
 
-    async def WatchEvents(self, request: Any, context: Any) -> AsyncIterator[Any]:
+    async def WatchEvents(self, request: pb.WatchEventsRequest, context: Any) -> AsyncIterator[pb.WatchEventsResponse]:
         """Streams events from now on (index 0), after a list's revision, or after the last event seen (index and
         sequence). A watch can resume on any coordinator. Raises Compacted if later events may have been dropped."""
         if request.from_index < 0:
@@ -84,11 +83,11 @@ def _after(state: State, seen: tuple[int, int]) -> list[Event]:
     return found[::-1]
 
 
-def _message(event: Event) -> Any:
-    return control_pb2.WatchEventsResponse(event=to_proto(event, types_pb2.Event))
+def _message(event: Event) -> pb.WatchEventsResponse:
+    return pb.WatchEventsResponse(event=to_proto(event, types_pb2.Event))
 
 
-def _filter(call: Call, request: Any) -> Matches:
+def _filter(call: Call, request: pb.ListEventsRequest | pb.WatchEventsRequest) -> Matches:
     """Filters by namespace, type prefix and resource. Cluster-wide events need the viewer role in every namespace."""
     namespace = None if request.all_namespaces else namespace_or_default(request.namespace)
     prefix, resource = request.type_prefix, request.resource
@@ -109,7 +108,7 @@ def _filter(call: Call, request: Any) -> Matches:
 
 
 SERVICER: Final = Servicer(
-    control_pb2.DESCRIPTOR.services_by_name["EventService"],
+    pb.DESCRIPTOR.services_by_name["EventService"],
     Events,
     (
         Method("ListEvents", view_visible(in_filter), READ, "GET /v1/events"),

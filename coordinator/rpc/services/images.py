@@ -1,7 +1,5 @@
 """ImageService: imports, lists, pulls and prunes the images on a node."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
@@ -9,7 +7,8 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.api.v1 import control_pb2, session_pb2
+from cloudless.api.v1 import control_pb2 as pb
+from cloudless.api.v1 import session_pb2
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import CLUSTER_OPERATOR, CLUSTER_VIEWER
 from cloudless.coordinator.rpc.backend import BaseHandlers, required
@@ -28,7 +27,7 @@ from cloudless.errors import CloudlessError, InvalidArgument, ResourceExhausted
 PROGRESS_BYTES: Final = 4 * 2**20
 IMAGES_MAX: Final = 5000  # limit on one node's response
 
-ImportStream = GrpcMessageStream[control_pb2.ImportImageResponse, control_pb2.ImportImageRequest]
+ImportStream = GrpcMessageStream[pb.ImportImageResponse, pb.ImportImageRequest]
 
 log = structlog.get_logger(__name__)
 
@@ -48,17 +47,17 @@ class Images(BaseHandlers):
             images=[image.reference for image in images],
             bytes=upload.received_bytes,
         )
-        await stream.send(control_pb2.ImportImageResponse(received_bytes=upload.received_bytes, images=images))
+        await stream.send(pb.ImportImageResponse(received_bytes=upload.received_bytes, images=images))
 
-    async def ListImages(self, request: Any, context: Any) -> Any:
+    async def ListImages(self, request: pb.ListImagesRequest, context: Any) -> pb.ListImagesResponse:
         node = listing.by_prefix(NODES, self._backend.state, required(request.node_id, "node_id"))
         opening = session_pb2.OpenChannel(list_images=session_pb2.ListImagesOpen())
         async with await self._backend.hub.open_channel(node.id, opening) as channel:
             images = await _images(channel)
         images.sort(key=lambda image: (image.reference, image.digest))
-        return control_pb2.ListImagesResponse(images=images)
+        return pb.ListImagesResponse(images=images)
 
-    async def PullImage(self, request: Any, context: Any) -> AsyncIterator[Any]:
+    async def PullImage(self, request: pb.PullImageRequest, context: Any) -> AsyncIterator[pb.PullImageResponse]:
         node = listing.exact(NODES, self._backend.state, required(request.node_id, "node_id"))
         opening = session_pb2.OpenChannel(
             pull_image=session_pb2.PullImageOpen(reference=required(request.image, "image"))
@@ -67,7 +66,7 @@ class Images(BaseHandlers):
             async for frame in frames(channel):
                 kind = frame.WhichOneof("frame")
                 if kind == "pulling":
-                    yield control_pb2.PullImageResponse(progress=frame.pulling)
+                    yield pb.PullImageResponse(progress=frame.pulling)
                 elif kind == "image":
                     log.info(
                         "image.pulled",
@@ -76,9 +75,9 @@ class Images(BaseHandlers):
                         image=frame.image.reference,
                         digest=frame.image.digest,
                     )
-                    yield control_pb2.PullImageResponse(image=frame.image)
+                    yield pb.PullImageResponse(image=frame.image)
 
-    async def PruneImages(self, request: Any, context: Any) -> Any:
+    async def PruneImages(self, request: pb.PruneImagesRequest, context: Any) -> pb.PruneImagesResponse:
         if request.unused_for_ms < 0:
             raise InvalidArgument("unused_for_ms must not be negative", reason="BadPruneRequest")
         node = listing.exact(NODES, self._backend.state, required(request.node_id, "node_id"))
@@ -87,7 +86,7 @@ class Images(BaseHandlers):
             images = await _images(channel)
         names = [image.reference for image in images]
         log.info("image.pruned", caller=current().caller.actor, node=node.id, images=names)
-        return control_pb2.PruneImagesResponse(images=images)
+        return pb.PruneImagesResponse(images=images)
 
 
 class _Upload:
@@ -117,7 +116,7 @@ class _Upload:
             self.received_bytes += len(message.data)
             if self.received_bytes - reported_bytes >= PROGRESS_BYTES:
                 reported_bytes = self.received_bytes
-                await self._stream.send(control_pb2.ImportImageResponse(received_bytes=reported_bytes))
+                await self._stream.send(pb.ImportImageResponse(received_bytes=reported_bytes))
         raise InvalidArgument("the archive ended without `end`", reason="ArchiveIncomplete")
 
 
@@ -135,7 +134,7 @@ async def _images(channel: Channel) -> list[session_pb2.ImageInfo]:
 
 
 SERVICER: Final = Servicer(
-    control_pb2.DESCRIPTOR.services_by_name["ImageService"],
+    pb.DESCRIPTOR.services_by_name["ImageService"],
     Images,
     (
         Method("ImportImage", CLUSTER_OPERATOR, READ, None, audit=Audit.CALLS),

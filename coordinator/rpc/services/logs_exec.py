@@ -4,8 +4,6 @@ Each message is forwarded before the next is read, so backpressure works from en
 the channel closes and the node stops the operation.
 """
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
@@ -13,7 +11,8 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.api.v1 import control_pb2, session_pb2
+from cloudless.api.v1 import control_pb2 as pb
+from cloudless.api.v1 import session_pb2
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.services.channels import (
@@ -33,13 +32,13 @@ from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 COMMAND_BYTES_MAX: Final = 128 * 1024
 ALL_LINES: Final = -1
 
-ExecStream = GrpcMessageStream[control_pb2.ExecResponse, control_pb2.ExecRequest]
+ExecStream = GrpcMessageStream[pb.ExecResponse, pb.ExecRequest]
 
 log = structlog.get_logger(__name__)
 
 
 class LogsAndExec(Replicas):
-    async def Logs(self, request: Any, context: Any) -> AsyncIterator[Any]:
+    async def Logs(self, request: pb.LogsRequest, context: Any) -> AsyncIterator[pb.LogsResponse]:
         if request.tail_lines < ALL_LINES or request.since_ms < 0:
             raise InvalidArgument("tail_lines must be -1 or more, and since_ms 0 or more", reason="BadLogsRequest")
         node_id, opening = self._log_source(request)
@@ -48,13 +47,11 @@ class LogsAndExec(Replicas):
                 kind = frame.WhichOneof("frame")
                 if kind == "log":
                     chunk = frame.log
-                    yield control_pb2.LogsResponse(
-                        data=chunk.data, position=chunk.position, missed_bytes=chunk.missed_bytes
-                    )
+                    yield pb.LogsResponse(data=chunk.data, position=chunk.position, missed_bytes=chunk.missed_bytes)
                 elif kind == "ready" and frame.ready.log_position:
-                    yield control_pb2.LogsResponse(position=frame.ready.log_position)
+                    yield pb.LogsResponse(position=frame.ready.log_position)
 
-    def _log_source(self, request: Any) -> tuple[str, session_pb2.OpenChannel]:
+    def _log_source(self, request: pb.LogsRequest) -> tuple[str, session_pb2.OpenChannel]:
         """The node that has the log, and what to ask it."""
         shared = {
             "namespace": namespace_or_default(request.namespace),
@@ -130,14 +127,14 @@ async def _to_client(channel: Channel, stream: ExecStream) -> None:
         frame = await received(channel)
         kind = frame.WhichOneof("frame")
         if kind == "stdout":
-            await stream.send(control_pb2.ExecResponse(stdout=frame.stdout))
+            await stream.send(pb.ExecResponse(stdout=frame.stdout))
         elif kind == "stderr":
-            await stream.send(control_pb2.ExecResponse(stderr=frame.stderr))
+            await stream.send(pb.ExecResponse(stderr=frame.stderr))
         elif kind == "ready":
-            await stream.send(control_pb2.ExecResponse(started=True))
+            await stream.send(pb.ExecResponse(started=True))
         elif kind == "end":
             raise_failure(frame.end)
-            await stream.send(control_pb2.ExecResponse(exit_code=frame.end.exit_code))
+            await stream.send(pb.ExecResponse(exit_code=frame.end.exit_code))
             return
 
 

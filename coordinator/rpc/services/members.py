@@ -1,7 +1,5 @@
 """MemberService: calls between coordinators. The caller's id comes from its certificate, never from a message."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 import asyncio
@@ -11,7 +9,7 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.api.v1 import member_pb2
+from cloudless.api.v1 import member_pb2 as pb
 from cloudless.coordinator.cluster.join import read_identity
 from cloudless.coordinator.core.commands import RecordEvent
 from cloudless.coordinator.rpc.access import MEMBER
@@ -29,14 +27,14 @@ from cloudless.errors import PermissionDenied
 log = structlog.get_logger(__name__)
 
 
-RelayCall = GrpcMessageStream[member_pb2.RelayChannelResponse, member_pb2.RelayChannelRequest]
+RelayCall = GrpcMessageStream[pb.RelayChannelResponse, pb.RelayChannelRequest]
 
 
 class Members(BaseHandlers):
     """Refuses callers that are not coordinators of this fabric: PermissionDenied (CoordinatorUnknown,
     CoordinatorRemoved). `Observe` and `RelayChannel` use only this process's sessions, so they need no leader."""
 
-    async def FetchIdentity(self, request: Any, context: Any) -> Any:
+    async def FetchIdentity(self, request: pb.FetchIdentityRequest, context: Any) -> pb.FetchIdentityResponse:
         """Records an event before it returns the files, so that the log has a record of every copy of the CA."""
         backend = self._backend
         name = await self._admitted()
@@ -51,19 +49,19 @@ class Members(BaseHandlers):
         )
         files = await asyncio.to_thread(read_identity, backend.config.data_dir)
         log.warning("security.identity_fetched", coordinator=name, peer=context.peer())
-        return member_pb2.FetchIdentityResponse(
-            files=[member_pb2.IdentityFile(path=path, content=content) for path, content in files.items()]
+        return pb.FetchIdentityResponse(
+            files=[pb.IdentityFile(path=path, content=content) for path, content in files.items()]
         )
 
-    async def AddLearner(self, request: Any, context: Any) -> Any:
+    async def AddLearner(self, request: pb.AddLearnerRequest, context: Any) -> pb.AddLearnerResponse:
         name = await self._admitted()
         address = required(request.member_address, "member_address")
         split(address, "member_address")  # only a valid address may enter the log
         await self._backend.store.membership.add_learner(name, address)
         log.info("member.added", coordinator=name, member_address=address)
-        return member_pb2.AddLearnerResponse(cluster_id=self._backend.cluster_id())
+        return pb.AddLearnerResponse(cluster_id=self._backend.cluster_id())
 
-    async def Observe(self, request: Any, context: Any) -> AsyncIterator[Any]:
+    async def Observe(self, request: pb.ObserveRequest, context: Any) -> AsyncIterator[pb.ObserveResponse]:
         async with aclosing(self._backend.hub.observe()) as answers:
             async for answer in answers:
                 yield answer
@@ -105,7 +103,7 @@ class Members(BaseHandlers):
 
 
 SERVICER: Final = Servicer(
-    member_pb2.DESCRIPTOR.services_by_name["MemberService"],
+    pb.DESCRIPTOR.services_by_name["MemberService"],
     Members,
     (
         Method("FetchIdentity", MEMBER, LOCAL, None, audit=Audit.CALLS),

@@ -1,13 +1,11 @@
 """NodeService: the nodes in the replicated state, with the latest reports of their agents."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from typing import Any, Final
 
-from cloudless.api.v1 import control_pb2
+from cloudless.api.v1 import control_pb2 as pb
 from cloudless.api.v1.convert import fill, from_proto
 from cloudless.coordinator.core.commands import RemoveNode, UpdateNode
 from cloudless.coordinator.core.state import State
@@ -31,27 +29,25 @@ class Nodes(BetweenNodes):
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
 
-    async def GetNode(self, request: Any, context: Any) -> Any:
+    async def GetNode(self, request: pb.GetNodeRequest, context: Any) -> pb.GetNodeResponse:
         state = self._backend.state
-        return control_pb2.GetNodeResponse(node=self._view(state, find_node(state, request.id)))
+        return pb.GetNodeResponse(node=self._view(state, find_node(state, request.id)))
 
-    async def ListNodes(self, request: Any, context: Any) -> Any:
+    async def ListNodes(self, request: pb.ListNodesRequest, context: Any) -> pb.ListNodesResponse:
         snapshot, query = self._backend.store.snapshot, listing.query(current(), request.options)
         page = listing.page(NODES, snapshot, query, request.options, lambda node: self._view(snapshot.state, node))
-        return control_pb2.ListNodesResponse(
-            nodes=page.items, next_page_token=page.next_page_token, revision=page.revision
-        )
+        return pb.ListNodesResponse(nodes=page.items, next_page_token=page.next_page_token, revision=page.revision)
 
-    async def WatchNodes(self, request: Any, context: Any) -> AsyncIterator[Any]:
+    async def WatchNodes(self, request: pb.WatchNodesRequest, context: Any) -> AsyncIterator[pb.WatchNodesResponse]:
         query = listing.query(current(), request.options)
         events = watching.watch(self._backend.store, NODES, query, from_revision=request.from_revision)
         async for event in events:
             if isinstance(event, watching.Present):
-                yield control_pb2.WatchNodesResponse(node=self._view(event.state, event.item), revision=event.revision)
+                yield pb.WatchNodesResponse(node=self._view(event.state, event.item), revision=event.revision)
             else:
-                yield control_pb2.WatchNodesResponse(**event.fields())
+                yield pb.WatchNodesResponse(**event.fields())
 
-    async def UpdateNode(self, request: Any, context: Any) -> Any:
+    async def UpdateNode(self, request: pb.UpdateNodeRequest, context: Any) -> pb.UpdateNodeResponse:
         self._check_known(request.id)
         update = UpdateNode(
             node_id=request.id,
@@ -68,9 +64,9 @@ class Nodes(BetweenNodes):
         await self._backend.write(update)
         state = self._backend.state
         # The update succeeded, even if the node has been removed since.
-        return control_pb2.UpdateNodeResponse(node=self._view(state, state.nodes.get(request.id) or Node(request.id)))
+        return pb.UpdateNodeResponse(node=self._view(state, state.nodes.get(request.id) or Node(request.id)))
 
-    async def RemoveNode(self, request: Any, context: Any) -> Any:
+    async def RemoveNode(self, request: pb.RemoveNodeRequest, context: Any) -> pb.RemoveNodeResponse:
         self._check_known(request.id)
         removal = RemoveNode(request.id, request.force, request.abandon_volumes)
         stakes = [] if self._backend.remembers() else await stakes_of(self._backend, removal)
@@ -79,17 +75,15 @@ class Nodes(BetweenNodes):
         if not request.abandon_volumes and (refusal := at_stake.refusal(stakes, flag="--abandon-volumes")):
             raise refusal
         await self._backend.write(removal)
-        return control_pb2.RemoveNodeResponse()
+        return pb.RemoveNodeResponse()
 
     def _check_known(self, node_id: str) -> None:
         """Raises NotFound with suggestions. Skipped for a retry, which gets its first result."""
         if not self._backend.remembers():
             listing.exact(NODES, self._backend.state, required(node_id, "id"))
 
-    def _view(self, state: State, node: Node) -> Any:
-        view = control_pb2.NodeView(
-            heartbeat_age_ms=NOT_CONNECTED_MS, replicas=len(state.replicas_by_node.get(node.id, ()))
-        )
+    def _view(self, state: State, node: Node) -> pb.NodeView:
+        view = pb.NodeView(heartbeat_age_ms=NOT_CONNECTED_MS, replicas=len(state.replicas_by_node.get(node.id, ())))
         fill(node, view.node)
         fill(node_reserved(state, node.id), view.reserved)
         live = self._backend.hub.live(node.id)
@@ -104,7 +98,7 @@ class Nodes(BetweenNodes):
 
 
 SERVICER: Final = Servicer(
-    control_pb2.DESCRIPTOR.services_by_name["NodeService"],
+    pb.DESCRIPTOR.services_by_name["NodeService"],
     Nodes,
     (
         Method("GetNode", CLUSTER_VIEWER, READ, "GET /v1/nodes/{id}"),

@@ -1,7 +1,5 @@
 """PlanningService: explains placements and runs dry runs. Read-only."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
@@ -9,7 +7,8 @@ from dataclasses import asdict, dataclass
 from typing import Any, Final
 
 from cloudless.aio import work_pool
-from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.api.v1 import control_pb2 as pb
+from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.core.commands import Command, PutWorkload
 from cloudless.coordinator.core.health.online_hours import likely_online
@@ -72,7 +71,7 @@ class Planning:
         self._weights = weights_of(backend.config.scheduler)
         self._admissions = Admissions(backend)
 
-    async def ExplainPlacement(self, request: Any, context: Any) -> Any:
+    async def ExplainPlacement(self, request: pb.ExplainPlacementRequest, context: Any) -> pb.ExplainPlacementResponse:
         inputs = self._inputs()
         namespace, name = namespace_or_default(request.namespace), required(request.name, "name")
         record = inputs.state.workloads.get((namespace, name))
@@ -81,25 +80,25 @@ class Planning:
         replica = self._replica(inputs.state, record, request.replica_id) if request.replica_id else None
         return await work_pool.run(current().caller.share, _explain, inputs, record, replica)
 
-    async def PlanWorkloads(self, request: Any, context: Any) -> Any:
+    async def PlanWorkloads(self, request: pb.PlanWorkloadsRequest, context: Any) -> pb.PlanWorkloadsResponse:
         inputs = self._inputs()
         asked = await read(request, puts_of, inputs.state)
         puts = [await self._admissions.decided(inputs.state, put, put.metadata.namespace) for put in asked]
         volumes = _volume_puts(request.volumes)
         forecast = await work_pool.run(current().caller.share, _plan, inputs, volumes, puts)
         stakes = await forecast_stakes(self._backend, inputs.state, forecast, away=())
-        return control_pb2.PlanWorkloadsResponse(
+        return pb.PlanWorkloadsResponse(
             changes=_changes(forecast), workloads=_outlooks(forecast, stakes), data=_data(stakes)
         )
 
-    async def Simulate(self, request: Any, context: Any) -> Any:
+    async def Simulate(self, request: pb.SimulateRequest, context: Any) -> pb.SimulateResponse:
         inputs = self._inputs()
         if request.at_ms < 0:
             raise InvalidArgument(f"at_ms is {request.at_ms}", reason="BadTime", remedy="give a time after 1970")
         away = _away(inputs, request.drop_nodes, request.drop_zones, request.at_ms)
         forecast = await work_pool.run(current().caller.share, _without, inputs, away, request.at_ms)
         stakes = await forecast_stakes(self._backend, inputs.state, forecast, away=away)
-        return control_pb2.SimulateResponse(
+        return pb.SimulateResponse(
             changes=_changes(forecast),
             workloads=_outlooks(forecast, stakes),
             nodes_away=sorted(away),
@@ -123,13 +122,13 @@ class Planning:
         return found
 
 
-def _explain(inputs: _Inputs, record: WorkloadRecord, replica: Replica | None) -> Any:
+def _explain(inputs: _Inputs, record: WorkloadRecord, replica: Replica | None) -> pb.ExplainPlacementResponse:
     arguments: dict[str, Any] = {"weights": inputs.weights, "usage": inputs.usage, "now_ms": inputs.now_ms}
     waiting = (r for r in inputs.state.replicas_of(record.metadata.namespace, record.metadata.name) if not r.node_id)
     subject = replica or next(waiting, None)
     arguments["ordinal"] = None if subject is None else subject.ordinal
     decision = place(inputs.state, record, 1, **arguments)[0]
-    answer = control_pb2.ExplainPlacementResponse(decision=to_proto(decision, types_pb2.PlacementDecision))
+    answer = pb.ExplainPlacementResponse(decision=to_proto(decision, types_pb2.PlacementDecision))
     if replica is not None:
         answer.recorded.CopyFrom(to_proto(replica.placement, types_pb2.PlacementDecision))
     for name in ("locality", "reliability", "cost", "utilization", "network"):
@@ -153,7 +152,7 @@ def _volume_puts(planned: Sequence[Any]) -> list[Command]:
     return [_PUT_VOLUME(metadata, spec) for metadata, spec in volumes]
 
 
-def _in_plan(request: Any) -> set[str]:
+def _in_plan(request: pb.PlanWorkloadsRequest) -> set[str]:
     return {*in_workloads(request), *(namespace_or_default(each.metadata.namespace) for each in request.volumes)}
 
 
@@ -173,7 +172,7 @@ def _without(inputs: _Inputs, away: set[str], at_ms: int) -> Forecast:
     return what_if.forecast()
 
 
-def _away(inputs: _Inputs, nodes: Any, zones: Any, at_ms: int) -> set[str]:
+def _away(inputs: _Inputs, nodes: Sequence[str], zones: Sequence[str], at_ms: int) -> set[str]:
     """The ids of the nodes to simulate as offline. Raises NotFound for an unknown node or zone."""
     known = inputs.state.nodes
     for name in nodes:
@@ -197,9 +196,9 @@ def _usually_away(node: Node, at_ms: int) -> bool:
     return share is not None and share < AWAY_BELOW
 
 
-def _changes(forecast: Forecast) -> list[Any]:
+def _changes(forecast: Forecast) -> list[pb.PlannedChange]:
     return [
-        control_pb2.PlannedChange(
+        pb.PlannedChange(
             namespace=step.namespace,
             workload=step.workload,
             replica_id=step.replica_id,
@@ -212,14 +211,14 @@ def _changes(forecast: Forecast) -> list[Any]:
     ]
 
 
-def _data(stakes: Sequence[at_stake.Stake]) -> list[Any]:
-    return [control_pb2.DataAtStake(**asdict(stake)) for stake in stakes]
+def _data(stakes: Sequence[at_stake.Stake]) -> list[pb.DataAtStake]:
+    return [pb.DataAtStake(**asdict(stake)) for stake in stakes]
 
 
-def _outlooks(forecast: Forecast, stakes: Sequence[at_stake.Stake]) -> list[Any]:
+def _outlooks(forecast: Forecast, stakes: Sequence[at_stake.Stake]) -> list[pb.WorkloadOutlook]:
     losses = at_stake.warnings(stakes)
     return [
-        control_pb2.WorkloadOutlook(
+        pb.WorkloadOutlook(
             namespace=row.namespace,
             name=row.name,
             desired=row.desired,
@@ -233,7 +232,7 @@ def _outlooks(forecast: Forecast, stakes: Sequence[at_stake.Stake]) -> list[Any]
 
 
 SERVICER: Final = Servicer(
-    control_pb2.DESCRIPTOR.services_by_name["PlanningService"],
+    pb.DESCRIPTOR.services_by_name["PlanningService"],
     Planning,
     (
         Method("ExplainPlacement", view(in_namespace), READ, "GET /v1/workloads/{name}/placement"),

@@ -4,8 +4,6 @@ Like logs and exec, these use channels. Each message is forwarded before the nex
 end to end and the coordinator does not accumulate data.
 """
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 import json
@@ -13,7 +11,8 @@ from typing import Any, Final
 
 import structlog
 
-from cloudless.api.v1 import control_pb2, session_pb2
+from cloudless.api.v1 import control_pb2 as pb
+from cloudless.api.v1 import session_pb2
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import namespace_or_default
 from cloudless.coordinator.rpc.call import current
@@ -38,8 +37,8 @@ PATH_BYTES_MAX: Final = 4096
 
 _RUNNING: Final = frozenset({ReplicaPhase.STARTING, ReplicaPhase.RUNNING, ReplicaPhase.READY, ReplicaPhase.STOPPING})
 
-PortStream = GrpcMessageStream[control_pb2.PortForwardResponse, control_pb2.PortForwardRequest]
-CopyStream = GrpcMessageStream[control_pb2.CopyResponse, control_pb2.CopyRequest]
+PortStream = GrpcMessageStream[pb.PortForwardResponse, pb.PortForwardRequest]
+CopyStream = GrpcMessageStream[pb.CopyResponse, pb.CopyRequest]
 
 log = structlog.get_logger(__name__)
 
@@ -55,7 +54,7 @@ class ReplicaAccess(LogsAndExec):
         opening = session_pb2.OpenChannel(port=session_pb2.PortOpen(replica_id=replica.id, port=start.port))
         log.info("port.opened", caller=current().caller.actor, replica=replica.id, port=start.port)
         channel = await self._backend.hub.open_channel(replica.node_id, opening)
-        await relay_port(stream, channel, "PortForward", control_pb2.PortForwardResponse)
+        await relay_port(stream, channel, "PortForward", pb.PortForwardResponse)
 
     async def Copy(self, stream: CopyStream, context: Any) -> None:
         start = await start_message(stream, "Copy")
@@ -86,15 +85,15 @@ class ReplicaAccess(LogsAndExec):
             async for frame in frames(channel):
                 kind = frame.WhichOneof("frame")
                 if kind == "data":
-                    await stream.send(control_pb2.CopyResponse(data=frame.data))
+                    await stream.send(pb.CopyResponse(data=frame.data))
                 elif kind == "data_end":
-                    await stream.send(control_pb2.CopyResponse(data_end=True))
+                    await stream.send(pb.CopyResponse(data_end=True))
                 elif kind == "received_bytes":
-                    await stream.send(control_pb2.CopyResponse(received_bytes=frame.received_bytes))
+                    await stream.send(pb.CopyResponse(received_bytes=frame.received_bytes))
                 elif kind == "ready":
-                    await stream.send(control_pb2.CopyResponse(started=True))
+                    await stream.send(pb.CopyResponse(started=True))
                 elif kind == "copied":
-                    await stream.send(control_pb2.CopyResponse(report=frame.copied))
+                    await stream.send(pb.CopyResponse(report=frame.copied))
 
     def _ready_volume(self, namespace: str, name: str) -> PersistentVolume:
         volume = self._backend.state.table(PersistentVolume).get((namespace, name))
@@ -114,7 +113,7 @@ class ReplicaAccess(LogsAndExec):
             )
         return volume
 
-    async def GetUsage(self, request: Any, context: Any) -> Any:
+    async def GetUsage(self, request: pb.GetUsageRequest, context: Any) -> pb.GetUsageResponse:
         wanted = frozenset(request.replica_ids)
         query = listing.query(
             current(),
@@ -133,7 +132,7 @@ class ReplicaAccess(LogsAndExec):
             for r in REPLICAS.table(state).values()
             if query.matches(REPLICAS, state, r) and r.status.phase in _RUNNING
         )
-        response = control_pb2.GetUsageResponse()
+        response = pb.GetUsageResponse()
         for answer in await usage_by_node(self._backend.hub, running):
             if answer.failure:
                 response.unreached.add(

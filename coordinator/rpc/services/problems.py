@@ -1,7 +1,5 @@
 """ProblemService: gathers the facts through the API's own list handlers, and serves `find_problems`."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 import asyncio
@@ -11,7 +9,8 @@ from typing import Any, Final
 from google.protobuf.message_factory import GetMessageClass
 
 from cloudless.aio import work_pool
-from cloudless.api.v1 import control_pb2, problem_pb2
+from cloudless.api.v1 import control_pb2
+from cloudless.api.v1 import problem_pb2 as pb
 from cloudless.coordinator.access.core.rbac import EVERYWHERE
 from cloudless.coordinator.rpc.access import in_filter, namespace_or_default, view_visible
 from cloudless.coordinator.rpc.backend import Backend
@@ -34,7 +33,7 @@ class Problems:
         # Each call walks through the state. One lock for all would let a share that waits for the pool stall the rest.
         self._gathering = work_pool.Turns()
 
-    async def ListProblems(self, request: Any, context: Any) -> Any:
+    async def ListProblems(self, request: pb.ListProblemsRequest, context: Any) -> pb.ListProblemsResponse:
         caller = current().caller
         namespace = None if request.all_namespaces else namespace_or_default(request.namespace)
         sees_fabric = caller.may(Role.VIEWER, EVERYWHERE)
@@ -49,7 +48,7 @@ class Problems:
 
         # The handlers of nodes and storage do not filter by the caller's roles.
         shown = [problem for problem in problems if visible(problem.namespace)]
-        return problem_pb2.ListProblemsResponse(
+        return pb.ListProblemsResponse(
             problems=map(to_message, shown[:PROBLEMS_MAX]), omitted=len(shown[PROBLEMS_MAX:])
         )
 
@@ -83,7 +82,7 @@ class Problems:
 def servicer(servicers: Callable[[], Sequence[Servicer]]) -> Servicer:
     """`servicers` returns all of them, of which this is itself one."""
     return Servicer(
-        problem_pb2.DESCRIPTOR.services_by_name["ProblemService"],
+        pb.DESCRIPTOR.services_by_name["ProblemService"],
         lambda backend: Problems(backend, servicers()),
         (Method("ListProblems", view_visible(in_filter), READ, "GET /v1/problems"),),
     )

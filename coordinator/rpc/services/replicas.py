@@ -1,14 +1,13 @@
 """WorkloadService: reads, watches and deletes replicas."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 import json
 from collections.abc import AsyncIterator
 from typing import Any
 
-from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.api.v1 import control_pb2 as pb
+from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import namespace_or_default
@@ -22,31 +21,33 @@ from cloudless.core.model import Replica
 class Replicas(BaseHandlers):
     """Handlers of WorkloadService that concern replicas."""
 
-    async def GetReplica(self, request: Any, context: Any) -> Any:
-        return control_pb2.GetReplicaResponse(replica=_to_proto(self._replica(request.namespace, request.id)))
+    async def GetReplica(self, request: pb.GetReplicaRequest, context: Any) -> pb.GetReplicaResponse:
+        return pb.GetReplicaResponse(replica=_to_proto(self._replica(request.namespace, request.id)))
 
-    async def DeleteReplica(self, request: Any, context: Any) -> Any:
+    async def DeleteReplica(self, request: pb.DeleteReplicaRequest, context: Any) -> pb.DeleteReplicaResponse:
         replica = self._exact_replica(request.namespace, request.id)
         await self._backend.write(deletion_plan(self._backend.state, replica))
-        return control_pb2.DeleteReplicaResponse()
+        return pb.DeleteReplicaResponse()
 
-    async def ListReplicas(self, request: Any, context: Any) -> Any:
+    async def ListReplicas(self, request: pb.ListReplicasRequest, context: Any) -> pb.ListReplicasResponse:
         snapshot = self._backend.store.snapshot
         page = listing.page(
             REPLICAS, snapshot, _query(request), request.options, _without_scores if request.omit_scores else _to_proto
         )
-        return control_pb2.ListReplicasResponse(
+        return pb.ListReplicasResponse(
             replicas=page.items, next_page_token=page.next_page_token, revision=page.revision
         )
 
-    async def WatchReplicas(self, request: Any, context: Any) -> AsyncIterator[Any]:
+    async def WatchReplicas(
+        self, request: pb.WatchReplicasRequest, context: Any
+    ) -> AsyncIterator[pb.WatchReplicasResponse]:
         events = watching.watch(self._backend.store, REPLICAS, _query(request), from_revision=request.from_revision)
         render = _without_scores if request.omit_scores else _to_proto
         async for event in events:
             if isinstance(event, watching.Present):
-                yield control_pb2.WatchReplicasResponse(replica=render(event.item), revision=event.revision)
+                yield pb.WatchReplicasResponse(replica=render(event.item), revision=event.revision)
             else:
-                yield control_pb2.WatchReplicasResponse(**event.fields())
+                yield pb.WatchReplicasResponse(**event.fields())
 
     def _replica(self, namespace: str, text: str) -> Replica:
         """By id or unique prefix, within a namespace. Raises NotFound, InvalidArgument."""
@@ -61,18 +62,18 @@ class Replicas(BaseHandlers):
         )
 
 
-def _to_proto(replica: Replica) -> Any:
+def _to_proto(replica: Replica) -> types_pb2.Replica:
     return to_proto(replica, types_pb2.Replica)
 
 
-def _without_scores(replica: Replica) -> Any:
+def _without_scores(replica: Replica) -> types_pb2.Replica:
     message = _to_proto(replica)
     if message.HasField("placement"):
         del message.placement.candidates[:], message.placement.rejections[:]
     return message
 
 
-def _query(request: control_pb2.ListReplicasRequest | control_pb2.WatchReplicasRequest) -> listing.Query[Replica]:
+def _query(request: pb.ListReplicasRequest | pb.WatchReplicasRequest) -> listing.Query[Replica]:
     workload, node_id = request.workload, request.node_id
 
     def where(replica: Replica) -> bool:

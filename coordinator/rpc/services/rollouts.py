@@ -1,13 +1,12 @@
 """WorkloadService: rollout control, revision history and manually started runs."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 from dataclasses import dataclass
 from typing import Any
 
-from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.api.v1 import control_pb2 as pb
+from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.core.commands import ControlRollout, StartRun
 from cloudless.coordinator.rpc.access import Named, namespace_or_default
@@ -29,7 +28,7 @@ class Rollouts(BaseHandlers):
 
     _admissions: Admissions
 
-    async def ControlRollout(self, request: Any, context: Any) -> Any:
+    async def ControlRollout(self, request: pb.ControlRolloutRequest, context: Any) -> pb.ControlRolloutResponse:
         namespace, name = self._named(request)
         action = from_proto(request, _RolloutRequest).action
         if action is None:
@@ -42,20 +41,20 @@ class Rollouts(BaseHandlers):
             )
         command = ControlRollout(namespace, name, action, request.to_generation)
         result = await self._admissions.write(command, namespace, erase_data=request.erase_data)
-        return to_proto(changed(self._backend.state, (namespace, name), result), control_pb2.ControlRolloutResponse)
+        return to_proto(changed(self._backend.state, (namespace, name), result), pb.ControlRolloutResponse)
 
-    async def ListRevisions(self, request: Any, context: Any) -> Any:
+    async def ListRevisions(self, request: pb.ListRevisionsRequest, context: Any) -> pb.ListRevisionsResponse:
         record = find_workload(self._backend.state, request)
         revisions = (to_proto(revision, types_pb2.WorkloadRevision) for revision in record.history)
-        return control_pb2.ListRevisionsResponse(revisions=revisions)
+        return pb.ListRevisionsResponse(revisions=revisions)
 
-    async def StartRun(self, request: Any, context: Any) -> Any:
+    async def StartRun(self, request: pb.StartRunRequest, context: Any) -> pb.StartRunResponse:
         namespace, name = self._named(request)
         result = await self._backend.write(StartRun(namespace, name))
         # If the workload has been deleted since, only the run's number is known.
         record = self._backend.state.workloads.get((namespace, name)) or WorkloadRecord(Metadata(name, namespace))
         run = run_started(record, result.message)
-        return control_pb2.StartRunResponse(run=to_proto(run, types_pb2.JobRun))
+        return pb.StartRunResponse(run=to_proto(run, types_pb2.JobRun))
 
     def _named(self, request: Named) -> tuple[str, str]:
         """The namespace and name of an existing workload. A retry skips the check, and gets its first result."""

@@ -1,7 +1,5 @@
 """SessionService: the agents' API. A node's id comes from its certificate, never from a message."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 import asyncio
@@ -12,7 +10,7 @@ from typing import Any, Final, TypeVar
 
 import structlog
 
-from cloudless.api.v1 import session_pb2
+from cloudless.api.v1 import session_pb2 as pb
 from cloudless.coordinator.core.commands import RenewCertificate
 from cloudless.coordinator.network.core import tunnel_access
 from cloudless.coordinator.rpc.access import AGENT
@@ -38,8 +36,8 @@ log = structlog.get_logger(__name__)
 
 
 T = TypeVar("T")
-ReachStream = GrpcMessageStream[session_pb2.ReachReplicaResponse, session_pb2.ReachReplicaRequest]
-BlobStream = GrpcMessageStream[session_pb2.FetchBlobResponse, session_pb2.FetchBlobRequest]
+ReachStream = GrpcMessageStream[pb.ReachReplicaResponse, pb.ReachReplicaRequest]
+BlobStream = GrpcMessageStream[pb.FetchBlobResponse, pb.FetchBlobRequest]
 # A transfer that stalls this long is aborted, because it holds a slot that others wait for.
 _STALL_S: Final = 60.0
 _EVENT_TIMEOUT_S: Final = 2.0
@@ -57,13 +55,13 @@ class Sessions:
             at_once=backend.config.session.image_transfers_at_once,
         )
 
-    async def Connect(self, stream: Any, context: Any) -> None:
+    async def Connect(self, stream: GrpcMessageStream[pb.ConnectResponse, pb.ConnectRequest], context: Any) -> None:
         caller = current().caller
         await self._backend.hub.serve(
             caller.name, stream, address=context.peer(), is_other=lambda node: is_superseded(caller, node)
         )
 
-    async def Channel(self, stream: Any, context: Any) -> None:
+    async def Channel(self, stream: GrpcMessageStream[pb.ChannelResponse, pb.ChannelRequest], context: Any) -> None:
         await self._backend.hub.accept_channel(current().caller.name, stream)
 
     async def FetchBlob(self, stream: BlobStream, context: Any) -> None:
@@ -71,16 +69,16 @@ class Sessions:
         node_id, wanted = current().caller.name, await start_message(stream, "FetchBlob")
         await self._report_altered(node_id, wanted)
         async with self._neighbours.source(node_id, wanted) as source:
-            found = session_pb2.BlobSource(node_id=source.node_id, blob_bytes=source.blob_bytes)
-            await stream.send(session_pb2.FetchBlobResponse(source=found))
+            found = pb.BlobSource(node_id=source.node_id, blob_bytes=source.blob_bytes)
+            await stream.send(pb.FetchBlobResponse(source=found))
             ended = asyncio.Event()
             async with uploading(_acknowledge(stream, source.channel, ended)):
                 while (frame := await _unless_stalled(received(source.channel))).WhichOneof("frame") == "data":
-                    await _unless_stalled(stream.send(session_pb2.FetchBlobResponse(data=frame.data)))
+                    await _unless_stalled(stream.send(pb.FetchBlobResponse(data=frame.data)))
                 if not frame.data_end:
                     raise_failure(frame.end)
                     raise Unavailable(f"node {source.node_id} ended the blob early", reason="ChannelBroken")
-                await stream.send(session_pb2.FetchBlobResponse(data_end=True))
+                await stream.send(pb.FetchBlobResponse(data_end=True))
                 # Let both nodes end their calls. Ending one here would cause an error on a node that is still writing.
                 with contextlib.suppress(CloudlessError):
                     await _unless_stalled(received(source.channel))
@@ -100,16 +98,16 @@ class Sessions:
             )
         self._tunnels[node_id] += 1
         try:
-            opening = session_pb2.OpenChannel(port=session_pb2.PortOpen(replica_id=replica.id, port=wanted.port))
+            opening = pb.OpenChannel(port=pb.PortOpen(replica_id=replica.id, port=wanted.port))
             log.info("port.reached", node=node_id, namespace=wanted.namespace, replica=replica.id, port=wanted.port)
             channel = await self._backend.hub.open_channel(replica.node_id, opening)
-            await relay_port(stream, channel, "ReachReplica", session_pb2.ReachReplicaResponse)
+            await relay_port(stream, channel, "ReachReplica", pb.ReachReplicaResponse)
         finally:
             self._tunnels[node_id] -= 1
             if not self._tunnels[node_id]:
                 del self._tunnels[node_id]
 
-    async def _report_altered(self, node_id: str, wanted: session_pb2.FetchBlobStart) -> None:
+    async def _report_altered(self, node_id: str, wanted: pb.FetchBlobStart) -> None:
         event = self._neighbours.altered(node_id, wanted)
         if event is None:
             return
@@ -119,7 +117,7 @@ class Sessions:
             async with asyncio.timeout(_EVENT_TIMEOUT_S):
                 await self._backend.store.propose(event, actor=f"node/{node_id}", request_id=once)
 
-    async def RenewCertificate(self, request: Any, context: Any) -> Any:
+    async def RenewCertificate(self, request: pb.RenewCertificateRequest, context: Any) -> pb.RenewCertificateResponse:
         """Signs for the caller's own id only (InvalidArgument CsrIdMismatch otherwise); recorded before it is given
         out, so that every certificate of a node is in the log."""
         backend, name = self._backend, current().caller.name
@@ -138,7 +136,7 @@ class Sessions:
         )
         ISSUED.labels(NODE).inc()
         log.info("security.cert_issued", node=name, serial=issued.serial, expires_at_ms=issued.expires_at_ms)
-        return session_pb2.RenewCertificateResponse(
+        return pb.RenewCertificateResponse(
             certificate_chain_pem=issued.chain_pem.decode(),
             expires_at_ms=issued.expires_at_ms,
             enroll_addresses=backend.directory.enroll_addresses(),
@@ -159,14 +157,14 @@ async def _acknowledge(stream: BlobStream, channel: Channel, ended: asyncio.Even
         async for message in stream:
             if message.WhichOneof("message") == "received_bytes":
                 with contextlib.suppress(CloudlessError):  # the receiving side reports that the channel ended
-                    await channel.send(session_pb2.ChannelResponse(received_bytes=message.received_bytes))
+                    await channel.send(pb.ChannelResponse(received_bytes=message.received_bytes))
     finally:
         ended.set()
         await channel.close()
 
 
 SERVICER: Final = Servicer(
-    session_pb2.DESCRIPTOR.services_by_name["SessionService"],
+    pb.DESCRIPTOR.services_by_name["SessionService"],
     Sessions,
     (
         Method("Connect", AGENT, LOCAL, None),

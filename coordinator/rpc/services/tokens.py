@@ -1,13 +1,12 @@
 """TokenService: join tokens. The JWT is signed for the response and never stored."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 import dataclasses
 from typing import Any, Final
 
-from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.api.v1 import control_pb2 as pb
+from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.commands import CreateToken, RevokeToken
 from cloudless.coordinator.rpc import listing
@@ -21,7 +20,7 @@ from cloudless.core.model import JoinToken
 
 
 class Tokens(BaseHandlers):
-    async def CreateToken(self, request: Any, context: Any) -> Any:
+    async def CreateToken(self, request: pb.CreateTokenRequest, context: Any) -> pb.CreateTokenResponse:
         backend = self._backend
         now_ms = backend.clock.now_ms()
         asked = JoinToken(
@@ -42,19 +41,19 @@ class Tokens(BaseHandlers):
             created_by=current().caller.actor,
         )
         stored, jwt = await issue_join_token(backend, token)
-        return control_pb2.CreateTokenResponse(token=stored, jwt=jwt)
+        return pb.CreateTokenResponse(token=stored, jwt=jwt)
 
-    async def ListTokens(self, request: Any, context: Any) -> Any:
+    async def ListTokens(self, request: pb.ListTokensRequest, context: Any) -> pb.ListTokensResponse:
         snapshot = self._backend.store.snapshot
         page = listing.page(
             TOKENS, snapshot, listing.cluster_wide(), request, lambda token: to_proto(token, types_pb2.JoinToken)
         )
-        return control_pb2.ListTokensResponse(tokens=page.items, next_page_token=page.next_page_token)
+        return pb.ListTokensResponse(tokens=page.items, next_page_token=page.next_page_token)
 
-    async def RevokeToken(self, request: Any, context: Any) -> Any:
+    async def RevokeToken(self, request: pb.RevokeTokenRequest, context: Any) -> pb.RevokeTokenResponse:
         token = listing.exact(TOKENS, self._backend.state, required(request.id, "id"))
         await self._backend.write(RevokeToken(token_id=token.id))
-        return control_pb2.RevokeTokenResponse()
+        return pb.RevokeTokenResponse()
 
 
 async def issue_join_token(backend: Backend, token: JoinToken) -> tuple[types_pb2.JoinToken, str]:
@@ -72,7 +71,7 @@ async def issue_join_token(backend: Backend, token: JoinToken) -> tuple[types_pb
 
 
 SERVICER: Final = Servicer(
-    control_pb2.DESCRIPTOR.services_by_name["TokenService"],
+    pb.DESCRIPTOR.services_by_name["TokenService"],
     Tokens,
     (
         Method("CreateToken", CERTIFIED_ADMIN, WRITE, "POST /v1/tokens"),

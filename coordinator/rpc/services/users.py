@@ -1,7 +1,5 @@
 """UserService: users, their role bindings and their certificates."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 from typing import Any, Final
@@ -9,7 +7,8 @@ from typing import Any, Final
 import structlog
 from prometheus_client import Counter
 
-from cloudless.api.v1 import control_pb2, types_pb2
+from cloudless.api.v1 import control_pb2 as pb
+from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.cluster.member_certificates import record_issued
 from cloudless.coordinator.core.commands import PutUser, RevokeUser
@@ -33,7 +32,7 @@ log = structlog.get_logger(__name__)
 
 
 class Users(BaseHandlers):
-    async def PutUser(self, request: Any, context: Any) -> Any:
+    async def PutUser(self, request: pb.PutUserRequest, context: Any) -> pb.PutUserResponse:
         backend = self._backend
         bindings = tuple(from_proto(binding, RoleBinding) for binding in request.bindings)
         user = User(name=request.name, bindings=bindings, created_at_ms=backend.clock.now_ms())
@@ -43,7 +42,7 @@ class Users(BaseHandlers):
             # Signed before it is proposed, so that a bad request changes nothing; given out only afterwards.
             issued = self._sign(request.csr_der, request.name, request.ttl_ms)
         await backend.write(PutUser(user=user))
-        response = control_pb2.PutUserResponse(
+        response = pb.PutUserResponse(
             user=to_proto(backend.state.users.get(request.name, user), types_pb2.User),
             trust_bundle_pem=backend.authority.trust_bundle_pem.decode(),
         )
@@ -54,18 +53,18 @@ class Users(BaseHandlers):
             response.expires_at_ms = issued.expires_at_ms
         return response
 
-    async def ListUsers(self, request: Any, context: Any) -> Any:
+    async def ListUsers(self, request: pb.ListUsersRequest, context: Any) -> pb.ListUsersResponse:
         users = sorted(self._backend.state.users.values(), key=lambda user: user.name)
-        return control_pb2.ListUsersResponse(users=[to_proto(user, types_pb2.User) for user in users])
+        return pb.ListUsersResponse(users=[to_proto(user, types_pb2.User) for user in users])
 
-    async def RevokeUser(self, request: Any, context: Any) -> Any:
+    async def RevokeUser(self, request: pb.RevokeUserRequest, context: Any) -> pb.RevokeUserResponse:
         refuse_violations(validate_name(required(request.name, "name"), "name"))
         await self._backend.write(RevokeUser(name=request.name))
-        return control_pb2.RevokeUserResponse()
+        return pb.RevokeUserResponse()
 
-    async def WhoAmI(self, request: Any, context: Any) -> Any:
+    async def WhoAmI(self, request: pb.WhoAmIRequest, context: Any) -> pb.WhoAmIResponse:
         caller = current().caller
-        return control_pb2.WhoAmIResponse(
+        return pb.WhoAmIResponse(
             id=caller.spiffe_id,
             bindings=[to_proto(binding, types_pb2.RoleBinding) for binding in caller.bindings],
             certificate_expires_at_ms=0 if caller.token_id else caller.certificate_expires_at_ms,
@@ -74,14 +73,16 @@ class Users(BaseHandlers):
             token_expires_at_ms=caller.certificate_expires_at_ms if caller.token_id else 0,
         )
 
-    async def RenewUserCertificate(self, request: Any, context: Any) -> Any:
+    async def RenewUserCertificate(
+        self, request: pb.RenewUserCertificateRequest, context: Any
+    ) -> pb.RenewUserCertificateResponse:
         """Keeps the current certificate's lifetime, so that a user with an hour's access cannot renew for a month."""
         name = current().caller.name
         issued = self._sign(request.csr_der, name, current().caller.certificate_ttl_ms)
         _log_issued(issued, name)
         # Record it under the caller's current root, because this response may be lost.
         await record_issued(self._backend.store, read_certificate(issued.chain_pem), current().caller.root_sha256)
-        return control_pb2.RenewUserCertificateResponse(
+        return pb.RenewUserCertificateResponse(
             certificate_chain_pem=issued.chain_pem.decode(), expires_at_ms=issued.expires_at_ms
         )
 
@@ -97,7 +98,7 @@ def _log_issued(issued: IssuedCertificate, name: str) -> None:
 
 
 SERVICER: Final = Servicer(
-    control_pb2.DESCRIPTOR.services_by_name["UserService"],
+    pb.DESCRIPTOR.services_by_name["UserService"],
     Users,
     (
         Method("PutUser", CERTIFIED_ADMIN, WRITE, "PUT /v1/users/{name}"),

@@ -1,7 +1,5 @@
 """WorkloadService: writes, reads and watches of workloads."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 import asyncio
@@ -10,10 +8,12 @@ from collections.abc import AsyncIterator, Coroutine, Iterable
 from functools import lru_cache
 from typing import Any, Final
 
-from cloudless.api.v1 import control_pb2, spec_pb2, types_pb2
+from cloudless.api.v1 import control_pb2 as pb
+from cloudless.api.v1 import spec_pb2, types_pb2
 from cloudless.api.v1.convert import decode, encode, fill, from_proto, to_proto
 from cloudless.coordinator.core import schemas, versions
 from cloudless.coordinator.core.commands import EXISTS, DeleteWorkload, PutWorkload, RestartWorkload, ScaleWorkload
+from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.rpc import listing, watching
@@ -78,7 +78,7 @@ class Workloads(BaseHandlers):
 
     _admissions: Admissions
 
-    async def CreateWorkload(self, request: Any, context: Any) -> Any:
+    async def CreateWorkload(self, request: pb.CreateWorkloadRequest, context: Any) -> pb.CreateWorkloadResponse:
         metadata, spec = await read(request, _created, self._backend.state)
         try:
             put = PutWorkload(metadata, spec, expected_revision=0)
@@ -92,9 +92,11 @@ class Workloads(BaseHandlers):
                 remedy="update or apply it, or choose another name",
             ) from None
         key = metadata.namespace, metadata.name
-        return to_proto(changed(self._backend.state, key, result), control_pb2.CreateWorkloadResponse)
+        return to_proto(changed(self._backend.state, key, result), pb.CreateWorkloadResponse)
 
-    async def UpdateWorkload(self, request: Any, context: Any) -> Any:
+    async def UpdateWorkload(
+        self, request: pb.UpdateWorkloadRequest | Update, context: Any
+    ) -> pb.UpdateWorkloadResponse | ChangeResponse:
         """`request` is an `Update`, and the response is `ChangeResponse`; or both are messages."""
         state = self._backend.state
         asked, metadata, spec = (
@@ -114,7 +116,7 @@ class Workloads(BaseHandlers):
                 raise _not_found(*key) from None
             raise
         answer = changed(self._backend.state, key, result)
-        return answer if asked is request else to_proto(answer, control_pb2.UpdateWorkloadResponse)
+        return answer if asked is request else to_proto(answer, pb.UpdateWorkloadResponse)
 
     def _default_expected_revision(self, state: State, key: tuple[str, str]) -> int | None:
         """The expected revision for an update that names none: EXISTS, which apply checks, because the workload may be
@@ -126,7 +128,7 @@ class Workloads(BaseHandlers):
             raise _not_found(*key)
         return None
 
-    async def ApplyWorkloads(self, request: Any, context: Any) -> Any:
+    async def ApplyWorkloads(self, request: pb.ApplyWorkloadsRequest, context: Any) -> pb.ApplyWorkloadsResponse:
         puts = await read(request, puts_of, self._backend.state)
         if request.dry_run:
             outcomes = await _dry_run(self._backend, self._admissions, puts, erase_data=request.erase_data)
@@ -143,14 +145,14 @@ class Workloads(BaseHandlers):
                     if isinstance(outcome, BaseException):
                         raise outcome
                     outcomes[number] = outcome
-        return control_pb2.ApplyWorkloadsResponse(outcomes=outcomes)
+        return pb.ApplyWorkloadsResponse(outcomes=outcomes)
 
-    async def DeleteWorkload(self, request: Any, context: Any) -> Any:
+    async def DeleteWorkload(self, request: pb.DeleteWorkloadRequest, context: Any) -> pb.DeleteWorkloadResponse:
         namespace, name = listing.checked_key("workload", request)
         await self._backend.write(DeleteWorkload(namespace=namespace, name=name))
-        return control_pb2.DeleteWorkloadResponse()
+        return pb.DeleteWorkloadResponse()
 
-    async def ScaleWorkload(self, request: Any, context: Any) -> Any:
+    async def ScaleWorkload(self, request: pb.ScaleWorkloadRequest, context: Any) -> pb.ScaleWorkloadResponse:
         namespace, name = listing.checked_key("workload", request)
         refuse_violations(validation.validate_replicas(request.replicas, "replicas"))
         record = self._backend.state.workloads.get((namespace, name))
@@ -158,44 +160,44 @@ class Workloads(BaseHandlers):
             refuse_violations(validation.validate_scale(record.spec, request.replicas))
         scale = ScaleWorkload(namespace=namespace, name=name, replicas=request.replicas)
         result = await self._admissions.write(scale, namespace, erase_data=request.erase_data)
-        return to_proto(changed(self._backend.state, (namespace, name), result), control_pb2.ScaleWorkloadResponse)
+        return to_proto(changed(self._backend.state, (namespace, name), result), pb.ScaleWorkloadResponse)
 
-    async def RestartWorkload(self, request: Any, context: Any) -> Any:
+    async def RestartWorkload(self, request: pb.RestartWorkloadRequest, context: Any) -> pb.RestartWorkloadResponse:
         namespace, name = listing.checked_key("workload", request)
         record = self._backend.state.workloads.get((namespace, name))
         if record is not None and record.spec.step is not None:
             refuse_violations([_owned_by_run(record.spec.step.run)])
         restart = RestartWorkload(namespace=namespace, name=name)
         result = await self._admissions.write(restart, namespace, erase_data=request.erase_data)
-        return to_proto(changed(self._backend.state, (namespace, name), result), control_pb2.RestartWorkloadResponse)
+        return to_proto(changed(self._backend.state, (namespace, name), result), pb.RestartWorkloadResponse)
 
-    async def GetWorkload(self, request: Any, context: Any) -> Any:
-        state, answer = self._backend.state, control_pb2.GetWorkloadResponse()
+    async def GetWorkload(self, request: pb.GetWorkloadRequest, context: Any) -> pb.GetWorkloadResponse:
+        state, answer = self._backend.state, pb.GetWorkloadResponse()
         fill(workload_view(state, find_workload(state, request)), answer.workload)
         return answer
 
-    async def ListWorkloads(self, request: Any, context: Any) -> Any:
+    async def ListWorkloads(self, request: pb.ListWorkloadsRequest, context: Any) -> pb.ListWorkloadsResponse:
         snapshot, query = self._backend.store.snapshot, listing.query(current(), request.options)
         page = listing.page(
             WORKLOADS, snapshot, query, request.options, lambda record: _to_proto(snapshot.state, record)
         )
-        return control_pb2.ListWorkloadsResponse(
+        return pb.ListWorkloadsResponse(
             workloads=page.items, next_page_token=page.next_page_token, revision=page.revision
         )
 
-    async def WatchWorkloads(self, request: Any, context: Any) -> AsyncIterator[Any]:
+    async def WatchWorkloads(
+        self, request: pb.WatchWorkloadsRequest, context: Any
+    ) -> AsyncIterator[pb.WatchWorkloadsResponse]:
         name = request.name
         query = listing.query(current(), request.options, where=lambda r: not name or r.metadata.name == name)
         events = watching.watch(self._backend.store, WORKLOADS, query, from_revision=request.from_revision)
         async for event in events:
             if isinstance(event, watching.Present):
-                yield control_pb2.WatchWorkloadsResponse(
-                    workload=_to_proto(event.state, event.item), revision=event.revision
-                )
+                yield pb.WatchWorkloadsResponse(workload=_to_proto(event.state, event.item), revision=event.revision)
             else:
-                yield control_pb2.WatchWorkloadsResponse(**event.fields())
+                yield pb.WatchWorkloadsResponse(**event.fields())
 
-    async def _apply(self, put: PutWorkload, *, suffix: str, erase_data: bool) -> Any:
+    async def _apply(self, put: PutWorkload, *, suffix: str, erase_data: bool) -> pb.ApplyOutcome:
         """Returns the outcome of one put. Raises Unavailable, after which the client retries the whole call and gets
         the cached results of the completed puts."""
         try:
@@ -208,7 +210,7 @@ class Workloads(BaseHandlers):
         return _accepted(put, result)
 
 
-def changed(state: State, key: tuple[str, str], result: Any) -> ChangeResponse:
+def changed(state: State, key: tuple[str, str], result: ApplyResult) -> ChangeResponse:
     """The response to a successful change, with the current workload. If it has been deleted since, returns a stub:
     NotFound would imply that the change failed."""
     record = state.workloads.get(key)
@@ -229,7 +231,7 @@ def _not_found(namespace: str, name: str) -> NotFound:
     return listing.not_found("workload", name, namespace)
 
 
-def _to_proto(state: State, record: WorkloadRecord) -> Any:
+def _to_proto(state: State, record: WorkloadRecord) -> types_pb2.Workload:
     return to_proto(workload_view(state, record), types_pb2.Workload)
 
 
@@ -243,13 +245,13 @@ async def _start_tasks(calls: Iterable[Coroutine[Any, Any, Any]]) -> list[asynci
     return tasks
 
 
-def _created(request: Any, state: State) -> tuple[Metadata, WorkloadSpec]:
+def _created(request: pb.CreateWorkloadRequest, state: State) -> tuple[Metadata, WorkloadSpec]:
     metadata, spec, violations = _with_defaults(from_proto(request, Manifest), state)
     refuse_violations(violations)
     return metadata, spec
 
 
-def _updated(request: Any, state: State) -> tuple[Update, Metadata, WorkloadSpec]:
+def _updated(request: pb.UpdateWorkloadRequest | Update, state: State) -> tuple[Update, Metadata, WorkloadSpec]:
     asked = request if isinstance(request, Update) else from_proto(request, Update)
     metadata, spec, violations = _with_defaults(asked, state, updating=True)
     if violations:
@@ -315,7 +317,7 @@ def _spec(data: bytes) -> tuple[WorkloadSpec, tuple[Violation, ...]]:
 _cached_spec = lru_cache(_CACHED_SPECS)(_spec)
 
 
-def puts_of(request: Any, state: State) -> list[PutWorkload]:
+def puts_of(request: pb.ApplyWorkloadsRequest | pb.PlanWorkloadsRequest, state: State) -> list[PutWorkload]:
     """The commands for a batch. One invalid workload rejects the whole batch before anything is proposed."""
     if len(request.workloads) > BATCH_MAX:
         raise InvalidArgument(
@@ -344,7 +346,7 @@ async def _dry_run(backend: Backend, admissions: Admissions, puts: list[PutWorkl
     snapshot = backend.store.snapshot
     now_ms, actor = backend.clock.now_ms(), current().caller.actor
 
-    async def outcome(put: PutWorkload) -> Any:
+    async def outcome(put: PutWorkload) -> pb.ApplyOutcome:
         try:
             put = await admissions.decided(snapshot.state, put, put.metadata.namespace)
             if not erase_data:
@@ -361,14 +363,14 @@ async def _dry_run(backend: Backend, admissions: Admissions, puts: list[PutWorkl
     return list(await asyncio.gather(*await _start_tasks(map(outcome, puts))))
 
 
-def _accepted(put: PutWorkload, result: Any) -> Any:
-    return control_pb2.ApplyOutcome(
+def _accepted(put: PutWorkload, result: ApplyResult) -> pb.ApplyOutcome:
+    return pb.ApplyOutcome(
         namespace=put.metadata.namespace, name=put.metadata.name, changed=result.changed, revision=result.revision
     )
 
 
-def _refused(put: PutWorkload, error: CloudlessError) -> Any:
-    return control_pb2.ApplyOutcome(
+def _refused(put: PutWorkload, error: CloudlessError) -> pb.ApplyOutcome:
+    return pb.ApplyOutcome(
         namespace=put.metadata.namespace,
         name=put.metadata.name,
         error_code=error.code,

@@ -1,11 +1,11 @@
 """S3GatewayService: access keys and buckets, for the nodes that serve them."""
-# ruff: noqa: N802
 
 from __future__ import annotations
 
 from typing import Any, Final
 
-from cloudless.api.v1 import bucket_pb2, s3_gateway_pb2
+from cloudless.api.v1 import bucket_pb2
+from cloudless.api.v1 import s3_gateway_pb2 as pb
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.core.commands import Command
@@ -31,7 +31,7 @@ class S3Gateway:
         self._backend = backend
         self._envelope = Envelope.of(backend.keyring)
 
-    async def ResolveAccessKey(self, request: Any, context: Any) -> Any:
+    async def ResolveAccessKey(self, request: pb.ResolveAccessKeyRequest, context: Any) -> pb.ResolveAccessKeyResponse:
         await self._backend.store.read_barrier()  # a node must not get a revoked key by asking for a stale read
         state, grant = self._backend.state, self._grant(request.access_key_id)
         if grant.derived_for:
@@ -40,19 +40,19 @@ class S3Gateway:
             secret = sealing.stored_secret(state, self._envelope, request.access_key_id)
         # Gateways cache this, and the rights of an internal key change with the node's tasks. Each write is checked.
         read_only = grant.read_only and not request.access_key_id.startswith(grants.INTERNAL_KEY_PREFIX)
-        return s3_gateway_pb2.ResolveAccessKeyResponse(
+        return pb.ResolveAccessKeyResponse(
             secret_access_key=secret, namespace=grant.namespace, bucket=grant.bucket, read_only=read_only
         )
 
-    async def OpenBucket(self, request: Any, context: Any) -> Any:
+    async def OpenBucket(self, request: pb.OpenBucketRequest, context: Any) -> pb.OpenBucketResponse:
         await self._backend.store.read_barrier()
         bucket = self._authorize(request.access, write=False)
         key = sealing.data_key(self._backend.state, self._envelope, bucket.metadata.namespace, bucket.metadata.name)
-        return s3_gateway_pb2.OpenBucketResponse(bucket=to_proto(bucket, bucket_pb2.Bucket), data_key=key)
+        return pb.OpenBucketResponse(bucket=to_proto(bucket, bucket_pb2.Bucket), data_key=key)
 
-    async def ListS3Buckets(self, request: Any, context: Any) -> Any:
+    async def ListS3Buckets(self, request: pb.ListS3BucketsRequest, context: Any) -> pb.ListS3BucketsResponse:
         await self._backend.store.read_barrier()
-        grant, answer = self._grant(request.access_key_id), s3_gateway_pb2.ListS3BucketsResponse()
+        grant, answer = self._grant(request.access_key_id), pb.ListS3BucketsResponse()
         covered = filter(grant.covers, self._backend.state.table(Bucket).values())
         for name, created_at_ms, uid in sorted((each.metadata.name, each.created_at_ms, each.uid) for each in covered):
             # Without specs and labels, which would not fit into one response.
@@ -60,14 +60,14 @@ class S3Gateway:
             answer.buckets.add(metadata=metadata, created_at_ms=created_at_ms, uid=uid)
         return answer
 
-    async def CreateS3Bucket(self, request: Any, context: Any) -> Any:
+    async def CreateS3Bucket(self, request: pb.CreateS3BucketRequest, context: Any) -> pb.CreateS3BucketResponse:
         backend, name = self._backend, request.access.bucket
         grant = await self._grant_for_change(request.access)
         for violation in validate_bucket_name(name, "name"):
             raise InvalidArgument(violation.message, reason="InvalidBucketName", remedy=violation.remedy)
         existing = bucket_named(backend.state, name)
         if existing is not None and grant.covers(existing):
-            return s3_gateway_pb2.CreateS3BucketResponse(existed=True)
+            return pb.CreateS3BucketResponse(existed=True)
         _refuse_limited(grant, "create")
 
         def put(state: State) -> Command:
@@ -78,10 +78,12 @@ class S3Gateway:
         except Conflict:
             if (grant.namespace, name) not in backend.state.table(Bucket):
                 raise
-            return s3_gateway_pb2.CreateS3BucketResponse(existed=True)
-        return s3_gateway_pb2.CreateS3BucketResponse()
+            return pb.CreateS3BucketResponse(existed=True)
+        return pb.CreateS3BucketResponse()
 
-    async def ConfigureS3Bucket(self, request: Any, context: Any) -> Any:
+    async def ConfigureS3Bucket(
+        self, request: pb.ConfigureS3BucketRequest, context: Any
+    ) -> pb.ConfigureS3BucketResponse:
         await self._grant_for_change(request.access)
         bucket, field = self._authorize(request.access, write=True), request.field
         if field not in CONFIGURABLE:
@@ -91,21 +93,21 @@ class S3Gateway:
             raise InvalidArgument(str(violation), reason=_INVALID.get(field, "InvalidArgument"))
         metadata = bucket.metadata
         await self._write(ConfigureBucket(metadata.namespace, metadata.name, bucket.uid, field, BucketSpec(**change)))
-        return s3_gateway_pb2.ConfigureS3BucketResponse()
+        return pb.ConfigureS3BucketResponse()
 
-    async def DeleteS3Bucket(self, request: Any, context: Any) -> Any:
+    async def DeleteS3Bucket(self, request: pb.DeleteS3BucketRequest, context: Any) -> pb.DeleteS3BucketResponse:
         grant, uid = await self._grant_for_change(request.access), -1  # no bucket has this uid
         if not self._backend.remembers():  # a repeat gets the first result
             uid = self._authorize(request.access, write=True).uid
         _refuse_limited(grant, "delete")
         await self._write(DeleteBucket(grant.namespace, request.access.bucket[:80], uid))
-        return s3_gateway_pb2.DeleteS3BucketResponse()
+        return pb.DeleteS3BucketResponse()
 
-    async def GetCorsRules(self, request: Any, context: Any) -> Any:
+    async def GetCorsRules(self, request: pb.GetCorsRulesRequest, context: Any) -> pb.GetCorsRulesResponse:
         state, node_id = self._backend.state, current().caller.name
         bucket = bucket_named(state, request.bucket)
         rules = bucket.spec.cors if bucket is not None and _serves(state, node_id, bucket) else ()
-        return s3_gateway_pb2.GetCorsRulesResponse(rules=[to_proto(rule, bucket_pb2.CorsRule) for rule in rules])
+        return pb.GetCorsRulesResponse(rules=[to_proto(rule, bucket_pb2.CorsRule) for rule in rules])
 
     def _grant(self, access_key_id: str) -> Grant:
         backend = self._backend
@@ -146,7 +148,7 @@ def _serves(state: State, node_id: str, bucket: Bucket) -> bool:
 
 
 SERVICER: Final = Servicer(
-    s3_gateway_pb2.DESCRIPTOR.services_by_name["S3GatewayService"],
+    pb.DESCRIPTOR.services_by_name["S3GatewayService"],
     S3Gateway,
     (
         Method("ResolveAccessKey", AGENT, READ, None, own_barrier=True),

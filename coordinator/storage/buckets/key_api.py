@@ -1,11 +1,10 @@
 """The RPCs of BucketService for S3 access keys and endpoints."""
-# ruff: noqa: N802
 
 from __future__ import annotations
 
 from typing import Any, Final
 
-from cloudless.api.v1 import bucket_pb2
+from cloudless.api.v1 import bucket_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.rpc.access import in_namespace, namespace_or_default, operate, view
@@ -26,7 +25,7 @@ class BucketKeys:
         self._backend = backend
         self._envelope = Envelope.of(backend.keyring)
 
-    async def IssueBucketKey(self, request: Any, context: Any) -> Any:
+    async def IssueBucketKey(self, request: pb.IssueBucketKeyRequest, context: Any) -> pb.IssueBucketKeyResponse:
         backend, wanted, created = self._backend, _wanted(request), False
         await backend.store.read_barrier()  # a stale read could return a revoked key
         if keys.find_like(backend.state, wanted) is None:
@@ -38,11 +37,9 @@ class BucketKeys:
             raise Conflict("the access key was revoked meanwhile", reason="AccessKeyRevoked", remedy="try again")
         _note(key)
         secret = sealing.stored_secret(backend.state, self._envelope, key.id)
-        return bucket_pb2.IssueBucketKeyResponse(
-            key=to_proto(key, bucket_pb2.BucketKey), secret_access_key=secret, created=created
-        )
+        return pb.IssueBucketKeyResponse(key=to_proto(key, pb.BucketKey), secret_access_key=secret, created=created)
 
-    async def ListBucketKeys(self, request: Any, context: Any) -> Any:
+    async def ListBucketKeys(self, request: pb.ListBucketKeysRequest, context: Any) -> pb.ListBucketKeysResponse:
         state, now_ms = self._backend.state, self._backend.clock.now_ms()
         namespace, bucket = namespace_or_default(request.namespace), request.bucket
         if bucket and (namespace, bucket) not in state.table(Bucket):
@@ -53,12 +50,12 @@ class BucketKeys:
             if key.namespace == namespace and (not bucket or key.bucket in ("", bucket))
         ]
         found.sort(key=lambda key: key.revision)
-        return bucket_pb2.ListBucketKeysResponse(
-            keys=[to_proto(key, bucket_pb2.BucketKey) for key in found],
+        return pb.ListBucketKeysResponse(
+            keys=[to_proto(key, pb.BucketKey) for key in found],
             inactive_ids=[key.id for key in found if not keys.works(state, key, now_ms)],
         )
 
-    async def RevokeBucketKey(self, request: Any, context: Any) -> Any:
+    async def RevokeBucketKey(self, request: pb.RevokeBucketKeyRequest, context: Any) -> pb.RevokeBucketKeyResponse:
         backend, caller, namespace = self._backend, current().caller, namespace_or_default(request.namespace)
         await backend.store.read_barrier()
         key = keys.find(backend.state, request.id)
@@ -74,11 +71,11 @@ class BucketKeys:
                     reason="Forbidden",
                 )
         await backend.write(keys.RemoveBucketKey(namespace, key.id if key else ""))
-        return bucket_pb2.RevokeBucketKeyResponse()
+        return pb.RevokeBucketKeyResponse()
 
-    async def ListS3Endpoints(self, request: Any, context: Any) -> Any:
+    async def ListS3Endpoints(self, request: pb.ListS3EndpointsRequest, context: Any) -> pb.ListS3EndpointsResponse:
         state = self._backend.state
-        return bucket_pb2.ListS3EndpointsResponse(
+        return pb.ListS3EndpointsResponse(
             endpoints=s3_endpoints(state),
             nodes=sorted(node.id for node in state.nodes.values() if grants.is_gateway(node)),
             starting=any(holder.refusing == STARTING for holder in holders(state).values()),
@@ -90,7 +87,7 @@ def _note(key: BucketKey) -> None:
     note_for_audit(resource=f"accesskey/{key.id}", detail=f"bucket={key.bucket or '*'} {access}")
 
 
-def _wanted(request: Any) -> BucketKey:
+def _wanted(request: pb.IssueBucketKeyRequest) -> BucketKey:
     caller, namespace, name = current().caller, namespace_or_default(request.namespace), request.name or "default"
     if caller.actor.startswith("serviceaccount/"):
         raise PermissionDenied(
@@ -109,7 +106,7 @@ def _wanted(request: Any) -> BucketKey:
 
 
 SERVICER: Final = Servicer(
-    bucket_pb2.DESCRIPTOR.services_by_name["BucketService"],
+    pb.DESCRIPTOR.services_by_name["BucketService"],
     BucketKeys,
     (
         Method("IssueBucketKey", operate(in_namespace), WRITE, "POST /v1/bucket-keys", audit=Audit.SECRET),

@@ -1,7 +1,5 @@
 """StorageService: the sessions of the nodes' storage processes."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 import weakref
@@ -15,6 +13,7 @@ from cloudless.coordinator.rpc.access import AGENT
 from cloudless.coordinator.rpc.backend import Backend, BaseHandlers
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import LOCAL, Method, Servicer
+from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.storage.buckets.grants import is_gateway
 from cloudless.coordinator.storage.holders.certificates import allowed_names
@@ -36,7 +35,9 @@ def sessions_of(backend: Backend) -> StorageSessions:
 
 
 class Storage(BaseHandlers):
-    async def ConnectStorage(self, stream: Any, context: Any) -> None:
+    async def ConnectStorage(
+        self, stream: GrpcMessageStream[pb.ConnectStorageResponse, pb.ConnectStorageRequest], context: Any
+    ) -> None:
         node_id, peer = current().caller.name, _host(unquote(context.peer()).partition(":")[2])
         await sessions_of(self._backend).serve(node_id, stream, lambda request: self._certify(node_id, peer, request))
 

@@ -1,7 +1,5 @@
 """The calls of ObjectService, without gRPC. It needs only a store, so the simulator runs it too."""
 
-# ruff: noqa: N802 - the methods have the names of their RPCs
-
 from __future__ import annotations
 
 import asyncio

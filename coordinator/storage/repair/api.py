@@ -1,5 +1,4 @@
 """RepairService."""
-# ruff: noqa: N802
 
 from __future__ import annotations
 
@@ -36,7 +35,7 @@ class Repair:
         self._backend, self._config = backend, backend.config.repair
         self._calls = HolderCalls(backend.store, self._config, backup_interval_ms=backend.config.backup.interval_ms)
 
-    async def GetStorageStatus(self, request: Any, context: Any) -> Any:
+    async def GetStorageStatus(self, request: pb.GetStorageStatusRequest, context: Any) -> pb.GetStorageStatusResponse:
         snapshot, fleet = self._backend.store.snapshot, self._fleet()
         state = snapshot.state
         health, record = health_of(state), maintenance_of(state)
@@ -68,7 +67,7 @@ class Repair:
             response.holders.append(status)
         return response
 
-    async def GetBucketHealth(self, request: Any, context: Any) -> Any:
+    async def GetBucketHealth(self, request: pb.GetBucketHealthRequest, context: Any) -> pb.GetBucketHealthResponse:
         state, fleet, namespace = self._backend.state, self._fleet(), namespace_or_default(request.namespace)
         bucket = state.table(Bucket).get((namespace, request.name))
         if bucket is None:
@@ -83,13 +82,13 @@ class Repair:
             replication_factor=fleet.policies[bucket.uid].copies,
         )
 
-    async def StartScrub(self, request: Any, context: Any) -> Any:
+    async def StartScrub(self, request: pb.StartScrubRequest, context: Any) -> pb.StartScrubResponse:
         return pb.StartScrubResponse(holders=await self._request(RequestMaintenance(scrub=True)))
 
-    async def StartCollection(self, request: Any, context: Any) -> Any:
+    async def StartCollection(self, request: pb.StartCollectionRequest, context: Any) -> pb.StartCollectionResponse:
         return pb.StartCollectionResponse(holders=await self._request(RequestMaintenance(sweep=True)))
 
-    async def ResumeCollection(self, request: Any, context: Any) -> Any:
+    async def ResumeCollection(self, request: pb.ResumeCollectionRequest, context: Any) -> pb.ResumeCollectionResponse:
         store = self._backend.store
         await store.read_barrier()
         before = store.snapshot
@@ -103,19 +102,19 @@ class Repair:
             unsealed_repositories=max(0, was - now),
         )
 
-    async def PollRepair(self, request: Any, context: Any) -> Any:
+    async def PollRepair(self, request: pb.PollRepairRequest, context: Any) -> pb.PollRepairResponse:
         return await self._calls.poll_repair(current().caller.name, request)
 
-    async def FinishRepair(self, request: Any, context: Any) -> Any:
+    async def FinishRepair(self, request: pb.FinishRepairRequest, context: Any) -> pb.FinishRepairResponse:
         return await self._calls.finish_repair(current().caller.name, request)
 
-    async def GetChunkDigests(self, request: Any, context: Any) -> Any:
+    async def GetChunkDigests(self, request: pb.GetChunkDigestsRequest, context: Any) -> pb.GetChunkDigestsResponse:
         return await self._calls.get_chunk_digests(current().caller.name, request)
 
-    async def CompareChunks(self, request: Any, context: Any) -> Any:
+    async def CompareChunks(self, request: pb.CompareChunksRequest, context: Any) -> pb.CompareChunksResponse:
         return await self._calls.compare_chunks(current().caller.name, request)
 
-    async def ReportChunks(self, request: Any, context: Any) -> Any:
+    async def ReportChunks(self, request: pb.ReportChunksRequest, context: Any) -> pb.ReportChunksResponse:
         return await self._calls.report_chunks(current().caller.name, request)
 
     async def _request(self, command: RequestMaintenance) -> int:

@@ -1,7 +1,5 @@
 """VolumeTaskService: gives a node the keys for its tasks, and takes its reports."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 import asyncio
@@ -87,7 +85,7 @@ class VolumeTasks:
         self._backend = backend
         self._envelope = Envelope.of(backend.keyring)
 
-    async def OpenVolumeTask(self, request: Any, context: Any) -> Any:
+    async def OpenVolumeTask(self, request: pb.OpenVolumeTaskRequest, context: Any) -> pb.OpenVolumeTaskResponse:
         state = self._backend.state
         job = results.assigned_job(state, current().caller.name, request.task_id)
         namespace, name = job.key[0], job.task.repository
@@ -105,7 +103,7 @@ class VolumeTasks:
             secret_access_key=secret,
         )
 
-    async def ReportVolumeTask(self, request: Any, context: Any) -> Any:
+    async def ReportVolumeTask(self, request: pb.ReportVolumeTaskRequest, context: Any) -> pb.ReportVolumeTaskResponse:
         backend, node_id, status = self._backend, current().caller.name, from_proto(request.status, VolumeTaskStatus)
         verb = _verb(results.assigned_job(backend.state, node_id, status.task_id))
         command = report_entry(backend.state, node_id, status, now_ms=backend.store.now_ms())
@@ -114,7 +112,9 @@ class VolumeTasks:
             RESULTS.labels(verb, str(status.state).lower()).inc()
         return pb.ReportVolumeTaskResponse(recorded=recorded)
 
-    async def _external(self, state: State, namespace: str, repository: str, to: SnapshotDestination) -> Any:
+    async def _external(
+        self, state: State, namespace: str, repository: str, to: SnapshotDestination
+    ) -> pb.OpenVolumeTaskResponse:
         record, what = state.table(SecretRecord).get((namespace, to.secret)), f"secret {namespace}/{to.secret}"
         remedy = f"cloudlessctl secret create generic {to.secret} -n {namespace}, with {', '.join(_REQUIRED)}"
         if record is None:

@@ -1,12 +1,11 @@
 """VolumeTransferService."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 from typing import Any, Final
 
-from cloudless.api.v1 import volume_pb2, volumesnapshot_pb2
+from cloudless.api.v1 import volume_pb2
+from cloudless.api.v1 import volumesnapshot_pb2 as pb
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import in_namespace, namespace_or_default, operate
@@ -79,7 +78,7 @@ def _volume(state: State, namespace: str, name: str) -> PersistentVolume:
 
 
 class Transfers(BaseHandlers):
-    async def TransferVolume(self, request: Any, context: Any) -> Any:
+    async def TransferVolume(self, request: pb.TransferVolumeRequest, context: Any) -> pb.TransferVolumeResponse:
         backend, asked = self._backend, from_proto(request, TransferVolumeRequest)
         await backend.store.read_barrier()
         state = backend.state
@@ -91,14 +90,16 @@ class Transfers(BaseHandlers):
                 state = backend.state
         members = rules.members_of(state, _volume(state, asked.namespace, asked.name))
         volumes = [to_proto(shown(state, each), volume_pb2.PersistentVolume) for each in members]
-        return volumesnapshot_pb2.TransferVolumeResponse(volumes=volumes)
+        return pb.TransferVolumeResponse(volumes=volumes)
 
-    async def CancelVolumeTransfer(self, request: Any, context: Any) -> Any:
+    async def CancelVolumeTransfer(
+        self, request: pb.CancelVolumeTransferRequest, context: Any
+    ) -> pb.CancelVolumeTransferResponse:
         backend = self._backend
         await backend.store.read_barrier()
         volume = _volume(backend.state, request.namespace, request.name)
         if backend.remembers():
-            return volumesnapshot_pb2.CancelVolumeTransferResponse()
+            return pb.CancelVolumeTransferResponse()
         transfer = undecided(volume)
         if transfer is not None and transfer.automatic:
             remedy = f"cloudlessctl uncordon {transfer.from_node}, or set its spec.onDrain to stay"
@@ -115,11 +116,11 @@ class Transfers(BaseHandlers):
             raise FailedPrecondition(
                 f"volume {request.name} has no transfer that can be cancelled", reason="NoTransfer"
             )
-        return volumesnapshot_pb2.CancelVolumeTransferResponse()
+        return pb.CancelVolumeTransferResponse()
 
 
 SERVICER: Final = Servicer(
-    volumesnapshot_pb2.DESCRIPTOR.services_by_name["VolumeTransferService"],
+    pb.DESCRIPTOR.services_by_name["VolumeTransferService"],
     Transfers,
     (
         Method("TransferVolume", operate(in_namespace), WRITE, "POST /v1/volumes/{name}:transfer"),

@@ -1,4 +1,3 @@
-# ruff: noqa: N802 (gRPC names the handlers)
 """The handlers of `WorkflowRunService`."""
 
 from __future__ import annotations

@@ -1,4 +1,3 @@
-# ruff: noqa: N802 (gRPC names the handlers)
 """The handlers of `HumanTaskService` and `WorkerService`."""
 
 from __future__ import annotations
@@ -186,7 +185,7 @@ def _poll(request: pb.PollTasksRequest, namespace: str) -> Poll:
     )
 
 
-def _optional(request: Any, field: str, highest: int) -> int | None:
+def _optional(request: pb.FailTaskRequest | pb.RenewTaskRequest, field: str, highest: int) -> int | None:
     return in_range(getattr(request, field), field, highest) if request.HasField(field) else None
 
 

@@ -1,7 +1,5 @@
 """InferenceService. Each call is a run from a hidden node of a workflow, so the built-in worker asks the provider."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 from contextlib import aclosing
@@ -36,7 +34,7 @@ class Inference:
         self._engine = engine_of(backend)
         self._watches = Watches(self._engine)
 
-    async def Infer(self, request: Any, context: Any) -> Any:
+    async def Infer(self, request: pb.InferRequest, context: Any) -> pb.InferResponse:
         """A call that ends early leaves its run going; a repeat with its request id waits for the same run."""
         namespace, workflow = namespace_or_default(request.namespace), required(request.workflow, "workflow")
         await self._engine.store.read_barrier()
@@ -90,7 +88,7 @@ def _provider(graph: Graph, asked: str) -> str:
     )
 
 
-def _input(request: Any, provider: str) -> str:
+def _input(request: pb.InferRequest, provider: str) -> str:
     given: dict[str, Any] = {"prompt": required(request.prompt, "prompt"), "system": request.system}
     if provider == _MOCK and request.model not in ("", *mock_ai.MODES):
         raise InvalidArgument(f"the models of the mock provider are {', '.join(mock_ai.MODES)}", reason="BadValue")

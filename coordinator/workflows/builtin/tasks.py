@@ -1,7 +1,5 @@
 """BuiltinWorkerService. The worker runs on a node, so nothing that it sends is trusted."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 from typing import Any, Final
@@ -50,14 +48,16 @@ class BuiltinTasks:
         self._engine = engine_of(backend)
         self._envelope = Envelope.of(backend.keyring)
 
-    async def PollBuiltinTasks(self, request: Any, context: Any) -> Any:
+    async def PollBuiltinTasks(self, request: pb.PollBuiltinTasksRequest, context: Any) -> pb.PollBuiltinTasksResponse:
         caller = current().caller
         poll = Poll((BUILTIN, caller.claims), caller.name, LEASE_MS, _within(request.limit, 1, TASKS_MAX), caller.actor)
         leased = await self._engine.polls.poll(poll, _within(request.wait_ms, 0, WAIT_MS_MAX) / 1000)
         now_ms = self._backend.store.now_ms()
         return pb.PollBuiltinTasksResponse(tasks=[_to_proto(each, now_ms) for each in leased])
 
-    async def GetBuiltinTaskSecrets(self, request: Any, context: Any) -> Any:
+    async def GetBuiltinTaskSecrets(
+        self, request: pb.GetBuiltinTaskSecretsRequest, context: Any
+    ) -> pb.GetBuiltinTaskSecretsResponse:
         """The names come from the run's version of the graph, where no template can reach them."""
         caller = current().caller
         found = self._engine.live(caller.claims, request.task.run_id)
@@ -93,11 +93,13 @@ class BuiltinTasks:
             raise FailedPrecondition(f"secret {name} has no key {key}", reason="SecretKeyMissing")
         return values[key]
 
-    async def RenewBuiltinTask(self, request: Any, context: Any) -> Any:
+    async def RenewBuiltinTask(self, request: pb.RenewBuiltinTaskRequest, context: Any) -> pb.RenewBuiltinTaskResponse:
         await self._send(request.task, events.Renew(request.task.token, request.task.attempt, LEASE_MS))
         return pb.RenewBuiltinTaskResponse()
 
-    async def SettleBuiltinTask(self, request: Any, context: Any) -> Any:
+    async def SettleBuiltinTask(
+        self, request: pb.SettleBuiltinTaskRequest, context: Any
+    ) -> pb.SettleBuiltinTaskResponse:
         info = json_values.canonical(request.info_json, "info")
         if len(info) > INFO_BYTES_MAX or not isinstance(counts := json_values.decode(info) or {}, dict):
             raise InvalidArgument(f"info must be an object of at most {INFO_BYTES_MAX} bytes", reason="InvalidInfo")
@@ -145,7 +147,7 @@ def _no_task() -> NotFound:
     return NotFound("this built-in task has ended, or never existed", reason="TaskNotFound")
 
 
-def _event(request: Any, info: str) -> tuple[events.Event, str]:
+def _event(request: pb.SettleBuiltinTaskRequest, info: str) -> tuple[events.Event, str]:
     token, attempt, outcome = request.task.token, request.task.attempt, request.WhichOneof("outcome")
     if outcome == "output_json":
         output = json_values.canonical(request.output_json, "the output")
@@ -167,7 +169,7 @@ def _event(request: Any, info: str) -> tuple[events.Event, str]:
     return event, "failed"
 
 
-def _to_proto(leased: Leased, now_ms: int) -> Any:
+def _to_proto(leased: Leased, now_ms: int) -> pb.BuiltinTask:
     run, token = leased.run, leased.token
     graph, text = graph_of(leased.version), task_input(run, token)
     work = graph.nodes[token.node].work

@@ -1,7 +1,5 @@
 """WorkflowService."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 from collections.abc import Callable
@@ -9,7 +7,7 @@ from typing import Any, Final
 
 from google.protobuf.message import Message
 
-from cloudless.api.v1 import workflow_pb2
+from cloudless.api.v1 import workflow_pb2 as pb
 from cloudless.api.v1.convert import encode
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc.access import (
@@ -32,7 +30,7 @@ _NEWEST: Final = 2**63 - 1
 
 
 class Workflows(KindHandlers[StoredWorkflow, bytes]):
-    service = workflow_pb2.DESCRIPTOR.services_by_name["WorkflowService"]
+    service = pb.DESCRIPTOR.services_by_name["WorkflowService"]
     table = TABLE
     noun = "workflow"
     delete_command = DeleteWorkflow
@@ -55,9 +53,11 @@ class Workflows(KindHandlers[StoredWorkflow, bytes]):
 
     def renderer(self, state: State) -> Callable[[StoredWorkflow], Message]:
         """The two messages have the same wire format."""
-        return lambda workflow: workflow_pb2.Workflow.FromString(encode(workflow, workflow_pb2.StoredWorkflow))
+        return lambda workflow: pb.Workflow.FromString(encode(workflow, pb.StoredWorkflow))
 
-    async def ListWorkflowVersions(self, request: Any, context: Any) -> Any:
+    async def ListWorkflowVersions(
+        self, request: pb.ListWorkflowVersionsRequest, context: Any
+    ) -> pb.ListWorkflowVersionsResponse:
         namespace, name = self.key(request)
         token = request.page_token or str(_NEWEST)
         if not (token.isascii() and token.isdigit() and len(token) <= 19 and int(token) <= _NEWEST):
@@ -74,12 +74,14 @@ class Workflows(KindHandlers[StoredWorkflow, bytes]):
         )
         if not rows and not request.page_token:
             raise self.not_found(namespace, name)
-        return workflow_pb2.ListWorkflowVersionsResponse(
+        return pb.ListWorkflowVersionsResponse(
             versions=[self._view(WorkflowVersion(*row)) for row in rows[:size]],
             next_page_token=str(rows[size - 1][2]) if len(rows) > size else "",
         )
 
-    async def GetWorkflowVersion(self, request: Any, context: Any) -> Any:
+    async def GetWorkflowVersion(
+        self, request: pb.GetWorkflowVersionRequest, context: Any
+    ) -> pb.GetWorkflowVersionResponse:
         generation, uid = request.generation, request.version
         # A uid is unique, so it needs no name.
         namespace, name = (
@@ -103,11 +105,11 @@ class Workflows(KindHandlers[StoredWorkflow, bytes]):
                 reason="VersionNotFound" if generation or uid else "WorkflowNotFound",
                 remedy=f"list them with: cloudlessctl workflow versions {name} -n {namespace}",
             )
-        return workflow_pb2.GetWorkflowVersionResponse(version=self._view(version))
+        return pb.GetWorkflowVersionResponse(version=self._view(version))
 
-    def _view(self, version: WorkflowVersion) -> Any:
+    def _view(self, version: WorkflowVersion) -> pb.WorkflowVersionView:
         kept = find_version(self._backend.state, version.namespace, version.name, version.uid)
-        return workflow_pb2.WorkflowVersionView(
+        return pb.WorkflowVersionView(
             namespace=version.namespace,
             name=version.name,
             generation=version.generation,
@@ -115,7 +117,7 @@ class Workflows(KindHandlers[StoredWorkflow, bytes]):
             created_at_ms=version.created_at_ms,
             current=kept is not None and not kept.retired,
             live_runs=kept.live_runs if kept else 0,
-            spec=workflow_pb2.WorkflowSpec.FromString(version.spec) if version.spec else None,
+            spec=pb.WorkflowSpec.FromString(version.spec) if version.spec else None,
             graph=version.graph,
             author=version.author,
             steps=outline(graph_of(version)) if version.graph else (),

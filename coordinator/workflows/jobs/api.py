@@ -1,7 +1,5 @@
 """StepJobService: the logs of attempts for users; inputs, results and logs for the nodes that run them."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
@@ -21,11 +19,11 @@ from cloudless.errors import FailedPrecondition
 
 
 class StepJobs(BaseHandlers):
-    async def GetStepLogs(self, request: Any, context: Any) -> AsyncIterator[Any]:
+    async def GetStepLogs(self, request: pb.GetStepLogsRequest, context: Any) -> AsyncIterator[pb.GetStepLogsResponse]:
         async for response in logs.step_logs(self._backend, request):
             yield response
 
-    async def GetStepInput(self, request: Any, context: Any) -> Any:
+    async def GetStepInput(self, request: pb.GetStepInputRequest, context: Any) -> pb.GetStepInputResponse:
         node_id = await self._node(request)
         replica, step = attempt_on(self._backend.state, node_id, request.replica_id)
         live = engine_of(self._backend).live(replica.namespace, step.run)
@@ -34,11 +32,11 @@ class StepJobs(BaseHandlers):
             raise FailedPrecondition("the attempt has ended", reason="AttemptEnded")
         return pb.GetStepInputResponse(input=jobs.step_input(live[1], token))
 
-    async def ReportStepResult(self, request: Any, context: Any) -> Any:
+    async def ReportStepResult(self, request: pb.ReportStepResultRequest, context: Any) -> pb.ReportStepResultResponse:
         await reports.report(engine_of(self._backend), await self._node(request), from_proto(request, StepResult))
         return pb.ReportStepResultResponse()
 
-    async def SaveStepLogs(self, request: Any, context: Any) -> Any:
+    async def SaveStepLogs(self, request: pb.SaveStepLogsRequest, context: Any) -> pb.SaveStepLogsResponse:
         node_id, sent = await self._node(request), [from_proto(each, StepLog) for each in request.logs]
         await self._backend.write(reports.logs_entry(self._backend.state, node_id, request.replica_id, sent))
         return pb.SaveStepLogsResponse()

@@ -1,5 +1,4 @@
 """TriggerService and LineageService."""
-# ruff: noqa: N802
 
 from __future__ import annotations
 
@@ -65,13 +64,13 @@ class Triggers:
         await self._backend.store.read_barrier()
         return await self._version(request)
 
-    async def GetTriggers(self, request: Any, context: Any) -> Any:
+    async def GetTriggers(self, request: pb.GetTriggersRequest, context: Any) -> pb.GetTriggersResponse:
         return pb.GetTriggersResponse(triggers=await self._triggers(request))
 
     async def _triggers(self, request: Any) -> pb.WorkflowTriggers:
         return triggers_of(self._backend, await self._version(request))
 
-    async def ListPipelines(self, request: Any, context: Any) -> Any:
+    async def ListPipelines(self, request: pb.ListPipelinesRequest, context: Any) -> pb.ListPipelinesResponse:
         caller, namespace = current().caller, namespace_or_default(request.namespace)
         size, after = listing.page_size(request), tuple(request.page_token.split("/", 1))
         await self._engine.index.settle()
@@ -89,22 +88,22 @@ class Triggers:
         token = "/".join(keys[size - 1]) if len(keys) > size else ""
         return pb.ListPipelinesResponse(pipelines=statuses.values(), next_page_token=token)
 
-    async def PauseWorkflow(self, request: Any, context: Any) -> Any:
+    async def PauseWorkflow(self, request: pb.PauseWorkflowRequest, context: Any) -> pb.PauseWorkflowResponse:
         changed = await self._set_paused(request, paused=True)
         return pb.PauseWorkflowResponse(changed=changed, triggers=await self._triggers(request))
 
-    async def ResumeWorkflow(self, request: Any, context: Any) -> Any:
+    async def ResumeWorkflow(self, request: pb.ResumeWorkflowRequest, context: Any) -> pb.ResumeWorkflowResponse:
         changed = await self._set_paused(request, paused=False)
         return pb.ResumeWorkflowResponse(changed=changed, triggers=await self._triggers(request))
 
-    async def _set_paused(self, request: Any, *, paused: bool) -> bool:
+    async def _set_paused(self, request: pb.PauseWorkflowRequest | pb.ResumeWorkflowRequest, *, paused: bool) -> bool:
         known, actor = await self._version_for_write(request), current().caller.actor
         return await self._engine.transact(
             lambda transaction: schedules.set_paused(transaction, _latest(transaction, known), actor, paused=paused),
             namespace=known.namespace,
         )
 
-    async def CreateBackfill(self, request: Any, context: Any) -> Any:
+    async def CreateBackfill(self, request: pb.CreateBackfillRequest, context: Any) -> pb.CreateBackfillResponse:
         version, options = await self._version_for_write(request), await _backfill_options(request)
         namespace = version.namespace
         if options["input"] == json_values.NULL:
@@ -127,12 +126,12 @@ class Triggers:
         )
         return pb.CreateBackfillResponse(backfill=_backfill(version, created))
 
-    async def ListBackfills(self, request: Any, context: Any) -> Any:
+    async def ListBackfills(self, request: pb.ListBackfillsRequest, context: Any) -> pb.ListBackfillsResponse:
         version = await self._version(request)
         found = backfills.listed(self._backend.state, self._catalog, version)
         return pb.ListBackfillsResponse(backfills=[_backfill(version, each) for each in found])
 
-    async def CancelBackfill(self, request: Any, context: Any) -> Any:
+    async def CancelBackfill(self, request: pb.CancelBackfillRequest, context: Any) -> pb.CancelBackfillResponse:
         known = await self._version_for_write(request)
         note_for_audit(detail=f"backfill={request.id}")
         cancelled = await self._engine.transact(
@@ -141,7 +140,7 @@ class Triggers:
         )
         return pb.CancelBackfillResponse(backfill=_backfill(known, cancelled))
 
-    async def PublishMessage(self, request: Any, context: Any) -> Any:
+    async def PublishMessage(self, request: pb.PublishMessageRequest, context: Any) -> pb.PublishMessageResponse:
         message = await _message(request, ttl_ms=request.ttl_ms, id=request.id)
         receipt, duplicate = await self._publish(message)
         return pb.PublishMessageResponse(
@@ -152,7 +151,7 @@ class Triggers:
             retried=duplicate and receipt.request == message.request,
         )
 
-    async def CorrelateMessage(self, request: Any, context: Any) -> Any:
+    async def CorrelateMessage(self, request: pb.CorrelateMessageRequest, context: Any) -> pb.CorrelateMessageResponse:
         receipt, _ = await self._publish(await _message(request, must_correlate=True))
         return pb.CorrelateMessageResponse(key=receipt.number, receivers=_receivers(receipt))
 
@@ -192,7 +191,7 @@ def _latest(transaction: Transaction, known: WorkflowVersion) -> WorkflowVersion
     return starts.require_version(transaction, known.namespace, known.name)
 
 
-async def _backfill_options(request: Any) -> dict[str, Any]:
+async def _backfill_options(request: pb.CreateBackfillRequest) -> dict[str, Any]:
     if request.reprocess not in ("", *Reprocess):
         raise InvalidArgument("reprocess is none, failed or all", reason="InvalidBackfill")
     if not 0 <= request.max_active_runs <= backfills.ACTIVE_RUNS_MAX:
@@ -211,7 +210,7 @@ def _backfill(version: WorkflowVersion, backfill: Backfill) -> pb.Backfill:
     return pb.Backfill(namespace=version.namespace, workflow=version.name, **shown)
 
 
-async def _message(request: Any, **more: Any) -> Message:
+async def _message(request: pb.CorrelateMessageRequest | pb.PublishMessageRequest, **more: Any) -> Message:
     return Message(
         namespace_or_default(request.namespace),
         request.name,
@@ -232,7 +231,9 @@ class Datasets:
     def __init__(self, backend: Backend) -> None:
         self._backend, self._engine = backend, engine_of(backend)
 
-    async def _lineage(self, request: Any) -> lineage.Lineage:
+    async def _lineage(
+        self, request: lineage_pb2.GetLineageRequest | lineage_pb2.ListDatasetsRequest
+    ) -> lineage.Lineage:
         caller, namespace = current().caller, namespace_or_default(request.namespace)
         await self._engine.index.settle()
         return lineage.Lineage(
@@ -241,7 +242,9 @@ class Datasets:
             lambda each: caller.may(Role.VIEWER, each) if request.all_namespaces else each == namespace,
         )
 
-    async def ListDatasets(self, request: Any, context: Any) -> Any:
+    async def ListDatasets(
+        self, request: lineage_pb2.ListDatasetsRequest, context: Any
+    ) -> lineage_pb2.ListDatasetsResponse:
         size, known = listing.page_size(request), await self._lineage(request)
         names = known.names()
         rest = names[bisect.bisect_right(names, request.page_token) :]
@@ -249,7 +252,7 @@ class Datasets:
         token = page[-1].name if len(page) < len(rest) else ""
         return lineage_pb2.ListDatasetsResponse(datasets=page, next_page_token=token, now_ms=self._now_ms())
 
-    async def GetLineage(self, request: Any, context: Any) -> Any:
+    async def GetLineage(self, request: lineage_pb2.GetLineageRequest, context: Any) -> lineage_pb2.GetLineageResponse:
         if request.depth < 0:
             raise InvalidArgument("depth cannot be negative", reason="InvalidDepth")
         known, name = await self._lineage(request), required(request.dataset, "dataset")

@@ -1,5 +1,4 @@
 """AirflowService."""
-# ruff: noqa: N802
 
 from __future__ import annotations
 
@@ -37,7 +36,7 @@ class Airflow:
     def __init__(self, backend: Backend) -> None:
         self._backend, self._engine = backend, engine_of(backend)
 
-    async def ListDags(self, request: Any, context: Any) -> Any:
+    async def ListDags(self, request: pb.ListDagsRequest, context: Any) -> pb.ListDagsResponse:
         namespace, state = namespace_or_default(request.namespace), self._backend.state
         names = [request.name] if request.name else sorted(b for a, b in state.table(StoredWorkflow) if a == namespace)
         dags = [self._dag(starts.version_in(state, namespace, name), state) for name in names]
@@ -61,7 +60,7 @@ class Airflow:
             max_active_runs=spec.max_active_runs,
         )
 
-    async def SearchDagRuns(self, request: Any, context: Any) -> Any:
+    async def SearchDagRuns(self, request: pb.SearchDagRunsRequest, context: Any) -> pb.SearchDagRunsResponse:
         namespace, size_bytes = namespace_or_default(request.namespace), 0
         search.check(request)
         if request.workflow:
@@ -90,7 +89,9 @@ class Airflow:
             )
         return response
 
-    async def ListTaskInstances(self, request: Any, context: Any) -> Any:
+    async def ListTaskInstances(
+        self, request: pb.ListTaskInstancesRequest, context: Any
+    ) -> pb.ListTaskInstancesResponse:
         namespace = namespace_or_default(request.namespace)
         folded = Instances(graph_of((await reading.load(self._engine, namespace, request.run))[0]))
         run, _ = await reading.load_with_progress(self._engine, namespace, request.run, folded)
