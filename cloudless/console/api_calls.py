@@ -87,5 +87,5 @@ async def _stream(exchange: Exchange, route: Route, message: Any) -> web.StreamR
         if not route.plain:
             await response.write(json.dumps({"error": words_of(error)}).encode() + b"\n")
         elif request.transport is not None:
-            request.transport.abort()  # the only way to say that this was not all
+            request.transport.abort()  # the only way to signal a truncated response
     return response

@@ -1,4 +1,4 @@
-"""The console of `cloudlessctl console`: on loopback, with one context's credential, for whoever brings a key."""
+"""The console of `cloudlessctl console`: on loopback, with one context's credential and one-time login keys."""
 
 from __future__ import annotations
 

@@ -67,7 +67,7 @@ async def start_oidc(host: Host, request: web.BaseRequest) -> web.Response:
 async def _finish_oidc(host: Host, request: web.BaseRequest, form: Login) -> str:
     login = sessions.unseal(host.secret(), sessions.LOGIN, "", sessions.cookie(request, sessions.LOGIN))
     if login is None:
-        raise Unauthenticated("this browser began no login", reason="RedirectMismatch", remedy="log in again")
+        raise Unauthenticated("this browser did not start a login", reason="RedirectMismatch", remedy="log in again")
     redirect = {"code": form.code, "state": form.state, "iss": form.iss}
     return str((await ask(host.anonymous(request), "FinishBrowserLogin", login=login, **redirect)).result.bearer_token)
 

@@ -56,7 +56,7 @@ class Pages:
         }
         if "gzip" not in request.headers.get("Accept-Encoding", ""):
             return web.Response(body=await asyncio.to_thread(self.files[name].read_bytes), headers=headers)
-        if name not in self._compressed:  # once, however many ask: anyone may
+        if name not in self._compressed:  # only once, because unauthenticated clients can request it
             self._compressed[name] = asyncio.create_task(asyncio.to_thread(_compressed, self.files[name]))
         body = await asyncio.shield(self._compressed[name])
         return web.Response(body=body, headers={**headers, "Content-Encoding": "gzip"})

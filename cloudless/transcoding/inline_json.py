@@ -40,7 +40,7 @@ def has_inline(message: Descriptor) -> bool:
 
 
 def _objects(message: Descriptor, tree: Any) -> Iterator[tuple[Descriptor, dict[str, Any]]]:
-    """The objects of a tree whose messages have such fields. It passes over what has the wrong shape."""
+    """The objects of a tree whose messages have such fields. It skips values of the wrong shape."""
     todo = [(message, tree)]
     while todo:
         message, tree = todo.pop()

@@ -30,18 +30,18 @@ _BOOLEANS: Final = {"true": True, "1": True, "": True, "false": False, "0": Fals
 
 
 def fill(message: Message, parameters: Iterable[tuple[str, str]], body: bytes) -> None:
-    """Writes into an empty message what a request says; `parameters` are those of path and query. Raises
+    """Fills an empty message from an HTTP request; `parameters` are those of path and query. Raises
     InvalidArgument: `BadJson`, `UnknownField`, `BadValue`, `Contradiction` (between body and parameters)."""
     if body.strip():
         _parse(message, body)
-    said = type(message)()
-    said.CopyFrom(message)
+    from_body = type(message)()
+    from_body.CopyFrom(message)
     for name, text in parameters:
-        _put(message, said, name, text)
+        _put(message, from_body, name, text)
 
 
 def to_json(message: Message) -> str:
-    """In one line."""
+    """JSON on a single line."""
     tree = json_format.MessageToDict(message, always_print_fields_with_no_presence=True)
     inline_json.to_values(message.DESCRIPTOR, tree)
     return json.dumps(tree, ensure_ascii=False)
@@ -49,7 +49,7 @@ def to_json(message: Message) -> str:
 
 def _parse(message: Message, body: bytes) -> None:
     try:
-        tree = bounded_json.loads(body, object_pairs_hook=_once)
+        tree = bounded_json.loads(body, object_pairs_hook=_unique_keys)
     except bounded_json.TooManyValues as error:
         raise InvalidArgument(f"the body is too large: {error}", reason="BadJson") from None
     except (ValueError, RecursionError) as error:  # UnicodeDecodeError is one, too
@@ -68,8 +68,8 @@ def _parse(message: Message, body: bytes) -> None:
 
 
 def _check_bytes(message: Message, tree: Mapping[str, Any]) -> None:
-    """protobuf's reader passes over what is not base64: a secret that was written as it is would become another one.
-    Requests have bytes at their top only."""
+    """protobuf's parser skips characters that are not base64, which would silently alter a secret sent as plain text.
+    Only top-level fields of requests have bytes."""
     for name, value in tree.items():
         field = message.DESCRIPTOR.fields_by_camelcase_name.get(name) or message.DESCRIPTOR.fields_by_name.get(name)
         if field is None or value is None:
@@ -87,22 +87,22 @@ def _is_base64(value: Any) -> bool:
     return isinstance(value, str) and _BASE64.fullmatch("".join(value.split())) is not None
 
 
-def _once(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def _unique_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     tree = dict(pairs)
     if len(tree) != len(pairs):
         times = Counter(name for name, _ in pairs)
-        raise ValueError(f"{next(name for name in times if times[name] > 1)!r} is there twice")
+        raise ValueError(f"{next(name for name in times if times[name] > 1)!r} occurs twice")
     return tree
 
 
-def _put(message: Message, said: Message, name: str, text: str) -> None:
-    """Sets one field; `said` is the message as the body left it."""
+def _put(message: Message, from_body: Message, name: str, text: str) -> None:
+    """Sets one field; `from_body` is the message as the body left it."""
     path = found(message, name)
     for field in path[:-1]:
-        message, said = getattr(message, field.name), getattr(said, field.name)
+        message, from_body = getattr(message, field.name), getattr(from_body, field.name)
     field = path[-1]
     value = _value(field, name, text)
-    before = field.default_value if field.is_repeated else getattr(said, field.name)
+    before = field.default_value if field.is_repeated else getattr(from_body, field.name)
     if before not in (value, field.default_value):
         raise InvalidArgument(f"{name} is {text!r} in the URL and {before!r} in the body", reason="Contradiction")
     try:
@@ -137,10 +137,10 @@ def _value(field: FieldDescriptor, name: str, text: str) -> Any:
         raise InvalidArgument(f"{name} is an object: send it in the body", reason="BadValue")
     if field.enum_type is not None:
         return _enumerated(field, name, text)
+    parse, kind = _PARSERS.get(field.cpp_type, (_integer, "an integer"))
     try:
-        return _READ[field.cpp_type](field, text)
+        return parse(field, text)
     except (ValueError, KeyError, binascii.Error):
-        kind = _WORDS.get(field.cpp_type, "text")
         raise InvalidArgument(f"{name} must be {kind}, not {text[:100]!r}", reason="BadValue") from None
 
 
@@ -165,28 +165,10 @@ def _integer(_field: FieldDescriptor, text: str) -> int:
     return int(text)
 
 
-_READ: Final[Mapping[int, Callable[[FieldDescriptor, str], Any]]] = {
-    FieldDescriptor.CPPTYPE_STRING: _text,
-    FieldDescriptor.CPPTYPE_BOOL: lambda _, text: _BOOLEANS[text.lower()],
-    FieldDescriptor.CPPTYPE_DOUBLE: lambda _, text: float(text),
-    FieldDescriptor.CPPTYPE_FLOAT: lambda _, text: float(text),
-    FieldDescriptor.CPPTYPE_INT32: _integer,
-    FieldDescriptor.CPPTYPE_INT64: _integer,
-    FieldDescriptor.CPPTYPE_UINT32: _integer,
-    FieldDescriptor.CPPTYPE_UINT64: _integer,
-}
-_WORDS: Final = {
-    FieldDescriptor.CPPTYPE_BOOL: "true or false",
-    FieldDescriptor.CPPTYPE_DOUBLE: "a number",
-    FieldDescriptor.CPPTYPE_FLOAT: "a number",
-    FieldDescriptor.CPPTYPE_STRING: "base64",
-    **dict.fromkeys(
-        (
-            FieldDescriptor.CPPTYPE_INT32,
-            FieldDescriptor.CPPTYPE_INT64,
-            FieldDescriptor.CPPTYPE_UINT32,
-            FieldDescriptor.CPPTYPE_UINT64,
-        ),
-        "an integer",
-    ),
+# By C++ type: the parser, and the type's name in errors. Every other type is an integer.
+_PARSERS: Final[Mapping[int, tuple[Callable[[FieldDescriptor, str], Any], str]]] = {
+    FieldDescriptor.CPPTYPE_STRING: (_text, "base64"),
+    FieldDescriptor.CPPTYPE_BOOL: (lambda _, text: _BOOLEANS[text.lower()], "true or false"),
+    FieldDescriptor.CPPTYPE_DOUBLE: (lambda _, text: float(text), "a number"),
+    FieldDescriptor.CPPTYPE_FLOAT: (lambda _, text: float(text), "a number"),
 }

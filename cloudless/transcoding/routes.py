@@ -11,7 +11,7 @@ from urllib.parse import unquote
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """`method` as gRPC names it; `plain` is the type of an answer that is not JSON."""
+    """`method` is the gRPC name; `plain` is the content type of a response that is not JSON."""
 
     verb: str
     path: str
@@ -37,7 +37,7 @@ def _pattern(path: str) -> re.Pattern[str]:
 
 
 def find_among(routes: Iterable[Route], path: str) -> dict[str, tuple[Route, dict[str, str]]]:
-    """The calls at a path (as it stands in the request line) by verb, each with its variables."""
+    """The routes that match a raw (percent-encoded) path, by verb, each with its variables."""
     found = {}
     for route in routes:
         if match := _pattern(route.path).fullmatch(path):

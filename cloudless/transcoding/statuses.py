@@ -9,7 +9,7 @@ import grpc
 
 from cloudless.errors import CloudlessError
 
-# Of google/rpc/code.proto, which says what HTTP calls each.
+# The mapping in google/rpc/code.proto.
 HTTP_STATUS: Final[Mapping[grpc.StatusCode, int]] = {
     grpc.StatusCode.CANCELLED: 499,
     grpc.StatusCode.UNKNOWN: 500,
@@ -32,7 +32,7 @@ HTTP_STATUS: Final[Mapping[grpc.StatusCode, int]] = {
 HTTP_STATUS_OF: Final[Mapping[str, int]] = {code.name: status for code, status in HTTP_STATUS.items()}
 REFUSAL_HEADERS: Final = {401: {"WWW-Authenticate": 'Bearer realm="cloudless"'}, 429: {"Retry-After": "1"}}
 
-TOO_LARGE: Final = "TooLarge"  # the reason that HTTP has a status of its own for
+TOO_LARGE: Final = "TooLarge"  # the reason that maps to status 413
 
 
 def status_of(error: CloudlessError) -> int:

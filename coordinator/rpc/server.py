@@ -26,8 +26,8 @@ from cloudless.coordinator.rpc.interceptors.authentication import Authentication
 from cloudless.coordinator.rpc.interceptors.authorization import Authorization
 from cloudless.coordinator.rpc.interceptors.consistency import Consistency
 from cloudless.coordinator.rpc.interceptors.deadlines import Deadlines
-from cloudless.coordinator.rpc.interceptors.enrollment_limits import Fairness
-from cloudless.coordinator.rpc.interceptors.member_hints import Learning
+from cloudless.coordinator.rpc.interceptors.enrollment_limits import ConcurrencyLimit
+from cloudless.coordinator.rpc.interceptors.member_hints import MemberHints
 from cloudless.coordinator.rpc.interceptors.observation import Observation
 from cloudless.coordinator.rpc.pipeline import Pipeline
 from cloudless.coordinator.rpc.probation import Probation
@@ -102,7 +102,7 @@ class RpcServer:
             observation,
             auditing,
             Deadlines(),
-            Learning(backend.directory.api_addresses, backend.authority, authentication.root_of),
+            MemberHints(backend.directory.api_addresses, backend.authority, authentication.root_of),
             authentication.failures,
             Consistency(registry.METHODS, store, authentication.caller),
             authentication,
@@ -111,7 +111,7 @@ class RpcServer:
         )
         enroll = (
             observation,
-            Fairness(per_address=ENROLL_CALLS_PER_ADDRESS, total=ENROLL_CALLS),
+            ConcurrencyLimit(per_address=ENROLL_CALLS_PER_ADDRESS, total=ENROLL_CALLS),
             auditing,
             Deadlines(default_ms=ENROLL_DEADLINE_MS, max_ms=ENROLL_DEADLINE_MS),
         )

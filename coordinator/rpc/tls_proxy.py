@@ -28,7 +28,7 @@ from cloudless.identity.channel import Option
 
 log = structlog.get_logger(__name__)
 
-_GOODBYE_S = 1.0  # for the last responses to pass through
+_CLOSE_GRACE_S = 1.0  # for the last responses to pass through
 
 
 class ProxiedServer:
@@ -63,7 +63,7 @@ class ProxiedServer:
             self._listeners.pop().close()
         await self._server.stop(grace_s)
         if self._clients:
-            await asyncio.wait([client.closed for client in self._clients.values()], timeout=_GOODBYE_S)
+            await asyncio.wait([client.closed for client in self._clients.values()], timeout=_CLOSE_GRACE_S)
         for client in tuple(self._clients.values()):
             client.transport.abort()
         if self._directory is not None:

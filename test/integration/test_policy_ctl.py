@@ -99,7 +99,7 @@ async def test_a_policy_is_tried_before_it_is_put(ctl: Run, tmp_path: Path) -> N
     assert out.splitlines()[:2] == [
         "workload/bad is denied",
         "  deny   policy trusted-registries, rule registries: spec.containers[0].image: ask the platform team to "
-        "mirror the image (registry ghcr.io is accepted by no allow rule of registries)",
+        "mirror the image (registry ghcr.io is not accepted by any allow rule of registries)",
     ]
     out, _ = await ctl("policy", "test", "-f", str(tmp_path / "bad.yaml"), *given, "--only", "-o", "json", code=4)
     found = json.loads(out)

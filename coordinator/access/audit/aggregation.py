@@ -56,7 +56,7 @@ class _Budgets:
         return True
 
 
-class Repeats:
+class RepeatCounter:
     """Counts identical calls. Times are monotonic."""
 
     def __init__(self, delay_ms_max: int = READ_DELAY_MS_MAX) -> None:
@@ -100,7 +100,7 @@ class Repeats:
         return records
 
 
-class Failures:
+class FailureLimiter:
     """Limits the records of unsuccessful calls, for each client and in total. A client over its budget gets a summary
     of its own, while the total budget lasts. Use one for authenticated clients and one for the others, so that
     unauthenticated clients cannot use up the budget of users."""
@@ -108,16 +108,16 @@ class Failures:
     def __init__(self) -> None:
         self._clients = _Budgets(burst=CLIENT_BURST, interval_ms=CLIENT_INTERVAL_MS)
         self._total = _Budgets(burst=TOTAL_BURST, interval_ms=TOTAL_INTERVAL_MS)
-        self._repeats = Repeats(FAILURE_DELAY_MS_MAX)
-        self._summaries = Repeats(FAILURE_DELAY_MS_MAX)
-        self._rest = Repeats(SUMMARY_DELAY_MS)
+        self._repeats = RepeatCounter(FAILURE_DELAY_MS_MAX)
+        self._summaries = RepeatCounter(FAILURE_DELAY_MS_MAX)
+        self._rest = RepeatCounter(SUMMARY_DELAY_MS)
 
     def __len__(self) -> int:
         return len(self._repeats) + len(self._summaries) + len(self._rest)
 
     def add(self, record: AuditRecord, now_ms: int) -> bool:
         """Returns True if the record should be written now, or False if it was only counted."""
-        if self._repeats.count(record) or not self._affordable(record, now_ms):
+        if self._repeats.count(record) or not self._within_budget(record, now_ms):
             return False
         self._repeats.open(record, now_ms)
         return True
@@ -125,7 +125,7 @@ class Failures:
     def due(self, now_ms: int, *, everything: bool = False) -> list[AuditRecord]:
         records = []
         for record in self._repeats.due(now_ms, everything=everything):
-            if self._affordable(record, now_ms):
+            if self._within_budget(record, now_ms):
                 records.append(record)
             else:
                 self._repeats.close(record)
@@ -137,7 +137,7 @@ class Failures:
                 self._count_with_rest(summary, now_ms)
         return records + self._rest.due(now_ms, everything=everything)
 
-    def _affordable(self, record: AuditRecord, now_ms: int) -> bool:
+    def _within_budget(self, record: AuditRecord, now_ms: int) -> bool:
         """Charges the budgets for the record, or counts it in a summary."""
         if not self._clients.take(f"{record.actor} {record.source}", now_ms):
             summary = replace(_summary(record), actor=record.actor, source=record.source)

@@ -11,7 +11,7 @@ import structlog
 from prometheus_client import Counter
 
 from cloudless.aio.clock import Clock
-from cloudless.coordinator.access.audit.aggregation import Failures, Repeats
+from cloudless.coordinator.access.audit.aggregation import FailureLimiter, RepeatCounter
 from cloudless.coordinator.access.core.audit import BATCH_MAX, LOG_SCHEMA, RecordAudit
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.state import State
@@ -47,8 +47,8 @@ class Recorder:
         self._batch: tuple[str, RecordAudit] | None = None  # retried under its request id, so it is applied once
         self._waiting_since_ms = 0  # monotonic; when the queue last advanced, or stopped being empty
         self._dropped = 0  # calls, since the last record that reported some
-        self._reads = Repeats()
-        self._failures = {True: Failures(), False: Failures()}  # by whether the client is authenticated
+        self._reads = RepeatCounter()
+        self._failures = {True: FailureLimiter(), False: FailureLimiter()}  # by whether the client is authenticated
         self._writing = asyncio.Lock()
         self._woken = asyncio.Event()
 
@@ -120,7 +120,7 @@ class Recorder:
 
     def _collect(self, *, everything: bool = False) -> None:
         now_ms = self._clock.monotonic_ms()
-        counters: tuple[Repeats | Failures, ...] = (self._reads, *self._failures.values())
+        counters: tuple[RepeatCounter | FailureLimiter, ...] = (self._reads, *self._failures.values())
         for counted in counters:
             for record in counted.due(now_ms, everything=everything):
                 self.add(record)

@@ -70,12 +70,12 @@ def put_policy(t: Transition, command: PutPolicy) -> ApplyResult:
                 remedy="put several rules into one policy",
             )
         _store(t, Policy(metadata, spec, created_at_ms=t.now_ms, updated_at_ms=t.now_ms))
-        _tell(t, metadata.namespace, metadata.name, "created", f"created with {len(spec.rules)} rules")
+        _emit(t, metadata.namespace, metadata.name, "created", f"created with {len(spec.rules)} rules")
         return t.accepted("created")
     if before.metadata == metadata and before.spec == spec:
         return t.accepted("unchanged", revision=before.revision)
     _store(t, replace(before, metadata=metadata, spec=spec, updated_at_ms=t.now_ms))
-    _tell(t, metadata.namespace, metadata.name, "updated", f"has {len(spec.rules)} rules now")
+    _emit(t, metadata.namespace, metadata.name, "updated", f"has {len(spec.rules)} rules now")
     return t.accepted("updated")
 
 
@@ -86,7 +86,7 @@ def delete_policy(t: Transition, command: DeletePolicy) -> ApplyResult:
     expect_revision(before, command.expected_revision, resource=_name(command.namespace, command.name))
     t.remove(TABLE, (command.namespace, command.name))
     t.set_epoch(TABLE, t.index)
-    _tell(t, command.namespace, command.name, "deleted", "deleted", severity=Severity.WARNING)
+    _emit(t, command.namespace, command.name, "deleted", "deleted", severity=Severity.WARNING)
     return t.accepted("deleted")
 
 
@@ -105,11 +105,11 @@ def _name(namespace: str, name: str) -> str:
     return f"policy {namespace}/{name}" if namespace else f"policy {name}"
 
 
-def _tell(
-    t: Transition, namespace: str, name: str, word: str, description: str, *, severity: Severity = Severity.INFO
+def _emit(
+    t: Transition, namespace: str, name: str, change: str, description: str, *, severity: Severity = Severity.INFO
 ) -> None:
     resource = f"policy/{namespace}/{name}" if namespace else f"policy/{name}"
-    t.emit(f"security.policy_{word}", resource, description, namespace=namespace, severity=severity)
+    t.emit(f"security.policy_{change}", resource, description, namespace=namespace, severity=severity)
 
 
 COMMANDS: Final = (

@@ -50,7 +50,7 @@ def batches(state: State, envelope: Envelope) -> Iterator[ResealSecrets]:
     if batch:
         yield ResealSecrets(number, tuple(batch))
     if unreadable is not None:
-        raise _in_the_way(unreadable)
+        raise _unreadable_version(unreadable)
     yield from _key_batches(state, envelope, number)
 
 
@@ -71,10 +71,10 @@ def check_readable(record: SecretRecord, envelope: Envelope) -> None:
         try:
             envelope.data_key(version)
         except Corrupt:
-            raise _in_the_way(version) from None
+            raise _unreadable_version(version) from None
 
 
-def _in_the_way(version: SecretRecord) -> Corrupt:
+def _unreadable_version(version: SecretRecord) -> Corrupt:
     secret = version.secret
     return Corrupt(
         f"version {secret.version} of secret {secret.metadata.namespace}/{secret.metadata.name} cannot be decrypted",

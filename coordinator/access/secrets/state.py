@@ -76,10 +76,10 @@ def put_secret(t: Transition, command: PutSecret) -> ApplyResult:
     created_at_ms = t.now_ms if before is None else before.secret.created_at_ms
     made = replace(secret, created_at_ms=created_at_ms, updated_at_ms=t.now_ms)
     t.put(TABLE, history.succeed(t.state, before, SecretRecord(made, sealed), history_max=command.history_max))
-    word = "created" if before is None else "updated"
-    _tell(t, metadata, word, f"has version {secret.version} now")
+    change = "created" if before is None else "updated"
+    _emit(t, metadata, change, f"has version {secret.version} now")
     consumers.restart(t, made)
-    return t.accepted(word)
+    return t.accepted(change)
 
 
 def _same_data(t: Transition, before: SecretRecord, secret: Secret) -> ApplyResult:
@@ -99,7 +99,7 @@ def _same_data(t: Transition, before: SecretRecord, secret: Secret) -> ApplyResu
         raise immutable(secret.metadata)
     t.put(TABLE, replace(before, secret=replace(after, updated_at_ms=t.now_ms)))
     what = "labels or annotations" if only_metadata else "audiences, immutability or expiry"
-    _tell(t, secret.metadata, "updated", f"has other {what}")
+    _emit(t, secret.metadata, "updated", f"has other {what}")
     return t.accepted("updated")
 
 
@@ -117,15 +117,15 @@ def delete_secret(t: Transition, command: DeleteSecret) -> ApplyResult:
         raise NotFound(f"secret {command.namespace}/{command.name} does not exist", reason="SecretMissing")
     t.remove(TABLE, (command.namespace, command.name))
     access_tokens.remove_all(t, (command.namespace, command.name))
-    _tell(t, before.secret.metadata, "deleted", "deleted", severity=Severity.WARNING)
+    _emit(t, before.secret.metadata, "deleted", "deleted", severity=Severity.WARNING)
     return t.accepted("deleted")
 
 
-def _tell(
-    t: Transition, metadata: Metadata, word: str, description: str, *, severity: Severity = Severity.INFO
+def _emit(
+    t: Transition, metadata: Metadata, change: str, description: str, *, severity: Severity = Severity.INFO
 ) -> None:
     resource = f"secret/{metadata.namespace}/{metadata.name}"
-    t.emit(f"security.secret_{word}", resource, description, namespace=metadata.namespace, severity=severity)
+    t.emit(f"security.secret_{change}", resource, description, namespace=metadata.namespace, severity=severity)
 
 
 def _schema_of(command: PutSecret) -> int:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from cloudless.coordinator.access.core.policy.messages import told
+from cloudless.coordinator.access.core.policy.messages import format_finding
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
@@ -65,7 +65,7 @@ class Statuses:
             remedy = f"cloudlessctl label node NAME {INGRESS_LABEL}=true"
             problems.append(IngressProblem("NoIngressNode", "no node is labelled for ingress", remedy))
         for finding in decide_hosts(self.state, ingress.metadata, ingress.spec).denials[:_DENIALS_MAX]:
-            message = f"it is still served, but denied by {told(finding)}"
+            message = f"it is still served, but denied by {format_finding(finding)}"
             problems.append(
                 IngressProblem("HostDenied", message, "remove the host, or change the policy", warning=True)
             )

@@ -45,7 +45,7 @@ async def received(request: web.BaseRequest, bytes_max: int) -> bytes:
     body = bytearray()
     try:
         _check_length(request.content_length or 0, bytes_max)
-        await _ask_for_it(request)
+        await _send_continue(request)
         async with asyncio.timeout(request_timeout.STALL_S):  # a call that streams its response has no deadline
             async for chunk in request.content.iter_any():
                 body += chunk
@@ -68,7 +68,7 @@ def _check_length(length: int, bytes_max: int) -> None:
         )
 
 
-async def _ask_for_it(request: web.BaseRequest) -> None:
+async def _send_continue(request: web.BaseRequest) -> None:
     """Sends 100 Continue to a client that waits for it (RFC 9110, 10.1.1). An unauthorized one never sends its body."""
     if request.version >= HttpVersion11 and request.headers.get("Expect", "").lower() == "100-continue":
         await request.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")

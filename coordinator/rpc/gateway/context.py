@@ -91,11 +91,11 @@ class HttpContext:
         if self._code is grpc.StatusCode.OK:
             return {}
         remedy = self._trailers.get(REMEDY_TRAILER, b"")
-        words = {
+        fields = {
             "code": self._trailers.get(ERROR_TRAILER, ""),
             "reason": self._trailers.get(REASON_TRAILER, ""),
             "message": self._details,
             "remedy": remedy.decode("utf-8", "replace") if isinstance(remedy, bytes) else remedy,
             "requestId": self._trailers.get(REQUEST_ID_METADATA, ""),
         }
-        return {name: str(text) for name, text in words.items() if text}
+        return {name: str(text) for name, text in fields.items() if text}

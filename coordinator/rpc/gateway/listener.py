@@ -71,7 +71,7 @@ class Gateway:
         self._authentication = authentication
         self._foreign = ForeignGateway(pipeline, authentication)
         self._protocol = web.Server(
-            self._handle, handler_cancellation=True, keepalive_timeout=_KEEPALIVE_S, logger=_library()
+            self._handle, handler_cancellation=True, keepalive_timeout=_KEEPALIVE_S, logger=_aiohttp_logger()
         )
         self._server: asyncio.Server | None = None
         self.address = ""
@@ -103,7 +103,7 @@ class Gateway:
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         if self._console is not None and self._console.claims(request) and api_at(request.rel_url.raw_path) is None:
             return await self._console.handle(request)
-        answer = _Answer(request)
+        answer = _Response(request)
         context = HttpContext(
             certificate=_certificate(request),
             metadata=_metadata(request),
@@ -112,7 +112,7 @@ class Gateway:
             write=answer.write,
         )
         try:
-            _refuse_pages(request)
+            _refuse_cross_origin(request)
             path = request.rel_url.raw_path
             if (api := api_at(path)) is not None:
                 return await self._foreign.serve(api, request, context)
@@ -127,7 +127,7 @@ class Gateway:
                 return web.Response(body=_openapi(), content_type=_JSON)
             route, variables = found["GET" if answer.ends_with_head else request.method]
             if METHODS[route.method].access is LOGIN:
-                _refuse_expanding(request)
+                _refuse_compressed(request)
             answer.plain, answer.status = route.plain, route.status
             handler = self._pipeline.service(SimpleNamespace(method=route.method, invocation_metadata=()))
             parameters = route.parameters(variables, request.rel_url.query.items())
@@ -152,7 +152,7 @@ class Gateway:
         return await answer.end(result, context)
 
 
-class _Answer:
+class _Response:
     """The HTTP response: one object, or a stream whose headers are sent with its first message."""
 
     def __init__(self, request: web.BaseRequest) -> None:
@@ -201,7 +201,7 @@ class _Answer:
         return self.response
 
 
-class _LibraryLines(logging.Handler):
+class _AiohttpLogHandler(logging.Handler):
     """Converts aiohttp's log records to structured ones. Otherwise any client could fill the log with plain-text
     tracebacks by sending malformed requests."""
 
@@ -213,9 +213,9 @@ class _LibraryLines(logging.Handler):
             log.error("http.unexpected_error", error=record.getMessage(), exc_info=cause)
 
 
-def _library() -> logging.Logger:
+def _aiohttp_logger() -> logging.Logger:
     logger = logging.Logger("aiohttp.server", logging.ERROR)
-    logger.addHandler(_LibraryLines())
+    logger.addHandler(_AiohttpLogHandler())
     return logger
 
 
@@ -224,8 +224,8 @@ async def _json(message: Message) -> str:
     return to_json(message) if message.ByteSize() <= LARGE_BYTES else await asyncio.to_thread(to_json, message)
 
 
-def _refused(status: int, words: Mapping[str, str]) -> web.Response:
-    text = json.dumps({"error": words}) + "\n"
+def _refused(status: int, fields: Mapping[str, str]) -> web.Response:
+    text = json.dumps({"error": fields}) + "\n"
     return web.Response(text=text, status=status, content_type=_JSON, headers=REFUSAL_HEADERS.get(status))
 
 
@@ -245,14 +245,14 @@ def _wrong_method(verb: str, path: str, allowed: str) -> web.Response:
     return answer
 
 
-def _refuse_pages(request: web.BaseRequest) -> None:
+def _refuse_cross_origin(request: web.BaseRequest) -> None:
     """Rejects cross-origin browser requests, recognized by their headers. A browser presents its user's client
     certificate on behalf of any page."""
     if "Origin" in request.headers or request.headers.get("Sec-Fetch-Site", "none") not in ("none", "same-origin"):
         raise PermissionDenied("requests from web pages are not allowed", reason="WebPage")
 
 
-def _refuse_expanding(request: web.BaseRequest) -> None:
+def _refuse_compressed(request: web.BaseRequest) -> None:
     """An anonymous caller's body may not be larger in memory than on the wire."""
     if "Content-Encoding" in request.headers or request.content_type in YAML:
         raise InvalidArgument("a login request must be uncompressed JSON", reason="BadJson")

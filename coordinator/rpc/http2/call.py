@@ -49,8 +49,8 @@ class Link(Protocol):
     def hold(self, stream: int, held: bool) -> None: ...
 
 
-class _Packed(bytes):
-    """A compressed message of an anonymous peer. It is unpacked only when a handler reads it."""
+class _Compressed(bytes):
+    """A compressed message of an anonymous peer. It is decompressed only when a handler reads it."""
 
 
 class Method:
@@ -155,7 +155,7 @@ class ServerCall(msgspec.Struct, eq=False):
 
     async def write(self, message: Any) -> None:
         """Raises asyncio.InvalidStateError where the call has ended."""
-        data = self._packed(message)
+        data = self._serialized(message)
         waiting = self._link.answer(self._stream, data)
         if waiting < 0:
             raise asyncio.InvalidStateError("the call has ended")
@@ -179,25 +179,25 @@ class ServerCall(msgspec.Struct, eq=False):
         if self._held and self._unread_bytes <= _UNREAD_BYTES_MAX // 2:
             self._held = False
             self._link.hold(self._stream, False)
-        if type(data) is _Packed:
-            if (unpacked := self._unpacked(data)) is None:
+        if type(data) is _Compressed:
+            if (decompressed := self._decompressed(data)) is None:
                 await asyncio.sleep(0)  # the refusal has cancelled this task
                 raise asyncio.InvalidStateError("the call has ended")
-            data = unpacked
+            data = decompressed
         deserialize = self._method.deserialize
         return deserialize(data) if deserialize else data
 
     # Events from the peer
 
-    def received(self, data: bytes, packed: bool, last: bool) -> None:
+    def received(self, data: bytes, compressed: bool, last: bool) -> None:
         """Handles a message. `last`: the peer has also closed its side of the stream."""
-        if packed and self._link.anonymous and self._messages is not _NONE:
-            data = _Packed(data)
-        elif packed:
-            unpacked = self._unpacked(data)
-            if unpacked is None:
+        if compressed and self._link.anonymous and self._messages is not _NONE:
+            data = _Compressed(data)
+        elif compressed:
+            decompressed = self._decompressed(data)
+            if decompressed is None:
                 return
-            data = unpacked
+            data = decompressed
         self._ended = last
         if self._messages is _NONE:
             if self.task is None:
@@ -251,9 +251,9 @@ class ServerCall(msgspec.Struct, eq=False):
             if self._code is not _OK or method.response_streaming:
                 self._finish(None)
             elif self._trailers:
-                self._finish(self._packed(answer))
+                self._finish(self._serialized(answer))
             else:
-                self._link.answer(self._stream, self._packed(answer), metadata.OK)
+                self._link.answer(self._stream, self._serialized(answer), metadata.OK)
         except grpc.aio.AbortError:
             self._finish(None)
         except asyncio.CancelledError:
@@ -302,7 +302,7 @@ class ServerCall(msgspec.Struct, eq=False):
         if self._reader is not None and not self._reader.done():
             self._reader.set_result(None)
 
-    def _packed(self, message: Any) -> bytes:
+    def _serialized(self, message: Any) -> bytes:
         serialize = self._method.serialize
         data: bytes = serialize(message) if serialize else message
         if len(data) > self._link.answer_bytes_max:
@@ -312,23 +312,23 @@ class ServerCall(msgspec.Struct, eq=False):
             raise grpc.aio.AbortError(self._details)
         return data
 
-    def _unpacked(self, data: bytes) -> bytes | None:
+    def _decompressed(self, data: bytes) -> bytes | None:
         """Decompresses a message. Returns None after refusing the call."""
         bits = _WINDOW_BITS.get(self._head.encoding)
         if bits is None:
             self.refuse(grpc.StatusCode.UNIMPLEMENTED, f"compression {self._head.encoding[:50]!r} is not supported")
             return None
-        unpacking = zlib.decompressobj(bits)
+        decompressor = zlib.decompressobj(bits)
         bytes_max = probation.BYTES_MAX if self._link.anonymous else self._link.message_bytes_max
         try:
-            unpacked = unpacking.decompress(data, bytes_max + 1)
+            decompressed = decompressor.decompress(data, bytes_max + 1)
         except zlib.error:
             self.refuse(grpc.StatusCode.INTERNAL, "the message cannot be decompressed")
             return None
-        if len(unpacked) > bytes_max:
+        if len(decompressed) > bytes_max:
             self.refuse(grpc.StatusCode.RESOURCE_EXHAUSTED, f"a message can have at most {bytes_max} bytes")
             return None
-        if not unpacking.eof:
+        if not decompressor.eof:
             self.refuse(grpc.StatusCode.INTERNAL, "the message cannot be decompressed: it is truncated")
             return None
-        return unpacked
+        return decompressed

@@ -29,7 +29,7 @@ _WRITE_BYTES_MAX: Final = 16 * 2**10
 _UNSENT_BYTES_LOW: Final = 2**16
 # Calls started per loop iteration, because starting them blocks all other connections, including other coordinators'.
 _CALLS_PER_TURN: Final = 32
-_BEGINNINGS: Final = (session.REQUEST, UNARY)
+_REQUEST_KINDS: Final = (session.REQUEST, UNARY)
 _RECORDS_MAX: Final = 4096  # reading pauses while more records are queued
 _ANONYMOUS_SLICE_BYTES: Final = 1024
 _ANONYMOUS_HEADER_BYTES_MAX: Final = 2**19
@@ -67,7 +67,7 @@ class Connection(asyncio.Protocol):
         self._records: deque[Record] = deque()  # not processed yet
         self._partial = PartialMessages()
         self._draining: dict[asyncio.Future[None], int] = {}  # future -> stream
-        self._scheduled = self._paused = self._leaving = self._deaf = False
+        self._scheduled = self._paused = self._leaving = self._reading_paused = False
         self._silent_checks = 0
         self._last: tuple[bytes | None, Head, Any] = (None, Head("", ()), None)  # the last headers and their method
         # `done`: both sides have finished sending. `closed`: the socket is closed, which some clients are slow to do.
@@ -105,17 +105,17 @@ class Connection(asyncio.Protocol):
         try:
             records = self._receive_bounded(self._session, data) if self.anonymous else self._session.receive(data)
         except session.Broken:
-            self._hang_up()
+            self._close()
             return
         self._partial.feed(data)
         if len(self._partial.streams) > 2 * session.STREAMS_MAX:
             self._forget_closed(self._session)
-        going_on = bool(self._records)
+        processing = bool(self._records)
         self._records.extend(records)
-        if not going_on:
-            self._act()
-        if len(self._records) > _RECORDS_MAX and not self._deaf:
-            self._deaf = True
+        if not processing:
+            self._process_records()
+        if len(self._records) > _RECORDS_MAX and not self._reading_paused:
+            self._reading_paused = True
             self._transport.pause_reading()
 
     def _receive_bounded(self, current: Session, data: bytes) -> list[Record]:
@@ -124,7 +124,7 @@ class Connection(asyncio.Protocol):
         for at in range(0, max(len(data), 1), _ANONYMOUS_SLICE_BYTES):
             for record in current.receive(data[at : at + _ANONYMOUS_SLICE_BYTES]):
                 what, _, payload = record
-                if what & session.KIND in _BEGINNINGS:
+                if what & session.KIND in _REQUEST_KINDS:
                     self._anonymous_header_bytes += len(payload[0] if what == UNARY else payload)
                 records.append(record)
             if self._anonymous_header_bytes > _ANONYMOUS_HEADER_BYTES_MAX:
@@ -145,7 +145,7 @@ class Connection(asyncio.Protocol):
         ended, self._session = self._session, None
         if ended is None:
             return
-        self._hang_up()
+        self._close()
         self.closed.set_result(None)
         self._records.clear()
         for call in list(self.calls.values()):
@@ -154,19 +154,19 @@ class Connection(asyncio.Protocol):
             if not waiting.done():
                 waiting.set_result(None)
 
-    def _act(self) -> None:
+    def _process_records(self) -> None:
         if self._session is None:
             return
         calls, records, begun = self.calls, self._records, 0
         while records:
-            if begun == _CALLS_PER_TURN and records[0][0] & session.KIND in _BEGINNINGS:
-                self.loop.call_soon(self._act)
+            if begun == _CALLS_PER_TURN and records[0][0] & session.KIND in _REQUEST_KINDS:
+                self.loop.call_soon(self._process_records)
                 break
             what, stream, payload = records.popleft()
             if what == UNARY:
                 begun += 1
-                said, message = payload
-                self._begin(stream, said, message)
+                headers, message = payload
+                self._begin(stream, headers, message)
                 continue
             kind = what & session.KIND
             if kind == session.REQUEST:
@@ -189,27 +189,27 @@ class Connection(asyncio.Protocol):
                 call.refuse(grpc.StatusCode.INTERNAL, "the message has invalid gRPC framing")
             elif kind == session.END or what & session.LAST:
                 call.half_closed()
-        if self._deaf and not records:
-            self._deaf = False
+        if self._reading_paused and not records:
+            self._reading_paused = False
             self._transport.resume_reading()
         if not self._scheduled:
             self._flush()  # HTTP/2 control frames; usually there are none
 
     # Calls
 
-    def _begin(self, stream: int, said: bytes, message: bytes | None = None) -> None:
+    def _begin(self, stream: int, headers: bytes, message: bytes | None = None) -> None:
         """Starts a call. `message`: its only message, if that came with the headers. An unknown method is refused at
         once."""
         before, head, method = self._last
-        if said is not before:  # the headers usually equal the previous call's
-            head = metadata.head(said)
+        if headers is not before:  # the headers usually equal the previous call's
+            head = metadata.head(headers)
             handler = None if head.refusal else self._handlers.service(_Details(head.method, head.metadata))
             if handler is None:
                 details = head.refusal or "Method not found!"
                 self.answer(stream, None, metadata.trailers(grpc.StatusCode.UNIMPLEMENTED.value[0], details))
                 return
             method = Method(handler)
-            self._last = said, head, method
+            self._last = headers, head, method
         self.calls[stream] = call = ServerCall(self, stream, head, method)
         if head.timeout_s is not None or method.request_streaming:
             call.begin()
@@ -259,7 +259,7 @@ class Connection(asyncio.Protocol):
             try:
                 data = self._session.send()
             except session.Broken:
-                self._hang_up()
+                self._close()
                 break
             if not data:
                 break
@@ -275,7 +275,7 @@ class Connection(asyncio.Protocol):
 
     # Lifecycle
 
-    def _hang_up(self) -> None:
+    def _close(self) -> None:
         if not self.done.done():
             self.done.set_result(None)
         if self._session is not None and self._transport.can_write_eof():
@@ -313,7 +313,7 @@ class Connection(asyncio.Protocol):
                 if message.age_s > request_timeout.STALL_S:  # only a closed stream frees its buffer
                     self._transport.abort()
                     return
-            elif call is not None and not call.held and not self._deaf:  # otherwise the peer waits for us
+            elif call is not None and not call.held and not self._reading_paused:  # otherwise the peer waits for us
                 stalled = message.stalled_s >= request_timeout.STALL_S
                 if stalled or message.age_s >= request_timeout.TOTAL_S:
                     error = request_timeout.timed_out(request_timeout.STALL_S if stalled else request_timeout.TOTAL_S)

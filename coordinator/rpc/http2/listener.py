@@ -22,7 +22,7 @@ log = structlog.get_logger(__name__)
 _ACCEPTED_PER_TURN: Final = 64
 # About two seconds of handshakes. With a longer queue, a client would time out just after its handshake was computed.
 _WAITING_MAX: Final = 512
-_PATIENCE_S: Final = 10.0  # timeout for a client's first byte, and again for its handshake
+_HANDSHAKE_TIMEOUT_S: Final = 10.0  # timeout for a client's first byte, and again for its handshake
 _PAUSE_S: Final = 1.0  # pause after accept fails, as when file descriptors run out
 
 
@@ -36,9 +36,9 @@ class Listener:
         self._bound = bound
         self._tls = tls
         self._connect = connect
-        self._silent: dict[socket.socket, asyncio.TimerHandle] = {}
-        self._speaking: deque[socket.socket] = deque()
-        self._greeting: set[asyncio.Task[None]] = set()
+        self._idle: dict[socket.socket, asyncio.TimerHandle] = {}
+        self._queued: deque[socket.socket] = deque()
+        self._handshakes: set[asyncio.Task[None]] = set()
         self._pause: asyncio.TimerHandle | None = None
         bound.setblocking(False)
         self._listen()
@@ -50,11 +50,11 @@ class Listener:
         if self._bound.fileno() >= 0:
             self._loop.remove_reader(self._bound)
         self._bound.close()
-        for stranger in list(self._silent):
-            self._forget(stranger)
-        while self._speaking:
-            self._speaking.popleft().close()
-        for task in self._greeting:
+        for client in list(self._idle):
+            self._drop_idle(client)
+        while self._queued:
+            self._queued.popleft().close()
+        for task in self._handshakes:
             task.cancel()
 
     def _listen(self) -> None:
@@ -63,7 +63,7 @@ class Listener:
     def _accept(self) -> None:
         for _ in range(_ACCEPTED_PER_TURN):
             try:
-                stranger, _ = self._bound.accept()
+                client, _ = self._bound.accept()
             except (BlockingIOError, InterruptedError, ConnectionAbortedError):
                 return
             except OSError as error:
@@ -71,40 +71,40 @@ class Listener:
                 self._loop.remove_reader(self._bound)
                 self._pause = self._loop.call_later(_PAUSE_S, self._listen)
                 return
-            stranger.setblocking(False)
-            stranger.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self._silent[stranger] = self._loop.call_later(_PATIENCE_S, self._forget, stranger)
-            self._loop.add_reader(stranger, self._speaks, stranger)
+            client.setblocking(False)
+            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            self._idle[client] = self._loop.call_later(_HANDSHAKE_TIMEOUT_S, self._drop_idle, client)
+            self._loop.add_reader(client, self._on_readable, client)
 
-    def _forget(self, stranger: socket.socket) -> None:
-        self._silent.pop(stranger).cancel()
-        self._loop.remove_reader(stranger)
-        stranger.close()
+    def _drop_idle(self, client: socket.socket) -> None:
+        self._idle.pop(client).cancel()
+        self._loop.remove_reader(client)
+        client.close()
 
-    def _speaks(self, stranger: socket.socket) -> None:
-        self._silent.pop(stranger).cancel()
-        self._loop.remove_reader(stranger)
-        if len(self._speaking) >= _WAITING_MAX:
-            stranger.close()
+    def _on_readable(self, client: socket.socket) -> None:
+        self._idle.pop(client).cancel()
+        self._loop.remove_reader(client)
+        if len(self._queued) >= _WAITING_MAX:
+            client.close()
             return
-        self._speaking.append(stranger)
-        if len(self._speaking) == 1:
-            self._loop.call_soon(self._greet)
+        self._queued.append(client)
+        if len(self._queued) == 1:
+            self._loop.call_soon(self._start_handshake)
 
-    def _greet(self) -> None:
-        if not self._speaking:  # closed meanwhile
+    def _start_handshake(self) -> None:
+        if not self._queued:  # closed meanwhile
             return
-        task = self._loop.create_task(self._verify(self._speaking.popleft()))
-        self._greeting.add(task)
-        task.add_done_callback(self._greeting.discard)
-        if self._speaking:
-            self._loop.call_soon(self._greet)
+        task = self._loop.create_task(self._handshake(self._queued.popleft()))
+        self._handshakes.add(task)
+        task.add_done_callback(self._handshakes.discard)
+        if self._queued:
+            self._loop.call_soon(self._start_handshake)
 
-    async def _verify(self, stranger: socket.socket) -> None:
-        patience_s = None if self._tls is None else _PATIENCE_S
+    async def _handshake(self, client: socket.socket) -> None:
+        timeout_s = None if self._tls is None else _HANDSHAKE_TIMEOUT_S
         try:
             await self._loop.connect_accepted_socket(
-                self._connect, stranger, ssl=self._tls, ssl_handshake_timeout=patience_s
+                self._connect, client, ssl=self._tls, ssl_handshake_timeout=timeout_s
             )
         except OSError as error:
             log.debug("rpc.stranger", reason=failure_reason(error))

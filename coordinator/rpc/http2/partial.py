@@ -24,7 +24,7 @@ _PREFIX_BYTES: Final = 5  # of a message: the compression flag and the length
 @dataclass(slots=True)
 class PartialMessage:
     """A message that has begun or is due. Times are sums of the connection's check intervals, so a coordinator that was
-    suspended blames no client."""
+    suspended times out no client."""
 
     prefix: bytes = b""
     missing_bytes: int = 0  # known once the prefix is complete

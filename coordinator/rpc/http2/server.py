@@ -21,12 +21,12 @@ from cloudless.coordinator.rpc.probation import Probation
 from cloudless.identity.channel import MAX_ANSWER_BYTES, MAX_MESSAGE_BYTES
 
 _BACKLOG: Final = 4096
-_GOODBYE_S: Final = 0.5  # time to send the last responses
+_CLOSE_GRACE_S: Final = 0.5  # time to send the last responses
 _LIMITS: Final = Limits(received=MAX_MESSAGE_BYTES, sent=MAX_ANSWER_BYTES)
 _NO_IPV6: Final = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
 
-_Place = tuple[socket.AddressFamily, tuple[Any, ...]]
-_EVERYWHERE: Final[list[_Place]] = [(socket.AF_INET6, ("::", 0, 0, 0))]
+_Address = tuple[socket.AddressFamily, tuple[Any, ...]]
+_EVERYWHERE: Final[list[_Address]] = [(socket.AF_INET6, ("::", 0, 0, 0))]
 
 
 class Http2Server:
@@ -75,8 +75,8 @@ class Http2Server:
         await _wait([connection.done for connection in self._connections], grace_s or 0)
         for connection in tuple(self._connections):
             connection.end("the coordinator is stopping")
-        await _wait([connection.done for connection in self._connections], _GOODBYE_S)
-        await _wait([connection.closed for connection in self._connections], _GOODBYE_S)
+        await _wait([connection.done for connection in self._connections], _CLOSE_GRACE_S)
+        await _wait([connection.closed for connection in self._connections], _CLOSE_GRACE_S)
         for connection in tuple(self._connections):
             connection.abort()
 
@@ -102,21 +102,21 @@ class Sockets:
 
     def bind(self, host: str, port: int) -> int:
         """Binds and returns the port; 0 picks a free one. Clients queue there until `start`. Raises OSError."""
-        places = _places(host, port)
+        addresses = _addresses(host, port)
         try:
-            return self._bind(places, port)
+            return self._bind(addresses, port)
         except OSError as error:
-            if error.errno not in _NO_IPV6 or places != _EVERYWHERE:
+            if error.errno not in _NO_IPV6 or addresses != _EVERYWHERE:
                 raise
             return self._bind([(socket.AF_INET, ("0.0.0.0", port))], port)  # noqa: S104
 
-    def _bind(self, places: Sequence[_Place], port: int) -> int:
-        for family, address in places:
+    def _bind(self, addresses: Sequence[_Address], port: int) -> int:
+        for family, address in addresses:
             bound = socket.socket(family, socket.SOCK_STREAM)
             self._sockets.append(bound)
             bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             if family == socket.AF_INET6:
-                bound.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, places != _EVERYWHERE)
+                bound.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, addresses != _EVERYWHERE)
             try:
                 bound.bind((address[0], port, *address[2:]))
                 bound.listen(_BACKLOG)
@@ -140,11 +140,11 @@ async def _wait(futures: Sequence[asyncio.Future[None]], within_s: float) -> Non
         await asyncio.wait(futures, timeout=within_s)
 
 
-def _places(host: str, port: int) -> list[_Place]:
+def _addresses(host: str, port: int) -> list[_Address]:
     """Resolves a host to listen addresses. As in gRPC, a wildcard covers both IPv4 and IPv6. Raises OSError."""
     bare = host.removeprefix("[").removesuffix("]")
-    if bare in ("0.0.0.0", "::") and socket.has_dualstack_ipv6():  # noqa: S104 (whoever set it up said so)
+    if bare in ("0.0.0.0", "::") and socket.has_dualstack_ipv6():  # noqa: S104 (as configured)
         return _EVERYWHERE
     found = socket.getaddrinfo(bare, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-    places = {(family, address): None for family, _, _, _, address in found}
-    return list(places)
+    addresses = {(family, address): None for family, _, _, _, address in found}
+    return list(addresses)

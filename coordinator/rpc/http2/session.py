@@ -63,7 +63,7 @@ class Session(Protocol):
     def ping(self) -> None: ...
 
     def leave(self) -> None:
-        """Tells the peer to open no more streams here; those that are open go on."""
+        """Sends GOAWAY: the peer opens no more streams, and the open ones continue."""
         ...
 
 

@@ -72,7 +72,7 @@ class Auditing:
                 raise
 
         async def calls(call: Call, request: Any) -> Any:
-            call.audit = audited = _Audited(self, declared)
+            call.audit = audited = _CallAudit(self, declared)
             try:
                 response = await proceed(call, request)
             except (Exception, asyncio.CancelledError) as error:
@@ -119,7 +119,7 @@ class Auditing:
 
     def failed(self, call: Call, subject: Subject, error: BaseException) -> None:
         """Records an error, unless the call's log entry has recorded it."""
-        audited: _Audited = call.audit
+        audited: _CallAudit = call.audit
         request_id = audited.entries.get(subject.resources[0])
         if request_id and (remembered := self._store.snapshot.state.results.get(request_id)) is not None:
             result = remembered.result
@@ -129,7 +129,7 @@ class Auditing:
         self._unsuccessful(call, audited.method, subject, error)
 
     def carry(self, call: Call, command: Any, request_id: str, actor: str) -> AuditRecord:
-        audited: _Audited = call.audit
+        audited: _CallAudit = call.audit
         method = audited.method
         subject = _subject(call, method, None, command)
         audited.entries[subject.resources[0]] = request_id
@@ -185,7 +185,7 @@ class Auditing:
         return record
 
 
-class _Audited:
+class _CallAudit:
     """`Call.audit`. `entries`: the request id of the last entry that the call proposed, by resource."""
 
     __slots__ = ("auditing", "entries", "method", "repeated")

@@ -25,12 +25,12 @@ from cloudless.identity.spiffe import COORDINATOR, NODE, USER
 REFUSED = Counter("cloudless_auth_failed_total", "Calls and enrolments whose caller was refused.", ["reason"])
 
 _CACHE_SIZE = 20_000
-_LOOKED_THROUGH_MIN = 256
+_SWEEP_SIZE_MIN = 256
 # Certificates have whole seconds, entries have milliseconds.
 _ROUNDING_MS = 2000
 
 
-class _Known:
+class _CachedCertificate:
     """A parsed certificate. `principal`: the user that it resolved to, valid while the state has these `users`."""
 
     __slots__ = ("certificate", "principal", "root_sha256", "users")
@@ -76,8 +76,8 @@ class Authentication:
         self._trust_domain = trust_domain
         self._state = state
         self._clock = clock
-        self._known: OrderedDict[bytes, _Known] = OrderedDict()
-        self._look_through_at = _LOOKED_THROUGH_MIN  # the cache size that triggers the next sweep
+        self._known: OrderedDict[bytes, _CachedCertificate] = OrderedDict()
+        self._sweep_at = _SWEEP_SIZE_MIN  # the cache size that triggers the next sweep
 
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
         def authenticate(call: Call, request: Any) -> Awaitable[Any]:
@@ -161,10 +161,12 @@ class Authentication:
             return principal
         return dataclasses.replace(principal, bindings=self._user_bindings(self._state(), principal.name))
 
-    def _read(self, pem: bytes) -> _Known:
+    def _read(self, pem: bytes) -> _CachedCertificate:
         certificate = read_certificate(pem)
-        known = self._known[pem] = _Known(certificate, self._authority.root_of(pem) if self._authority else "")
-        if len(self._known) >= self._look_through_at:
+        known = self._known[pem] = _CachedCertificate(
+            certificate, self._authority.root_of(pem) if self._authority else ""
+        )
+        if len(self._known) >= self._sweep_at:
             self._forget_expired()
         if len(self._known) > _CACHE_SIZE:
             self._known.popitem(last=False)
@@ -176,7 +178,7 @@ class Authentication:
         for pem, known in list(self._known.items()):
             if known.certificate.expires_at_ms <= now_ms:
                 del self._known[pem]
-        self._look_through_at = max(_LOOKED_THROUGH_MIN, 2 * len(self._known))
+        self._sweep_at = max(_SWEEP_SIZE_MIN, 2 * len(self._known))
 
     def _check_root(self, root_sha256: str) -> None:
         if self._authority is None or not (rotation := self._authority.rotation).step or rotation.accepts(root_sha256):

@@ -69,7 +69,7 @@ class Authorization:
         self._streams: set[_Stream] = set()
         self._held: Counter[str] = Counter()  # open streams by caller
         self._earliest_expiry_ms = _NEVER_MS
-        self._ending: CloudlessError | None = None
+        self._shutdown_error: CloudlessError | None = None
 
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
         declared, streaming = self._methods.get(method.name), method.streaming
@@ -87,7 +87,7 @@ class Authorization:
                 what = call.method.rpartition("/")[2]
                 self._deny(call, f"{what} yields credentials, so a token may not call it", "CertificateRequired")
             if streaming or isinstance(request, Unread):
-                return self._unhurried(call, rule, request, proceed)
+                return self._authorize_slowly(call, rule, request, proceed)
             if rule.role is not None:
                 where = rule.namespaces(request)
                 if caller is not last[0] or where != last[1]:
@@ -97,7 +97,7 @@ class Authorization:
 
         return authorize
 
-    async def _unhurried(self, call: Call, rule: Rule, request: Any, proceed: Proceed) -> Any:
+    async def _authorize_slowly(self, call: Call, rule: Rule, request: Any, proceed: Proceed) -> Any:
         """The slow path, for a stream or a request that has not been read yet."""
         caller = call.caller
         if isinstance(request, Unread):
@@ -139,13 +139,13 @@ class Authorization:
         now_ms = self._clock.now_ms()
         for stream in streams:
             try:
-                self._still(stream, now_ms)
+                self._recheck(stream, now_ms)
             except CloudlessError as error:
                 self._end(stream, error)
 
     def end_streams(self, error: CloudlessError) -> None:
         """On shutdown, ends every open stream, and any that is opened later, with this error."""
-        self._ending = error
+        self._shutdown_error = error
         for stream in tuple(self._streams):
             self._end(stream, error)
 
@@ -157,8 +157,8 @@ class Authorization:
         stream.task.cancel()
 
     async def _guarded(self, stream: _Stream, request: Any, proceed: Proceed) -> Any:
-        if self._ending is not None:
-            raise self._ending
+        if self._shutdown_error is not None:
+            raise self._shutdown_error
         who = stream.call.caller.actor
         if self._held[who] >= STREAMS_PER_CALLER_MAX:
             raise ResourceExhausted(
@@ -182,7 +182,7 @@ class Authorization:
             if not self._held[who]:
                 del self._held[who]
 
-    def _still(self, stream: _Stream, now_ms: int) -> None:
+    def _recheck(self, stream: _Stream, now_ms: int) -> None:
         caller = stream.call.caller
         if caller.token_id:
             stream.call.principal = caller = self._authentication.bearer_now(stream.call.context)

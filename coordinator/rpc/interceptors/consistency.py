@@ -26,7 +26,7 @@ from cloudless.observe.counters import LoopCounter
 
 _UNKNOWN: Final = frozenset({"UserUnknown", "TokenUnknown"})
 # Reasons that a lagging coordinator may give wrongly.
-_LACKING: Final = frozenset(
+_LAG_REASONS: Final = frozenset(
     {
         *_UNKNOWN,
         "NodeRemoved",
@@ -46,7 +46,7 @@ WAITED = LoopCounter(
 REPEATED = Counter("cloudless_calls_looked_at_again_total", "Calls refused by a state that lagged behind.", ["method"])
 
 
-class Replicated(Protocol):
+class ReplicatedStore(Protocol):
     """What this needs of the store."""
 
     @property
@@ -60,7 +60,9 @@ class Consistency:
     newer state could admit are refused first, so that they cause the leader no work. `identify` returns the caller for
     a context, or raises Unauthenticated. Raises Unavailable (NoLeader), InvalidArgument (BadConsistency)."""
 
-    def __init__(self, methods: Mapping[str, Method], store: Replicated, identify: Callable[[Any], Principal]) -> None:
+    def __init__(
+        self, methods: Mapping[str, Method], store: ReplicatedStore, identify: Callable[[Any], Principal]
+    ) -> None:
         self._methods = methods
         self._store = store
         self._identify = identify
@@ -70,7 +72,7 @@ class Consistency:
             return self._read(call, request, proceed)
 
         def write(call: Call, request: Any) -> Awaitable[Any]:
-            return proceed(call, request) if self._store.leading else self._twice(call, request, proceed)
+            return proceed(call, request) if self._store.leading else self._retry_after_barrier(call, request, proceed)
 
         declared = self._methods.get(method.name)
         if declared is None or declared.consistency is not READ:
@@ -85,7 +87,7 @@ class Consistency:
             raise InvalidArgument(
                 f"metadata {CONSISTENCY_METADATA} must be {LINEARIZABLE} or {STALE}", reason="BadConsistency"
             )
-        if self._methods[call.method].access is LOGIN or self._may_be_let_in(call):
+        if self._methods[call.method].access is LOGIN or self._may_be_admitted(call):
             await self._barrier()
         return await proceed(call, request)
 
@@ -102,7 +104,7 @@ class Consistency:
         )
         return await proceed(call, request)
 
-    def _may_be_let_in(self, call: Call) -> bool:
+    def _may_be_admitted(self, call: Call) -> bool:
         """Whether a newer state could admit the caller. A revocation is permanent and a node never becomes a user, but
         an unknown caller may have just been added."""
         try:
@@ -113,13 +115,13 @@ class Consistency:
                 raise
             return True
 
-    async def _twice(self, call: Call, request: Any, proceed: Proceed) -> Any:
+    async def _retry_after_barrier(self, call: Call, request: Any, proceed: Proceed) -> Any:
         try:
             return await proceed(call, request)
         except (NotFound, Unauthenticated, PermissionDenied) as error:
             # A stream cannot be replayed once its handler has started.
             begun = call.principal is not None and call.streaming
-            if begun or not (isinstance(error, NotFound) or error.reason in _LACKING):
+            if begun or not (isinstance(error, NotFound) or error.reason in _LAG_REASONS):
                 raise
         # A write is retried under its request id, so it is applied only once.
         REPEATED.labels(call.method).inc()

@@ -24,9 +24,9 @@ class Deadlines:
         def limit(call: Call, request: Any) -> Awaitable[Any]:
             remaining = call.context.time_remaining()
             if remaining is None:
-                return self._default.keep(call, request, proceed)
+                return self._default.enforce(call, request, proceed)
             if remaining > self._max.seconds:
-                return self._max.keep(call, request, proceed)
+                return self._max.enforce(call, request, proceed)
             return proceed(call, request)
 
         return proceed if method.streaming else limit
@@ -43,7 +43,7 @@ class _Limit:
         self._timer: asyncio.TimerHandle | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
 
-    async def keep(self, call: Call, request: Any, proceed: Proceed) -> Any:
+    async def enforce(self, call: Call, request: Any, proceed: Proceed) -> Any:
         """Runs the call. Raises DeadlineExceeded if it takes too long."""
         if self._loop is None:  # cached, because each lookup costs a system call
             self._loop = asyncio.get_running_loop()
@@ -56,7 +56,7 @@ class _Limit:
         try:
             return await proceed(call, request)
         except asyncio.CancelledError:
-            if not self._was_last_reason(task):
+            if not self._uncancel(task):
                 raise
             raise DeadlineExceeded(
                 f"the call took longer than {self.seconds:g} s",
@@ -64,10 +64,10 @@ class _Limit:
             ) from None
         finally:
             if self._until.pop(task, None) is None:
-                self._was_last_reason(task)  # it expired, but the handler finished anyway
+                self._uncancel(task)  # it expired, but the handler finished anyway
             del task  # avoids a reference cycle through this frame
 
-    def _was_last_reason(self, task: asyncio.Task[Any]) -> bool:
+    def _uncancel(self, task: asyncio.Task[Any]) -> bool:
         """Undoes the cancellation of an expired call, like `asyncio.timeout`. Returns whether it was the only one."""
         if task not in self._expired:
             return False

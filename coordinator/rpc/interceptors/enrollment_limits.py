@@ -18,7 +18,7 @@ TOO_MANY_CALLS: Final = "TooManyCalls"
 log = structlog.get_logger(__name__)
 
 
-class Fairness:
+class ConcurrencyLimit:
     """Refuses excess calls with Unavailable (TooManyCalls), which devices retry automatically. Those behind one router
     may all call at once after a power outage."""
 
@@ -26,10 +26,10 @@ class Fairness:
         self._per_address = per_address
         self._total = total
         self._open: Counter[str] = Counter()  # open calls by source; no zero counts
-        self._told: set[str] = set()  # sources with open calls whose limiting was already logged
+        self._logged: set[str] = set()  # sources with open calls whose limiting was already logged
 
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
-        async def share(call: Call, request: Any) -> Any:
+        async def limit(call: Call, request: Any) -> Any:
             source = source_of(call.context.peer())
             if self._open[source] >= self._per_address or self._open.total() >= self._total:
                 raise self._refusal(source)
@@ -40,15 +40,15 @@ class Fairness:
                 self._open[source] -= 1
                 if not self._open[source]:
                     del self._open[source]
-                    self._told.discard(source)
+                    self._logged.discard(source)
 
-        return share
+        return limit
 
     def _refusal(self, source: str) -> Unavailable:
         REFUSED.labels(TOO_MANY_CALLS).inc()
         own = self._open[source]
-        if own and source not in self._told:
-            self._told.add(source)
+        if own and source not in self._logged:
+            self._logged.add(source)
             log.warning("security.calls_limited", source=source, calls=own)
         where = f"from {source}" if own >= self._per_address else "from everywhere"
         return Unavailable(

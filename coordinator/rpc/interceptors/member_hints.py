@@ -17,7 +17,7 @@ from cloudless.identity.channel import (
 )
 
 
-class Learning:
+class MemberHints:
     """Sends the current coordinator addresses to a caller whose digest of them differs. `addresses` returns the same
     object while they are unchanged. `root_of` returns the root of a call's certificate, or "" if it has none."""
 
@@ -31,15 +31,15 @@ class Learning:
         self._root_of = root_of
         self._bundle = (b"", "")  # and its digest
         self._addresses = addresses
-        self._seen: tuple[str, ...] | None = None
+        self._cached_addresses: tuple[str, ...] | None = None
         self._digest = ""
         self._trailer: tuple[tuple[str, str], ...] = ()
 
     def __call__(self, method: Signature, proceed: Proceed) -> Proceed:
-        def tell(call: Call, request: Any) -> Awaitable[Any]:
+        def add_hints(call: Call, request: Any) -> Awaitable[Any]:
             known = call.metadata.get(COORDINATORS_METADATA)
             if known is not None:
-                self._look()
+                self._refresh()
                 trailers = self._trailer if known != self._digest else ()
                 if self._authority is not None and self._authority.rotation.step:
                     trailers = (*trailers, (TRUST_TRAILER, self._trust(self._authority, call.context)))
@@ -47,7 +47,7 @@ class Learning:
                     call.context.set_trailing_metadata(trailers)  # an error's trailers replace these
             return proceed(call, request)
 
-        return tell
+        return add_hints
 
     def _trust(self, authority: CertificateAuthority, context: Any) -> str:
         if self._bundle[0] is not authority.trust_bundle_pem:
@@ -55,10 +55,10 @@ class Learning:
         current = self._root_of(context) in ("", authority.root_sha256)
         return self._bundle[1] if current else f"{self._bundle[1]} renew"
 
-    def _look(self) -> None:
+    def _refresh(self) -> None:
         addresses = self._addresses()
-        if addresses is self._seen:
+        if addresses is self._cached_addresses:
             return
-        self._seen, self._digest = addresses, addresses_digest(addresses)
+        self._cached_addresses, self._digest = addresses, addresses_digest(addresses)
         text = ",".join(addresses)
         self._trailer = ((COORDINATORS_NOW_TRAILER, text),) if text and text.isascii() else ()

@@ -39,10 +39,10 @@ tracer = trace.get_tracer("cloudless.rpc")
 # Statuses that matter to the operator. The others concern only the caller, and are logged at debug level.
 _SERVER_FAULTS = frozenset({"INTERNAL", "UNKNOWN", "DATA_LOSS", "UNAVAILABLE"})
 _REFUSALS = frozenset({"UNAUTHENTICATED", "PERMISSION_DENIED", "RESOURCE_EXHAUSTED"})
-_SAID_ONCE = frozenset({"ShuttingDown", "TooManyCalls"})  # logged once by the refusing component, not per call
+_LOGGED_ONCE = frozenset({"ShuttingDown", "TooManyCalls"})  # logged once by the refusing component, not per call
 
 
-def _take_id(call: Call, at_s: float) -> None:
+def _read_request_id(call: Call, at_s: float) -> None:
     """Reads the caller's request id and request age. Raises InvalidArgument if either is malformed."""
     given, age = call.metadata.get(REQUEST_ID_METADATA), call.metadata.get(REQUEST_AGE_METADATA)
     if given is not None:
@@ -82,7 +82,7 @@ class Observation:
             call.request_id = f"{self._random.getrandbits(96):024x}"
             try:
                 if call.metadata:
-                    _take_id(call, started)
+                    _read_request_id(call, started)
                 if tracing.on():
                     return await self._traced(call, request, proceed)
                 return await proceed(call, request)  # even a no-op span has a cost
@@ -101,7 +101,7 @@ class Observation:
                 if durations is not None:
                     durations.observe(seconds, call.exemplar)
                 if call.code != "OK" or self._logs_all:
-                    self._say(call, seconds)
+                    self._log_outcome(call, seconds)
 
         return observe
 
@@ -126,9 +126,9 @@ class Observation:
                 if span.is_recording():
                     span.set_attributes({"rpc.grpc.status": call.code, "request_id": call.request_id})
 
-    def _say(self, call: Call, seconds: float) -> None:
+    def _log_outcome(self, call: Call, seconds: float) -> None:
         caller = call.principal.actor if call.principal else ""
-        if call.code in _SERVER_FAULTS and call.reason not in _SAID_ONCE:
+        if call.code in _SERVER_FAULTS and call.reason not in _LOGGED_ONCE:
             self._log.warning(
                 "rpc.failed", code=call.code, reason=call.reason, caller=caller, duration_ms=round(seconds * 1000, 1)
             )

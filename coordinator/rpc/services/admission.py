@@ -15,7 +15,7 @@ import structlog
 
 from cloudless.aio import work_pool
 from cloudless.coordinator.access.core.policy.admission import Denied, admitted
-from cloudless.coordinator.access.core.policy.messages import told
+from cloudless.coordinator.access.core.policy.messages import format_finding
 from cloudless.coordinator.access.core.rbac import EVERYWHERE, highest
 from cloudless.coordinator.core.commands import RecordEvent
 from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
@@ -105,7 +105,7 @@ class Admissions:
 
     async def report_audits(self, what: str, namespace: str, findings: Sequence[PolicyFinding]) -> None:
         """For a write whose command does not carry its findings: one event, with the first. Best effort."""
-        event = violation(what, namespace, findings, told(findings[0]))
+        event = violation(what, namespace, findings, format_finding(findings[0]))
         await self._record(replace(event, type="security.policy_audit"))
 
     async def _record(self, event: RecordEvent) -> None:

@@ -1,7 +1,5 @@
 """NodeService: network paths, pings and diagnostics, which the nodes run on request over a channel."""
 
-# ruff: noqa: N802 (gRPC names the handlers)
-
 from __future__ import annotations
 
 import asyncio
@@ -9,16 +7,19 @@ from collections.abc import AsyncIterator
 from typing import Any, Final
 
 from cloudless.aio.tasks import cancel_all
-from cloudless.api.v1 import control_pb2, session_pb2
+from cloudless.api.v1 import control_pb2 as pb
+from cloudless.api.v1 import session_pb2
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.core import ping_targets
 from cloudless.coordinator.network.core.ping_targets import Destination
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import namespace_or_default
-from cloudless.coordinator.rpc.backend import Backend, required
+from cloudless.coordinator.rpc.backend import BaseHandlers, required
 from cloudless.coordinator.rpc.collection import NODES, REPLICAS
-from cloudless.coordinator.rpc.services.logs_exec import raise_failure, received
+from cloudless.coordinator.rpc.services.channels import (
+    frames,
+)
 from cloudless.core.model import Node, NodeState
 from cloudless.core.overlay import diagnosis
 from cloudless.core.service import Service
@@ -35,21 +36,19 @@ def find_node(state: State, text: str) -> Node:
     return listing.by_prefix(NODES, state, required(text, "id"))
 
 
-class BetweenNodes:
+class NetworkProbes(BaseHandlers):
     """Handlers of NodeService that query a node about its paths to other nodes."""
 
-    _backend: Backend
-
-    async def GetPath(self, request: Any, context: Any) -> Any:
+    async def GetPath(self, request: pb.GetPathRequest, context: Any) -> pb.GetPathResponse:
         source, target = self._pair(request.source, request.target)
         opening = session_pb2.OpenChannel(path=session_pb2.PathOpen(node_id=target))
-        answer = control_pb2.GetPathResponse(source=source, target=target)
-        async for frame in self._asked(source, opening):
+        answer = pb.GetPathResponse(source=source, target=target)
+        async for frame in self._query(source, opening):
             if frame.WhichOneof("frame") == "path":
                 answer.path.CopyFrom(frame.path)
         return answer
 
-    async def Ping(self, request: Any, context: Any) -> AsyncIterator[Any]:
+    async def Ping(self, request: pb.PingRequest, context: Any) -> AsyncIterator[pb.PingResponse]:
         ping = session_pb2.PingOpen(
             count=request.count or PINGS,
             interval_ms=request.interval_ms or INTERVAL_MS,
@@ -63,11 +62,13 @@ class BetweenNodes:
             destination = self._destination(request)
             target = f"{destination.name} ({destination.address}:{destination.port})"
             ping.address, ping.port = destination.address, destination.port
-        async for frame in self._asked(source, session_pb2.OpenChannel(ping=ping)):
+        async for frame in self._query(source, session_pb2.OpenChannel(ping=ping)):
             if frame.WhichOneof("frame") == "pong":
-                yield control_pb2.PingResponse(source=source, target=target, pong=frame.pong)
+                yield pb.PingResponse(source=source, target=target, pong=frame.pong)
 
-    async def DiagnoseNetwork(self, request: Any, context: Any) -> AsyncIterator[Any]:
+    async def DiagnoseNetwork(
+        self, request: pb.DiagnoseNetworkRequest, context: Any
+    ) -> AsyncIterator[pb.DiagnoseNetworkResponse]:
         state = self._backend.state
         nodes = [find_node(state, request.id)] if request.id else [state.nodes[name] for name in sorted(state.nodes)]
         away = [node.id for node in state.nodes.values() if node.state is not NodeState.READY]
@@ -82,12 +83,14 @@ class BetweenNodes:
         finally:
             await cancel_all(asked)
 
-    async def _diagnosis(self, node: Node, away: list[str], turns: asyncio.Semaphore, *, expected: bool) -> Any:
-        answer = control_pb2.DiagnoseNetworkResponse(node_id=node.id)
+    async def _diagnosis(
+        self, node: Node, away: list[str], turns: asyncio.Semaphore, *, expected: bool
+    ) -> pb.DiagnoseNetworkResponse:
+        answer = pb.DiagnoseNetworkResponse(node_id=node.id)
         opening = session_pb2.OpenChannel(diagnose=session_pb2.DiagnoseOpen(away=away))
         try:
             async with turns, asyncio.timeout(DIAGNOSIS_TIMEOUT_S):
-                async for frame in self._asked(node.id, opening):
+                async for frame in self._query(node.id, opening):
                     if frame.WhichOneof("frame") == "finding":
                         answer.findings.append(frame.finding)
         except (CloudlessError, TimeoutError) as error:
@@ -99,12 +102,11 @@ class BetweenNodes:
             answer.findings.append(to_proto(diagnosis.of_clock(live.clock_skew_ms), session_pb2.NetworkFinding))
         return answer
 
-    async def _asked(self, node_id: str, opening: session_pb2.OpenChannel) -> AsyncIterator[session_pb2.ChannelRequest]:
+    async def _query(self, node_id: str, opening: session_pb2.OpenChannel) -> AsyncIterator[session_pb2.ChannelRequest]:
         """Yields a node's response frames. Raises the node's error, if any."""
         async with await self._backend.hub.open_channel(node_id, opening) as channel:
-            while (frame := await received(channel)).WhichOneof("frame") != "end":
+            async for frame in frames(channel):
                 yield frame
-            raise_failure(frame.end)
 
     def _pair(self, one: str, other: str) -> tuple[str, str]:
         source, target = (find_node(self._backend.state, text).id for text in (one, other))
@@ -112,7 +114,7 @@ class BetweenNodes:
             raise InvalidArgument(f"{source} is both the source and the target", reason="SameNode")
         return source, target
 
-    def _destination(self, request: Any) -> Destination:
+    def _destination(self, request: pb.PingRequest) -> Destination:
         """Resolves a service or replica target. Raises NotFound, InvalidArgument, FailedPrecondition."""
         state, namespace = self._backend.state, namespace_or_default(request.namespace)
         kind = request.WhichOneof("target")

@@ -11,11 +11,11 @@ from cloudless.coordinator.core.commands import RemoveNode, UpdateNode
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.rpc import listing, watching
 from cloudless.coordinator.rpc.access import CLUSTER_ADMIN, CLUSTER_VIEWER
-from cloudless.coordinator.rpc.backend import Backend, refuse_violations, required
+from cloudless.coordinator.rpc.backend import refuse_violations, required
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import NODES
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
-from cloudless.coordinator.rpc.services.network import BetweenNodes, find_node
+from cloudless.coordinator.rpc.services.network import NetworkProbes, find_node
 from cloudless.coordinator.rpc.services.stakes import refuse_erasure, stakes_of
 from cloudless.coordinator.rpc.validation import node_violations
 from cloudless.coordinator.volumes.core import at_stake
@@ -25,10 +25,7 @@ from cloudless.core.model import Node, Taint
 NOT_CONNECTED_MS = -1
 
 
-class Nodes(BetweenNodes):
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
-
+class Nodes(NetworkProbes):
     async def GetNode(self, request: pb.GetNodeRequest, context: Any) -> pb.GetNodeResponse:
         state = self._backend.state
         return pb.GetNodeResponse(node=self._view(state, find_node(state, request.id)))

@@ -54,14 +54,14 @@ class Check:
     """A compiled condition. Rules with equal conditions share one, so that it is evaluated once for all of them.
 
     `kind` is the rule type, and `items` the attribute of `Facts` that it checks. `demands` is True if it has
-    requirements. `tell` describes an item selected by a condition without requirements.
+    requirements. `describe` describes an item selected by a condition without requirements.
     """
 
     kind: str
     items: str
     judge: Judge
     demands: bool
-    tell: Callable[[Any], str]
+    describe: Callable[[Any], str]
     writes_only: bool = False  # it depends on the actor
 
 
@@ -69,24 +69,24 @@ def check_of(rule: PolicyRule, *, accepts: bool) -> Check:
     """Compiles the rule's condition. `accepts` is True for the effect `allow`. Raises NotEvaluable."""
     names = conditions_of(rule)
     if len(names) != 1:
-        found = " and ".join(names) if names else "none that this version knows"
-        raise NotEvaluable(f"a rule has exactly one condition, this one has {found}")
+        found = " and ".join(names) if names else "no known one"
+        raise NotEvaluable(f"a rule needs exactly one condition, and this one has {found}")
     (name,) = names
     condition = getattr(rule, name)
-    made = _made if name == "node_selector" else _shared  # its mapping is not hashable
+    compile_check = _compile if name == "node_selector" else _compile_cached  # its mapping is not hashable
     try:
-        return made(name, condition, accepts)
+        return compile_check(name, condition, accepts)
     except ValueError as error:
         raise NotEvaluable(str(error)) from None
 
 
-def _made(name: str, condition: Any, accepts: bool) -> Check:
+def _compile(name: str, condition: Any, accepts: bool) -> Check:
     if name in _BY_EFFECT:
         return _BY_EFFECT[name](condition, accepts=accepts)
     return _BY_NAME[name](condition)
 
 
-_shared: Final = lru_cache(maxsize=_SHARED_MAX)(_made)
+_compile_cached: Final = lru_cache(maxsize=_SHARED_MAX)(_compile)
 
 
 def _images(condition: ImageCondition) -> Check:
@@ -128,7 +128,7 @@ def _signatures(condition: SignatureCondition) -> Check:
     def judge(item: Item) -> Sequence[Fault] | None:
         if not references.match(str(item.value)):
             return None
-        return _MET if condition.keys else ((item.path, f"{item.value} has to be signed, and no key is given"),)
+        return _MET if condition.keys else ((item.path, f"{item.value} must be signed, and no key is given"),)
 
     return Check("signatures", "images", judge, True, str)
 
@@ -172,12 +172,12 @@ def _host_namespaces(condition: HostNamespaceCondition) -> Check:
     def judge(item: Item) -> Sequence[Fault] | None:
         return _MET if not stated or item.value in stated else None
 
-    def tell(name: str) -> str:
+    def describe(name: str) -> str:
         if name == HOST_FILES:
             return "a host path or device, which this rule covers unless it names network, pid or ipc"
         return f"the host's {name} namespace"
 
-    return Check("hostNamespaces", "host_namespaces", judge, False, tell)
+    return Check("hostNamespaces", "host_namespaces", judge, False, describe)
 
 
 def _host_access(condition: HostAccessCondition) -> Check:
@@ -228,9 +228,9 @@ def _node_selector(condition: NodeSelectorCondition) -> Check:
         faults: list[Fault] = []
         for key in sorted(required):
             if key not in selector:
-                faults.append((f"{item.path}.{key}", f"the label {key} is not asked for; it has to be {required[key]}"))
+                faults.append((f"{item.path}.{key}", f"the label {key} is not selected; it must be {required[key]}"))
             elif not required[key].match(selector[key]):
-                faults.append((f"{item.path}.{key}", f"{selector[key]!r} is none of {required[key]}"))
+                faults.append((f"{item.path}.{key}", f"{selector[key]!r} is not one of {required[key]}"))
         if forbidden is not None:
             faults += [(f"{item.path}.{key}", f"the label {key}") for key in sorted(selector) if forbidden.match(key)]
         return faults
@@ -246,10 +246,10 @@ def _egress(condition: EgressCondition, *, accepts: bool) -> Check:
     def judge(item: Item) -> Sequence[Fault] | None:
         return _MET if selects(item.value) else None
 
-    def tell(rule: EgressRule | None) -> str:
+    def describe(rule: EgressRule | None) -> str:
         return "it may connect anywhere" if rule is None else f"it may connect to {rule.cidr or rule.host}"
 
-    return Check("egress", "egress", judge, False, tell)
+    return Check("egress", "egress", judge, False, describe)
 
 
 def _sources(condition: SourceCondition) -> Check:
@@ -259,7 +259,7 @@ def _sources(condition: SourceCondition) -> Check:
         kind, program = item.value
         return _MET if kinds.match(kind) and programs.match(program) else None
 
-    return Check("sources", "sources", judge, False, lambda v: f"a container made of {v[0]} {v[1]}".rstrip())
+    return Check("sources", "sources", judge, False, lambda v: f"a container compile_check of {v[0]} {v[1]}".rstrip())
 
 
 def _cel(text: str) -> Check:

@@ -106,8 +106,8 @@ class _Compiled:
         )
 
 
-_Asking: TypeAlias = tuple[_Compiled, int, _Rule, Check]
-_Place: TypeAlias = tuple[_Compiled, int, _Rule]
+_AllowRule: TypeAlias = tuple[_Compiled, int, _Rule, Check]
+_PlacedRule: TypeAlias = tuple[_Compiled, int, _Rule]
 
 
 class _Plan:
@@ -116,9 +116,11 @@ class _Plan:
 
     def __init__(self, compiled: Iterable[_Compiled]) -> None:
         self.matching: list[_Compiled] = []
-        self.broken: list[_Place] = []
-        self.allows: dict[str, list[_Asking]] = {}  # by rule type
-        self.hits: dict[str, dict[Check, list[_Place]]] = {}  # by item kind; rules with equal conditions are grouped
+        self.broken: list[_PlacedRule] = []
+        self.allows: dict[str, list[_AllowRule]] = {}  # by rule type
+        self.hits: dict[
+            str, dict[Check, list[_PlacedRule]]
+        ] = {}  # by item kind; rules with equal conditions are grouped
         for each in compiled:
             if each.applies_always:
                 self.add(each)
@@ -137,7 +139,7 @@ class _Plan:
                 self.hits.setdefault(rule.check.items, {}).setdefault(rule.check, []).append((compiled, place, rule))
 
     @property
-    def asks_spec_alone(self) -> bool:
+    def depends_on_spec_only(self) -> bool:
         """Whether the decision depends only on the spec. Only expressions and conditionally applying policies read
         anything else, such as the actor."""
         return not self.matching and "cel" not in self.hits and "cel" not in self.allows
@@ -159,9 +161,9 @@ class PolicySet:
         self._plans = {namespace: _Plan(compiled) for namespace, compiled in by_namespace.items()}
         self._of_spec: dict[str, Callable[[WorkloadSpec], Decision | None]] = {}  # by namespace; "" for all others
         for namespace in ("", *self._plans):
-            plans = self._asked(namespace)
-            alone = all(plan.asks_spec_alone for plan in plans)
-            self._of_spec[namespace] = remembered(partial(_decided_alone, plans)) if alone else _undecided
+            plans = self._plans_for(namespace)
+            alone = all(plan.depends_on_spec_only for plan in plans)
+            self._of_spec[namespace] = remembered(partial(_decided_by_spec, plans)) if alone else _undecided
         signing = {n: tuple(c for c in compiled if c.signs) for n, compiled in by_namespace.items()}
         self._signing = {namespace: compiled for namespace, compiled in signing.items() if compiled}
         self._about_hosts = [c for c in by_namespace.get("", ()) if any(r.rule.ingress_hosts for r in c.rules)]
@@ -195,7 +197,7 @@ class PolicySet:
         decision = self.of_spec(metadata.namespace, spec)
         if decision is not None:
             return decision
-        return _decided(self._asked(metadata.namespace), Facts(metadata, spec, actor=actor, role=role))
+        return _decided(self._plans_for(metadata.namespace), Facts(metadata, spec, actor=actor, role=role))
 
     def evaluate_hosts(self, metadata: Metadata, hosts: Mapping[str, str], *, actor: str | None, role: str) -> Decision:
         """As `evaluate`, for an ingress. `hosts` maps each host to its manifest field."""
@@ -212,27 +214,27 @@ class PolicySet:
         """The decision for every workload with this spec, or None if it depends on more than the spec."""
         return self._of_spec.get(namespace, self._of_spec[""])(spec)
 
-    def _asked(self, namespace: str) -> list[_Plan]:
+    def _plans_for(self, namespace: str) -> list[_Plan]:
         """The fabric-wide plan and the namespace's plan, where they exist."""
         return [plan for scope in dict.fromkeys(("", namespace)) if (plan := self._plans.get(scope)) is not None]
 
 
 def _decided(plans: Iterable[_Plan], facts: Facts) -> Decision:
-    asked = _Asked(facts)
+    evaluation = _Evaluation(facts)
     for plan in plans:
-        asked.ask(plan)
-    return asked.decision()
+        evaluation.add_plan(plan)
+    return evaluation.decision()
 
 
 def _undecided(spec: WorkloadSpec) -> None:
     return None
 
 
-def _decided_alone(plans: Iterable[_Plan], spec: WorkloadSpec) -> Decision:
+def _decided_by_spec(plans: Iterable[_Plan], spec: WorkloadSpec) -> Decision:
     return _decided(plans, Facts(Metadata(""), spec, actor=None, role=""))
 
 
-class _Asked:
+class _Evaluation:
     """The state of one workload's evaluation."""
 
     def __init__(self, facts: Facts) -> None:
@@ -241,7 +243,7 @@ class _Asked:
         self._audits: list[tuple[Any, PolicyFinding]] = []
         self._scope: Any = None
 
-    def ask(self, plan: _Plan) -> None:
+    def add_plan(self, plan: _Plan) -> None:
         facts, allows = self.facts, plan.allows
         applying = [compiled for compiled in plan.matching if compiled.applies(facts)]
         self._hit_all(plan)
@@ -254,7 +256,7 @@ class _Asked:
             allows = {kind: [*allows.get(kind, ()), *more.allows.get(kind, ())] for kind in kinds}
         for rules in allows.values():
             if facts.actor is None:
-                rules = [asking for asking in rules if not asking[3].writes_only]
+                rules = [each for each in rules if not each[3].writes_only]
             if rules:
                 self._accept(rules)
 
@@ -278,7 +280,7 @@ class _Asked:
     def decision(self) -> Decision:
         if not self._denials and not self._audits:
             return ALLOWED
-        return Decision(_told(self._denials), _told(self._audits))
+        return Decision(_sorted(self._denials), _sorted(self._audits))
 
     def _items(self, name: str) -> tuple[Item, ...]:
         if name != "cel":
@@ -298,9 +300,9 @@ class _Asked:
             for path, what in faults:
                 self._add(compiled, place, rule, path, what)
         else:
-            self._add(compiled, place, rule, item.path, check.tell(item.value))
+            self._add(compiled, place, rule, item.path, check.describe(item.value))
 
-    def _accept(self, rules: list[_Asking]) -> None:
+    def _accept(self, rules: list[_AllowRule]) -> None:
         """Denies each item that none of these allow rules of one type accepts."""
         for item in self._items(rules[0][3].items):  # the same for all rules of one type
             accepted = False
@@ -320,13 +322,13 @@ class _Asked:
                 continue
             first, place, rule, of = min(rules, key=lambda each: (each[0].order, each[1]))
             path, why = faults[0] if faults else (item.path, "")
-            what = of.tell(item.value) if not of.demands and of.kind != "cel" else "this"
-            told = f"{what} is accepted by no allow rule of {of.kind}" + (f": {why}" if why else "")
-            self._add(first, place, rule, path, told)
+            what = of.describe(item.value) if not of.demands and of.kind != "cel" else "this"
+            message = f"{what} is not accepted by any allow rule of {of.kind}" + (f": {why}" if why else "")
+            self._add(first, place, rule, path, message)
 
     def _add(self, compiled: _Compiled, place: int, rule: _Rule, path: str, what: str) -> None:
-        said = rule.rule.message
-        message = (f"{said} ({what})" if said else what)[:_MESSAGE_MAX]
+        custom = rule.rule.message
+        message = (f"{custom} ({what})" if custom else what)[:_MESSAGE_MAX]
         name = compiled.policy.metadata
         finding = PolicyFinding(name.namespace, name.name, rule.rule.name, path, message)
         kept = self._audits if rule.effect is PolicyEffect.AUDIT else self._denials
@@ -335,7 +337,7 @@ class _Asked:
 
 def _compiled_rule(rule: PolicyRule, skips_unlimited: bool) -> _Rule:
     if rule.effect is None:
-        return _Rule(rule, PolicyEffect.DENY, None, "its effect is none that this version knows")
+        return _Rule(rule, PolicyEffect.DENY, None, "this version does not know its effect")
     try:
         check = check_of(rule, accepts=rule.effect is PolicyEffect.ALLOW)
         return _Rule(rule, rule.effect, replace(check, items="limited_resources") if skips_unlimited else check)
@@ -343,5 +345,5 @@ def _compiled_rule(rule: PolicyRule, skips_unlimited: bool) -> _Rule:
         return _Rule(rule, rule.effect, None, str(error))
 
 
-def _told(findings: list[tuple[Any, PolicyFinding]]) -> tuple[PolicyFinding, ...]:
+def _sorted(findings: list[tuple[Any, PolicyFinding]]) -> tuple[PolicyFinding, ...]:
     return tuple(finding for _, finding in sorted(findings, key=lambda each: each[0])[:FINDINGS_MAX])

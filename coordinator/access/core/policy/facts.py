@@ -40,7 +40,7 @@ class Item:
 
 
 @dataclass(frozen=True, slots=True)
-class InContext:
+class ContainerContext:
     """A container with its effective security context. `paths` has the manifest path at which each field was set."""
 
     name: str
@@ -79,7 +79,7 @@ class Facts:
         return tuple(found)
 
     @cached_property
-    def contexts(self) -> tuple[InContext, ...]:
+    def contexts(self) -> tuple[ContainerContext, ...]:
         return tuple(_in_context(path, container, self.spec) for path, container in self._containers)
 
     @cached_property
@@ -219,11 +219,11 @@ def _bare(capability: str) -> str:
     return capability.upper().removeprefix("CAP_")
 
 
-def _in_context(path: str, container: Container, spec: WorkloadSpec) -> InContext:
+def _in_context(path: str, container: Container, spec: WorkloadSpec) -> ContainerContext:
     base, over = spec.security_context, container.security_context
     kind = _kind(container)
     if base is None and over is None:
-        return InContext(container.name, _NOTHING, {}, path, kind)
+        return ContainerContext(container.name, _NOTHING, {}, path, kind)
     stated: dict[str, Any] = {}
     paths: dict[str, str] = {}
     for context, where in ((base, "spec.securityContext"), (over, f"{path}.securityContext")):
@@ -237,4 +237,4 @@ def _in_context(path: str, container: Container, spec: WorkloadSpec) -> InContex
             paths[name] = f"{where}.{_KEYS[name]}"
     if over is not None:
         stated |= displaced_by(over)
-    return InContext(container.name, SecurityContext(**stated), paths, path, kind)
+    return ContainerContext(container.name, SecurityContext(**stated), paths, path, kind)

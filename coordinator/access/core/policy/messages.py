@@ -13,7 +13,7 @@ _SHOWN: Final = 10
 _REMEDY: Final = "change the workload; `cloudlessctl policy test -f FILE` checks it against the policies"
 
 
-def told(finding: PolicyFinding) -> str:
+def format_finding(finding: PolicyFinding) -> str:
     """`policy ns/name, rule rule: path: what`."""
     name = f"{finding.policy_namespace}/{finding.policy}" if finding.policy_namespace else finding.policy
     where = f"{finding.field}: " if finding.field else ""
@@ -35,9 +35,9 @@ def denied(
     """Builds the error for a resource that policies deny, listing the violations."""
     what = f"{kind} {namespace}/{name}"
     if len(denials) == 1:
-        text = f"{what} is denied by {told(denials[0])}"
+        text = f"{what} is denied by {format_finding(denials[0])}"
     else:
-        lines = "".join(f"\n- {told(finding)}" for finding in denials[:_SHOWN])
+        lines = "".join(f"\n- {format_finding(finding)}" for finding in denials[:_SHOWN])
         more = f"\n- and {len(denials) - _SHOWN} more" if len(denials) > _SHOWN else ""
         text = f"{what} is denied by policy, with {len(denials)} violations:{lines}{more}"
     return Denied(

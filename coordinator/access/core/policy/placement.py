@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from cloudless.coordinator.access.core.policy.evaluation import PolicySet
-from cloudless.coordinator.access.core.policy.messages import told
+from cloudless.coordinator.access.core.policy.messages import format_finding
 from cloudless.coordinator.core.state import State
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.policy import Policy
@@ -47,7 +47,7 @@ def why_not_placed(state: State, record: WorkloadRecord) -> str:
     if known is not None and known[0] is policies and known[1] is metadata and known[2] is spec:
         return known[3]
     decision = policies.evaluate(metadata, spec, actor=None)
-    answer = "" if decision.allowed else f"denied by {told(decision.denials[0])}"
+    answer = "" if decision.allowed else f"denied by {format_finding(decision.denials[0])}"
     if len(_answers) >= _ANSWERS_KEPT:
         _answers.clear()
     _answers[key] = (policies, metadata, spec, answer)

@@ -33,13 +33,13 @@ def resources(condition: ResourceCondition) -> Callable[[Item], Sequence[_Fault]
         for name in names
     )
     bounds = tuple(
-        (side, name, attribute, write, getattr(low, attribute), getattr(high, attribute))
+        (side, name, attribute, format_amount, getattr(low, attribute), getattr(high, attribute))
         for side, low, high in (
             ("requests", condition.min_requests, condition.max_requests),
             ("limits", condition.min_limits, condition.max_limits),
         )
         if low != _NONE or high != _NONE
-        for name, (attribute, write) in AMOUNTS.items()
+        for name, (attribute, format_amount) in AMOUNTS.items()
         if getattr(low, attribute) or getattr(high, attribute)
     )
     percent, replicas_max = condition.max_limit_percent_of_request, condition.max_replicas
@@ -54,18 +54,20 @@ def resources(condition: ResourceCondition) -> Callable[[Item], Sequence[_Fault]
         for side, key, attribute in needed:
             if not getattr(getattr(stated, side), attribute):
                 faults.append((f"{item.path}.{side}.{key}", f"the container has no {key} {side[:-1]}"))
-        for side, key, attribute, write, low, high in bounds:
+        for side, key, attribute, format_amount, low, high in bounds:
             amount = getattr(getattr(stated, side), attribute)
             if amount < low and not (side == "limits" and key in _unbounded(stated)):
-                told = f"{write(amount) if amount else 'nothing'} is less than {write(low)}"
-                faults.append((f"{item.path}.{side}.{key}", told))
+                message = f"{format_amount(amount) if amount else 'nothing'} is less than {format_amount(low)}"
+                faults.append((f"{item.path}.{side}.{key}", message))
             elif high and not 0 < amount <= high:
-                told = f"{write(amount)} is more than {write(high)}" if amount else f"without a bound; {write(high)} is"
-                faults.append((f"{item.path}.{side}.{key}", told if amount else f"{told} the most"))
+                found = f"{format_amount(amount)} is more than" if amount else "it is not set; the maximum is"
+                faults.append((f"{item.path}.{side}.{key}", f"{found} {format_amount(high)}"))
         if percent:
             faults += _ratio(item.path, stated.requests, stated.limits, percent)
             if "memory" in _unbounded(stated):
-                faults.append((f"{item.path}.limits.memory", f"no limit is more than {percent} % of the request"))
+                faults.append(
+                    (f"{item.path}.limits.memory", f"it is unlimited; the maximum is {percent} % of the request")
+                )
         return faults
 
     return judge
@@ -79,7 +81,7 @@ def _unbounded(stated: Resources) -> tuple[str, ...]:
 
 def _known(name: str) -> str:
     if name not in AMOUNTS:
-        raise ValueError(f"{name[:40]!r} is no resource; there are {', '.join(AMOUNTS)}")
+        raise ValueError(f"{name[:40]!r} is not a resource; use one of {', '.join(AMOUNTS)}")
     return name
 
 
@@ -94,9 +96,9 @@ def _replicas(item: Item, most: int) -> Sequence[_Fault]:
 def _ratio(path: str, requests: ResourceAmounts, limits: ResourceAmounts, percent: int) -> list[_Fault]:
     """Checks the limit-to-request ratio where both are set. Requiring a limit is a separate check."""
     faults = []
-    for key, (attribute, write) in AMOUNTS.items():
+    for key, (attribute, format_amount) in AMOUNTS.items():
         request, limit = getattr(requests, attribute), getattr(limits, attribute)
         if request and limit * 100 > request * percent:
-            told = f"{write(limit)} is more than {percent} % of the request {write(request)}"
-            faults.append((f"{path}.limits.{key}", told))
+            message = f"{format_amount(limit)} is more than {percent} % of the request {format_amount(request)}"
+            faults.append((f"{path}.limits.{key}", message))
     return faults

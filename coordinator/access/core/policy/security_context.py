@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from cloudless.coordinator.access.core.policy.facts import InContext, Item
+from cloudless.coordinator.access.core.policy.facts import ContainerContext, Item
 from cloudless.coordinator.access.core.policy.patterns import Patterns, Ranges
 from cloudless.core.policy import SecurityContextCondition, SELinuxCondition
 from cloudless.core.spec import SecurityProfile
@@ -14,7 +14,7 @@ _DEFAULT_PROFILE: Final = "RuntimeDefault"
 _CLASS_OF: Final = {"image": "runc", "module": "wasm", "process": "process"}
 
 _Fault = tuple[str, str]
-_Part = Callable[[InContext], "_Fault | None"]
+_Part = Callable[[ContainerContext], "_Fault | None"]
 
 
 def security_context(condition: SecurityContextCondition) -> Callable[[Item], Sequence[_Fault] | None]:
@@ -23,7 +23,7 @@ def security_context(condition: SecurityContextCondition) -> Callable[[Item], Se
     parts = list(_parts(condition))
 
     def judge(item: Item) -> Sequence[_Fault] | None:
-        container: InContext = item.value
+        container: ContainerContext = item.value
         if not containers.match(container.name):
             return None
         return [fault for part in parts if (fault := part(container)) is not None]
@@ -62,24 +62,24 @@ def _parts(condition: SecurityContextCondition) -> list[_Part]:
 
 
 def _non_root(wanted: bool) -> _Part:
-    def part(container: InContext) -> _Fault | None:
+    def part(container: ContainerContext) -> _Fault | None:
         context = container.context
-        is_so = context.run_as_user != 0 and bool(context.run_as_non_root or context.run_as_user)
-        if is_so is wanted:
+        is_non_root = context.run_as_user != 0 and bool(context.run_as_non_root or context.run_as_user)
+        if is_non_root is wanted:
             return None
-        what = "nothing keeps the container from running as root" if wanted else "the container cannot run as root"
+        what = "the container may run as root" if wanted else "the container cannot run as root"
         return container.at("run_as_non_root", "runAsNonRoot"), what
 
     return part
 
 
 def _number(field: str, key: str, ranges: Ranges) -> _Part:
-    def part(container: InContext) -> _Fault | None:
+    def part(container: ContainerContext) -> _Fault | None:
         value = getattr(container.context, field)
         if value is not None and ranges.match(value):
             return None
-        what = f"{key} is not stated" if value is None else f"{value} does not lie in"
-        return container.at(field, key), f"{what}; it has to be in {ranges}" if value is None else f"{what} {ranges}"
+        what = f"{key} is not set; it must be in" if value is None else f"{value} is not in"
+        return container.at(field, key), f"{what} {ranges}"
 
     return part
 
@@ -88,20 +88,20 @@ def _additional_groups(ranges: Ranges) -> _Part:
     """Additional groups grant the same access as the primary group. Only the node can resolve a group name, so a name
     matches no range."""
 
-    def part(container: InContext) -> _Fault | None:
+    def part(container: ContainerContext) -> _Fault | None:
         context = container.context
         for group in context.supplemental_groups:
             if not (group.isdecimal() and ranges.match(int(group))):
-                return container.at("supplemental_groups", "supplementalGroups"), f"{group} does not lie in {ranges}"
+                return container.at("supplemental_groups", "supplementalGroups"), f"{group} is not in {ranges}"
         if context.fs_group is not None and not ranges.match(context.fs_group):
-            return container.at("fs_group", "fsGroup"), f"{context.fs_group} does not lie in {ranges}"
+            return container.at("fs_group", "fsGroup"), f"{context.fs_group} is not in {ranges}"
         return None
 
     return part
 
 
 def _read_only(wanted: bool) -> _Part:
-    def part(container: InContext) -> _Fault | None:
+    def part(container: ContainerContext) -> _Fault | None:
         if bool(container.context.read_only_root_filesystem) is wanted:
             return None
         what = "the root file system is writable" if wanted else "the root file system is read-only"
@@ -111,23 +111,23 @@ def _read_only(wanted: bool) -> _Part:
 
 
 def _profile(field: str, key: str, words: Patterns) -> _Part:
-    def part(container: InContext) -> _Fault | None:
+    def part(container: ContainerContext) -> _Fault | None:
         profile: SecurityProfile | None = getattr(container.context, field)
         kind = (profile.type if profile else "") or _DEFAULT_PROFILE
-        return None if words.match(kind) else (f"{container.at(field, key)}.type", f"{kind} is none of {words}")
+        return None if words.match(kind) else (f"{container.at(field, key)}.type", f"{kind} is not one of {words}")
 
     return part
 
 
 def _label(condition: SELinuxCondition) -> list[_Part]:
     def of(key: str, words: Patterns) -> _Part:
-        def part(container: InContext) -> _Fault | None:
+        def part(container: ContainerContext) -> _Fault | None:
             options = container.context.se_linux_options
             value = getattr(options, key) if options else ""
             path = f"{container.at('se_linux_options', 'seLinuxOptions')}.{key}"
             if not value:
-                return path, f"the label's {key} is not stated; it has to be {words}"
-            return None if words.match(value) else (path, f"{value} is none of {words}")
+                return path, f"the label's {key} is not set; it must be {words}"
+            return None if words.match(value) else (path, f"{value} is not one of {words}")
 
         return part
 
@@ -136,11 +136,11 @@ def _label(condition: SELinuxCondition) -> list[_Part]:
 
 
 def _runtime_class(words: Patterns) -> _Part:
-    def part(container: InContext) -> _Fault | None:
+    def part(container: ContainerContext) -> _Fault | None:
         name = container.context.runtime_class_name or _CLASS_OF[container.kind]
         if words.match(name):
             return None
-        return container.at("runtime_class_name", "runtimeClassName"), f"{name} is none of {words}"
+        return container.at("runtime_class_name", "runtimeClassName"), f"{name} is not one of {words}"
 
     return part
 
@@ -149,7 +149,7 @@ def _sysctls(condition: SecurityContextCondition) -> _Part:
     allowed = Patterns(condition.sysctls)
     forbidden = Patterns(condition.forbidden_sysctls) if condition.forbidden_sysctls else None
 
-    def part(container: InContext) -> _Fault | None:
+    def part(container: ContainerContext) -> _Fault | None:
         for sysctl in container.context.sysctls:
             name = sysctl.name.replace("/", ".")  # the kernel accepts both separators
             if not allowed.match(name) or (forbidden is not None and forbidden.match(name)):

@@ -22,7 +22,7 @@ from cloudless.core.policy import Policy, PolicyEffect, PolicyRule
 from cloudless.core.spec import Metadata, WorkloadSpec, all_containers
 
 _TEXT_MAX: Final = 900
-_SAID_MAX: Final = 300
+_MESSAGE_MAX: Final = 300
 
 
 def signatures_of(policies: PolicySet, metadata: Metadata, spec: WorkloadSpec) -> tuple[SignatureDemand, ...]:
@@ -70,16 +70,16 @@ def _of_scope(reference: str, rules: Sequence[tuple[Policy, PolicyRule, Check]])
         if rule.signatures is None or check.judge(item) is None:
             continue
         if rule.effect is PolicyEffect.DENY:
-            yield SignatureDemand(reference, rule.signatures.keys, _told(policy, rule))
+            yield SignatureDemand(reference, rule.signatures.keys, _rule_name(policy, rule))
         elif rule.effect is PolicyEffect.ALLOW:
             accepting |= dict.fromkeys(rule.signatures.keys)
-            first = first or _told(policy, rule)
+            first = first or _rule_name(policy, rule)
     if accepting:
         yield SignatureDemand(reference, tuple(accepting), first)
 
 
-def _told(policy: Policy, rule: PolicyRule) -> str:
+def _rule_name(policy: Policy, rule: PolicyRule) -> str:
     """Formats `policy ns/name, rule name (the rule's message)`."""
     scope = f"{policy.metadata.namespace}/" if policy.metadata.namespace else ""
-    said = f" ({rule.message[:_SAID_MAX]})" if rule.message else ""
-    return f"policy {scope}{policy.metadata.name}, rule {rule.name}{said}"
+    message = f" ({rule.message[:_MESSAGE_MAX]})" if rule.message else ""
+    return f"policy {scope}{policy.metadata.name}, rule {rule.name}{message}"

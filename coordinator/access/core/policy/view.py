@@ -62,10 +62,10 @@ def _plain(item: Any) -> Any:
 def _rows(cls: Any) -> tuple[tuple[str, str, bool], ...]:
     """(attribute, key, whether it is left out where it is None) of each field."""
     hints = typing.get_type_hints(cls)
-    return tuple((field.name, key_of(field), not _is_word(hints[field.name])) for field in dataclasses.fields(cls))
+    return tuple((field.name, key_of(field), not _is_enum(hints[field.name])) for field in dataclasses.fields(cls))
 
 
-def _is_word(hint: Any) -> bool:
+def _is_enum(hint: Any) -> bool:
     if typing.get_origin(hint) not in (Union, types.UnionType):
         return False
     return any(isinstance(arg, type) and issubclass(arg, StrEnum) for arg in typing.get_args(hint))

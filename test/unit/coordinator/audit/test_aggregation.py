@@ -8,7 +8,7 @@ from collections.abc import Callable
 import pytest
 
 from cloudless.coordinator.access.audit import aggregation
-from cloudless.coordinator.access.audit.aggregation import Failures, Repeats
+from cloudless.coordinator.access.audit.aggregation import FailureLimiter, RepeatCounter
 from cloudless.core.access.audit import AuditRecord
 
 HOUR_MS = 3_600_000
@@ -30,7 +30,7 @@ FLOODS: dict[str, Callable[[int, random.Random], AuditRecord]] = {
 
 @pytest.mark.parametrize("flood", FLOODS)
 def test_a_flood_is_counted_exactly_in_a_bounded_number_of_records(flood: str) -> None:
-    failures, rng, calls, span_ms = Failures(), random.Random(1), 18_000, HOUR_MS
+    failures, rng, calls, span_ms = FailureLimiter(), random.Random(1), 18_000, HOUR_MS
     recorded: list[AuditRecord] = []
     for number in range(calls):
         now_ms = number * span_ms // calls
@@ -47,7 +47,7 @@ def test_a_flood_is_counted_exactly_in_a_bounded_number_of_records(flood: str) -
 
 
 def test_one_client_cannot_use_up_the_budget_of_another() -> None:
-    failures = Failures()
+    failures = FailureLimiter()
     for number in range(5 * aggregation.TOTAL_BURST):
         failures.add(denial("loud", number), 0)
     assert failures.add(denial("quiet"), 0)
@@ -56,7 +56,7 @@ def test_one_client_cannot_use_up_the_budget_of_another() -> None:
 
 
 def test_repeated_reads_are_recorded_within_the_longest_delay() -> None:
-    reads = Repeats()
+    reads = RepeatCounter()
     reads.open(denial(1), 0)
     waits = []
     for now_ms in range(100, 60_000, 100):

@@ -52,7 +52,7 @@ def path(method: Any) -> str:
     return f"/{method.containing_service.full_name}/{method.name}"
 
 
-def test_every_rpc_of_every_service_has_a_row() -> None:
+def test_every_rpc_is_declared() -> None:
     rows = {*METHODS, *OPEN_METHODS}
     missing = [path(method) for method in every_rpc() if path(method) not in rows]
     assert missing == []
@@ -76,7 +76,7 @@ def test_nothing_but_enrolment_and_health_is_open() -> None:
     assert services == {"/cloudless.api.v1.EnrollmentService", "/grpc.health.v1.Health"}
 
 
-def test_each_row_that_reads_a_namespace_can_read_its_request() -> None:
+def test_each_access_rule_can_read_the_namespace_of_its_request() -> None:
     by_path = {path(method): method for method in every_rpc()}
     for name, declared in METHODS.items():
         rule = declared.access
@@ -156,7 +156,7 @@ VIEWER, OPERATOR, ADMIN = Role.VIEWER, Role.OPERATOR, Role.ADMIN
         ("EventService/ListEvents", control_pb2.ListEventsRequest(namespace="a"), (VIEWER, "a")),
     ],
 )
-async def test_a_role_opens_its_namespace_and_no_other(method: str, request_: Any, needed: Any) -> None:
+async def test_role_grants_access_only_in_its_namespace(method: str, request_: Any, needed: Any) -> None:
     role, namespace = needed
     order = [VIEWER, OPERATOR, ADMIN]
     for held in order:
@@ -241,7 +241,7 @@ async def test_each_kind_of_caller_has_its_services_and_no_others() -> None:
                 assert await world.call(caller, method) == "done"
 
 
-async def test_a_method_without_a_row_is_refused_to_everyone() -> None:
+async def test_undeclared_method_is_refused_to_everyone() -> None:
     world = World()
     admin = world.user(RoleBinding(ADMIN, "*"))
     assert (await world.refusal(admin, API + "Future/Call")).reason == "NotForThisCaller"
@@ -338,7 +338,7 @@ def test_the_certificate_of_an_earlier_device_of_that_name_is_refused() -> None:
     assert world.authentication.principal(rotated).name == "n1"
 
 
-async def test_the_streams_of_an_earlier_device_end_also_where_the_removal_went_unseen() -> None:
+async def test_streams_of_a_replaced_device_end_even_if_its_removal_was_missed() -> None:
     world = World()
     world.state = world.state.with_node(Node(id="n1", public_key_sha256="old", enrolled_at_ms=world.clock.ms))
     earlier = world.authentication.principal(world.certificate("node", "n1", key="old"))
@@ -402,7 +402,7 @@ class Stream:
 WATCH = API + "WorkloadService/WatchWorkloads"
 
 
-async def test_an_open_stream_ends_when_its_caller_loses_the_right() -> None:
+async def test_open_stream_ends_when_its_caller_loses_access() -> None:
     world = World()
     request = control_pb2.WatchWorkloadsRequest()
     bindings = (RoleBinding(VIEWER, "default"),)

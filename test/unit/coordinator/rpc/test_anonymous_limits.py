@@ -14,7 +14,7 @@ from cloudless.testing.coordinator import eventually
 PEER = "ipv4:192.0.2.7:4000"
 
 
-def test_an_address_earns_failures_back_and_others_are_unaffected():
+def test_failure_limit_recovers_and_is_per_address():
     clock = SimpleNamespace(ms=0, monotonic_ms=lambda: clock.ms)
     limit = failure_limit.FailureLimit(clock)
     for _ in range(failure_limit.BURST):
@@ -70,7 +70,7 @@ async def test_only_connections_without_a_credential_expire(monkeypatch):
     assert not certified.abort.called
 
 
-async def test_the_oldest_connection_gives_way(monkeypatch):
+async def test_oldest_connection_is_closed_at_the_limit(monkeypatch):
     monkeypatch.setattr(probation, "CONNECTIONS_MAX", 2)
     waiting = probation.Probation()
     transports = [_connect(waiting, host=f"192.0.2.{host}")[2] for host in (1, 2, 3)]

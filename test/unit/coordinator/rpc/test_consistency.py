@@ -11,7 +11,7 @@ import pytest
 from cloudless.coordinator.rpc.access import API
 from cloudless.coordinator.rpc.call import Call, Principal, Signature
 from cloudless.coordinator.rpc.interceptors.consistency import Consistency
-from cloudless.coordinator.rpc.interceptors.member_hints import Learning
+from cloudless.coordinator.rpc.interceptors.member_hints import MemberHints
 from cloudless.coordinator.rpc.method import READ
 from cloudless.coordinator.rpc.registry import METHODS
 from cloudless.errors import (
@@ -206,7 +206,7 @@ class Context:
 
 async def test_caller_with_outdated_coordinator_addresses_gets_the_current_ones() -> None:
     there = SimpleNamespace(addresses=("a:1", "b:2"))
-    learning = Learning(lambda: there.addresses)
+    hints = MemberHints(lambda: there.addresses)
 
     async def told(known: str | None) -> Any:
         context = Context()
@@ -216,7 +216,7 @@ async def test_caller_with_outdated_coordinator_addresses_gets_the_current_ones(
         async def proceed(passed: Call, request: Any) -> str:
             return "answer"
 
-        assert await learning(Signature(GET), proceed)(made, None) == "answer"
+        assert await hints(Signature(GET), proceed)(made, None) == "answer"
         return context.trailers
 
     assert await told(None) is None

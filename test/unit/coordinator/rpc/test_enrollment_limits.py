@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from cloudless.coordinator.rpc.call import Call, Signature
-from cloudless.coordinator.rpc.interceptors.enrollment_limits import Fairness
+from cloudless.coordinator.rpc.interceptors.enrollment_limits import ConcurrencyLimit
 from cloudless.coordinator.rpc.sources import source_of
 from cloudless.errors import Unavailable
 
@@ -31,7 +31,7 @@ def test_peer_address_maps_to_its_rate_limit_source(peer: str, source: str) -> N
 
 class Callers:
     def __init__(self, **limits: int) -> None:
-        self.fairness = Fairness(**limits)
+        self.limit = ConcurrencyLimit(**limits)
         self.open: list[asyncio.Task[None]] = []
 
     async def call(self, address: str) -> asyncio.Task[None]:
@@ -43,7 +43,7 @@ class Callers:
             await asyncio.Event().wait()
 
         made = Call("/a/b", SimpleNamespace(peer=lambda: f"ipv4:{address}:1"), False, False, {})
-        task = asyncio.ensure_future(self.fairness(Signature("/a/b"), serve)(made, None))
+        task = asyncio.ensure_future(self.limit(Signature("/a/b"), serve)(made, None))
         waiting = asyncio.ensure_future(begun.wait())
         await asyncio.wait((task, waiting), return_when=asyncio.FIRST_COMPLETED)
         waiting.cancel()
@@ -73,4 +73,4 @@ async def test_open_calls_are_limited_per_address_and_in_total() -> None:
     await callers.call("192.0.2.3")
     for task in callers.open:
         await end(task)
-    assert not callers.fairness._open
+    assert not callers.limit._open

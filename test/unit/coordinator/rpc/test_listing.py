@@ -133,7 +133,7 @@ def test_pages_together_are_the_whole_list_in_order(names: set[tuple[str, int]],
     assert _keys(history, ListOptions(all_namespaces=True, page_size=size)) == expected
 
 
-def test_a_page_goes_on_after_the_last_key_whatever_changed_meanwhile() -> None:
+def test_page_continues_after_the_last_key_despite_changes() -> None:
     history = History()
     for name in ("a", "c", "e", "g"):
         history.put("default", name)
@@ -185,7 +185,7 @@ def test_no_page_token_breaks_the_decoder(token: str) -> None:
         "workload",
     ],
 )
-def test_a_page_token_that_somebody_made_up_is_refused(fields: Any) -> None:
+def test_forged_page_token_is_refused(fields: Any) -> None:
     token = base64.urlsafe_b64encode(json.dumps(fields).encode()).decode().rstrip("=")
     with pytest.raises(InvalidArgument) as caught:
         listing.decode_token(token, WORKLOADS, "")
@@ -282,7 +282,7 @@ async def _watched(history: History, options: ListOptions, *, from_revision: int
     return out
 
 
-async def test_a_watch_from_zero_sends_what_there_is_then_changes() -> None:
+async def test_watch_from_zero_sends_existing_items_then_changes() -> None:
     history = History()
     history.put("default", "b", app="web")
     history.put("default", "a", app="web")

@@ -281,7 +281,7 @@ async def test_refused_calls_leave_nothing_behind(served: Any) -> None:
         gc.enable()
 
 
-async def test_a_call_that_its_caller_gave_up_leaves_nothing_behind() -> None:
+async def test_cancelled_call_leaks_nothing() -> None:
     tasks: list[weakref.ref[Any]] = []
 
     async def handler(call: Call, request: Any) -> None:
@@ -332,7 +332,7 @@ async def test_each_call_is_one_span_below_its_callers(served: Any, monkeypatch:
     assert span.attributes == {"rpc.grpc.status": "ABORTED", "request_id": "r-7"}
 
 
-async def test_many_calls_share_one_timer_and_each_ends_in_its_time(served: Any) -> None:
+async def test_calls_share_one_timer_and_keep_their_own_deadlines(served: Any) -> None:
     server, channel = served
     loop = asyncio.get_running_loop()
 

@@ -13,7 +13,7 @@ from cloudless.manifest import schema
 TEXT = (Path(__file__).parents[4] / "docs" / "policy.md").read_text()
 
 
-def test_every_condition_has_a_row_and_every_field_of_it_a_word():
+def test_every_condition_and_field_is_documented():
     rows = {found[1]: found[0] for found in re.finditer(r"^\| `(\w+)` \|.*$", TEXT, re.MULTILINE)}
     keys = {field.attribute: field for field in schema.fields(PolicyRule)}
     assert set(rows) == {keys[name].key for name in CONDITIONS}
@@ -24,11 +24,11 @@ def test_every_condition_has_a_row_and_every_field_of_it_a_word():
                 assert f"`{inner.key}`" in rows[field.key], (field.key, inner.key)
 
 
-def test_every_field_of_a_match_is_told_of():
+def test_every_match_field_is_documented():
     assert all(f"`{field.key}`" in TEXT for field in schema.fields(PolicyMatch))
 
 
-def test_the_default_policies_are_those_that_are_told_of():
+def test_documented_default_policies_are_current():
     for policy in default_policies():
         assert f"`{policy.metadata.name}`" in TEXT
         assert policy.spec.match == PolicyMatch()

@@ -100,12 +100,16 @@ def test_every_example_is_well_formed_and_survives_being_written_again(path):
         ("always-ask-the-registry", {"IMAGE": "nginx\n      imagePullPolicy: Always"}, [], []),
     ],
 )
-def test_what_the_examples_say(name, changes, denials, audits):
+def test_example_policies_decide_as_documented(name, changes, denials, audits):
     assert decided(EXAMPLES / "policies" / f"{name}.yaml", **changes) == (denials, audits)
 
 
 def test_every_example_is_in_the_table_above():
-    names = {mark.args[1][row][0] for mark in test_what_the_examples_say.pytestmark for row in range(len(mark.args[1]))}
+    names = {
+        mark.args[1][row][0]
+        for mark in test_example_policies_decide_as_documented.pytestmark
+        for row in range(len(mark.args[1]))
+    }
     assert names == {path.stem for path in POLICIES}
 
 

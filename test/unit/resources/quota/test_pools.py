@@ -32,7 +32,7 @@ def workflow(name, namespace):
     ],
 )
 @pytest.mark.parametrize(("schema", "alone"), [(16, 8), (17, 6)])
-def test_a_namespace_leaves_a_part_of_a_table_once_every_coordinator_agrees(
+def test_namespace_share_is_enforced_once_all_coordinators_support_it(
     module, limit, pool, put, schema, alone, monkeypatch
 ):
     monkeypatch.setattr(module, limit, pool)

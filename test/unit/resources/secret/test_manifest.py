@@ -57,7 +57,7 @@ def test_text_and_base64() -> None:
         (f"{GOOD}---\n{GOOD}", "s.yaml:7: metadata.name: secret/regcred is already defined in s.yaml:1;"),
     ],
 )
-def test_problems_say_where_and_never_what(text: str, problem: str) -> None:
+def test_problems_give_the_position_and_never_the_value(text: str, problem: str) -> None:
     [found] = parse([Source("s.yaml", text)]).problems
     assert str(found).startswith(problem)
     assert "hunter2" not in str(found)

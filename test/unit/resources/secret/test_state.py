@@ -101,7 +101,7 @@ SECOND = Secret(Metadata("second", "team"), REGISTRY, 1)
 
 
 @pytest.mark.parametrize("alter", WRONG.values(), ids=WRONG)
-def test_what_was_sealed_opens_as_nothing_else(alter: Callable[[SecretRecord], SecretRecord]) -> None:
+def test_ciphertext_is_bound_to_its_secret_and_version(alter: Callable[[SecretRecord], SecretRecord]) -> None:
     secret = Secret(METADATA, REGISTRY, 1)
     record = SecretRecord(secret, ENVELOPE.seal(secret, DATA, master_key=0))
     assert ENVELOPE.open(record) == DATA
@@ -111,7 +111,7 @@ def test_what_was_sealed_opens_as_nothing_else(alter: Callable[[SecretRecord], S
     assert "hunter2" not in str(caught.value)
 
 
-def test_another_fabric_cannot_read_it_and_the_same_is_never_sealed_alike() -> None:
+def test_ciphertext_is_randomized_and_unreadable_in_another_fabric() -> None:
     secret = Secret(METADATA, REGISTRY, 1)
     first, second = (ENVELOPE.seal(secret, DATA, master_key=0) for _ in range(2))
     assert first.data != second.data
@@ -120,7 +120,7 @@ def test_another_fabric_cannot_read_it_and_the_same_is_never_sealed_alike() -> N
         envelope("two").open(SecretRecord(secret, first))
 
 
-def test_the_master_keys_are_those_of_the_key_that_all_coordinators_hold(tmp_path: Path) -> None:
+def test_master_keys_derive_from_the_shared_root_key(tmp_path: Path) -> None:
     signer = TokenSigner.create(tmp_path)
     again = TokenSigner.load(tmp_path)
     assert signer.derive("a") == again.derive("a") != signer.derive("b")
@@ -128,7 +128,7 @@ def test_the_master_keys_are_those_of_the_key_that_all_coordinators_hold(tmp_pat
     assert TokenSigner.create(tmp_path / "other").derive("a") != signer.derive("a")
 
 
-def test_the_same_again_is_unchanged_and_other_data_is_a_new_version() -> None:
+def test_same_data_is_unchanged_and_new_data_is_a_new_version() -> None:
     log = Log()
     assert log.put() == "created"
     first = log.record()
@@ -143,7 +143,7 @@ def test_the_same_again_is_unchanged_and_other_data_is_a_new_version() -> None:
     assert [event.type for event in log.state.events] == ["security.secret_created"] + 2 * ["security.secret_updated"]
 
 
-def test_who_sealed_for_a_state_that_has_moved_on_seals_again() -> None:
+def test_command_sealed_for_a_stale_state_is_rejected() -> None:
     log = Log()
     log.put()
     late = proposals.put_secret(log.state, ENVELOPE, METADATA, REGISTRY, DATA | {"password": b"late"})
@@ -178,7 +178,7 @@ def test_a_new_master_key_wraps_every_data_key_and_leaves_the_data() -> None:
     assert decode(encode(log.state, index=3, term=1))[0] == log.state
 
 
-def test_a_secret_that_cannot_be_read_any_more_is_written_anew() -> None:
+def test_unreadable_secret_can_be_overwritten() -> None:
     log = Log()
     log.put()
     stranger = proposals.put_secret(log.state, envelope("two"), METADATA, REGISTRY, DATA)
@@ -186,7 +186,7 @@ def test_a_secret_that_cannot_be_read_any_more_is_written_anew() -> None:
     assert stranger.secret.version == 2
 
 
-def test_a_node_has_a_right_to_the_secrets_of_what_is_assigned_to_it() -> None:
+def test_node_may_read_the_secrets_of_its_replicas() -> None:
     log = Log()
     spec = dataclasses.replace(service(replicas=1), image_pull_secrets=(SecretReference("a"), SecretReference("b")))
     assert log.propose(c.PutWorkload(Metadata("web", "team"), spec)).accepted
@@ -207,7 +207,7 @@ def test_a_node_has_a_right_to_the_secrets_of_what_is_assigned_to_it() -> None:
     assert not may("n1", "team", "a", of=state.with_replica(dataclasses.replace(running, stopping=True)))
 
 
-def test_a_node_is_given_the_data_of_its_volumes_alone() -> None:
+def test_node_gets_only_the_secrets_of_its_volumes() -> None:
     log = Log()
     volumes = (Volume("db", secret=SecretVolume("a")), Volume("tmp", EphemeralVolume()))
     spec = dataclasses.replace(service(replicas=1), volumes=volumes, image_pull_secrets=(SecretReference("b"),))
@@ -220,7 +220,7 @@ def test_a_node_is_given_the_data_of_its_volumes_alone() -> None:
     assert not may_have_secrets(state, "n1", namespace="team", names=("a",))
 
 
-def test_what_is_left_of_a_run_gives_no_right_to_its_secrets() -> None:
+def test_finished_run_grants_no_access_to_its_secrets() -> None:
     """It is kept for its logs, perhaps for months, and the secrets may have other values by now."""
     log = Log()
     assert log.propose(c.PutWorkload(Metadata("web", "team"), KNOWING)).accepted
@@ -232,7 +232,7 @@ def test_what_is_left_of_a_run_gives_no_right_to_its_secrets() -> None:
         assert may_have_data(held, "n1", namespace="team", name="db") is not ended, phase
 
 
-def test_a_node_may_have_what_is_in_the_environment_of_what_it_runs() -> None:
+def test_node_may_read_the_secrets_in_its_replicas_environment() -> None:
     log = Log()
     assert log.propose(c.PutWorkload(Metadata("web", "team"), KNOWING)).accepted
     running = Replica(id="web-1", workload="web", namespace="team", generation=1, node_id="n1")
@@ -267,7 +267,7 @@ CONFIG = b'{"auths": {"ghcr.io": {"auth": "Ym90OmI="}}}'
         (REGISTRY, DATA | {"password": b"x" * DATA_BYTES_MAX}, "the data has"),
     ],
 )
-def test_what_is_no_secret_is_refused_without_its_values(type: str, data: dict[str, bytes], problem: str) -> None:
+def test_invalid_secret_is_refused_without_quoting_its_values(type: str, data: dict[str, bytes], problem: str) -> None:
     found = validate_secret(METADATA, type, data)
     assert len(found) == bool(problem)
     assert all(problem in each.message and "hunter2" not in str(each) for each in found)
@@ -280,7 +280,7 @@ def test_the_copy_that_kubectl_keeps_of_a_secret_is_refused() -> None:
     assert "contains the values in plaintext" in found.message
 
 
-def test_software_of_an_earlier_schema_is_not_given_what_it_would_lose() -> None:
+def test_older_schema_refuses_data_that_it_would_drop() -> None:
     spec = dataclasses.replace(service(), image_pull_secrets=(SecretReference("a"),))
     assert schema_of(c.PutWorkload(METADATA, spec)) == 5
     assert schema_of(c.PutWorkload(METADATA, service())) < 5

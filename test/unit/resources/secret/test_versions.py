@@ -147,7 +147,7 @@ def test_each_version_starts_one_rollout_of_the_consumers_that_ask():
     assert generations() == [2, 1, 1, 1]
 
 
-def test_a_node_that_does_not_name_the_replica_gets_nothing_while_an_outsider_may_ask():
+def test_request_without_a_replica_is_denied_if_the_node_runs_a_non_audience():
     fabric = Fabric()
     fabric.join("n1")
     put(fabric, b"one", audiences=["billing"])

@@ -352,7 +352,7 @@ def test_instances_collect_in_order_and_stop_at_their_condition() -> None:
     assert line(service("x", instances()), variables={"items": []}).variables["results"] == []
 
 
-def test_a_call_passes_the_variables_that_it_says() -> None:
+def test_call_passes_the_declared_variables() -> None:
     run = line(call())
     assert run.child("x").variables == INPUT
     run.child("x").complete("work", {"extra": 1})

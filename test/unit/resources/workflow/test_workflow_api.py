@@ -26,7 +26,7 @@ def workflow(step: str, labels: str = "{}") -> str:
     return f"{HEADER}metadata: {{name: w, labels: {labels}}}\nspec: {{steps: [{{name: a, {step}}}]}}\n"
 
 
-async def test_the_life_of_a_workflow(tmp_path: Path) -> None:
+async def test_workflow_lifecycle(tmp_path: Path) -> None:
     async with running_coordinator(tmp_path) as coordinator, coordinator.channel() as channel:
         stub = workflow_pb2_grpc.WorkflowServiceStub(channel)
 

@@ -36,7 +36,7 @@ def test_no_access_goes_astray(tmp_path):
     sanitized.run("cloudless.api.v1._codec", SOURCES, TESTS, tmp_path, extension=True)
 
 
-def test_nothing_is_kept_but_what_is_shared():
+def test_codec_retains_only_shared_objects():
     entries = golden_log.entries()
     codec = convert.codec_of(log_entry.Entry, log_pb2.RaftEntry)
     broken = [data[:-1] for data in entries] + [data + data for data in entries]
@@ -55,7 +55,7 @@ def test_nothing_is_kept_but_what_is_shared():
     assert rounds(50) - before < 100
 
 
-def test_nothing_is_kept_of_messages_between_members():
+def test_codec_retains_no_member_messages():
     entries = tuple(LogEntry(8 + number, 3, b"%d" % number) for number in range(9))
     messages = [AppendEntries(3, 7, 2, 5, 1, entries), AppendEntries(3, 7, 2, 5), AppendResponse(3, True, 2**63)]
     broken = [wire.encode(message)[:-1] for message in messages]
@@ -88,7 +88,7 @@ def test_the_objects_that_are_kept_are_bounded():
     assert more(range(20_000, 40_000)) - before < 5000
 
 
-def test_values_are_given_back():
+def test_codec_releases_its_references():
     codec = convert.codec_of(Metadata, spec_pb2.Metadata)
     name, labels = "a name that is nowhere else", {"a": "b"}
     value = Metadata(name, "default", labels)

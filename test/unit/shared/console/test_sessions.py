@@ -14,5 +14,5 @@ def test_a_cookie_of_this_format_opens_only_with_its_secret_purpose_and_csrf_tok
 
 
 @pytest.mark.parametrize("text", ["", "A", "é", "\udcff", "=" * 9, SEALED[:-2], SEALED[::-1]])
-def test_a_malformed_cookie_is_no_session(text):
+def test_malformed_cookie_is_rejected(text):
     assert sessions.unseal(SECRET, "session", text, text) is None

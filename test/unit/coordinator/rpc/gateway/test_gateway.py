@@ -76,7 +76,7 @@ def test_secrets_are_base64(value):
 
 
 @pytest.mark.parametrize("data", [{"password": "p@ssw0rd"}, {"password": "pässword"}, {"password": "p"}, "p@ssw0rd"])
-def test_a_secret_that_is_no_base64_is_refused_and_not_quoted(data):
+def test_invalid_base64_secret_is_refused_and_not_quoted(data):
     """A lenient decode would store a different secret, which nobody could inspect."""
     with pytest.raises(InvalidArgument) as refused:
         filled(secret_pb2.PutSecretRequest(), {"data": data})
@@ -98,7 +98,7 @@ def test_path_and_body_make_one_request():
         (b"{", {}, "BadJson", "not JSON"),
         (b"[]", {}, "BadJson", "not a JSON object"),
         (b"\xff", {}, "BadJson", "not JSON"),
-        (b'{"name": "a", "name": "b"}', {}, "BadJson", "'name' is there twice"),
+        (b'{"name": "a", "name": "b"}', {}, "BadJson", "'name' occurs twice"),
         (b"[" * 100_000, {}, "BadJson", "not JSON"),
         (b'{"replicas": "many"}', {}, "BadValue", "replicas"),
         (b'{"colour": 1}', {}, "BadValue", "colour"),
@@ -147,7 +147,7 @@ metadata: {name: pi-1, labels: {room: attic}}
 """
 
 
-def test_manifests_are_taken_as_they_are_written():
+def test_yaml_manifests_are_accepted():
     request = control_pb2.ApplyWorkloadsRequest()
     assert fill_workloads(request, MANIFEST, [("namespace", "shop"), ("dryRun", "")]) == [("dryRun", "")]
     (workload,) = request.workloads
@@ -179,7 +179,7 @@ def references(tree):
         yield from references(inner)
 
 
-def test_the_openapi_document_is_whole():
+def test_openapi_document_is_complete():
     """That it says what the code does is for `scripts/docs --check`."""
     document = json.loads(resources.files("cloudless.coordinator.rpc.gateway").joinpath("openapi.json").read_bytes())
     schemas, ids = document["components"]["schemas"], []

@@ -69,7 +69,7 @@ async def test_one_connection_is_accepted_per_loop_iteration(port: Port) -> None
 
 
 async def test_silent_client_is_disconnected(port: Port, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(listener, "_PATIENCE_S", 0.05)
+    monkeypatch.setattr(listener, "_HANDSHAKE_TIMEOUT_S", 0.05)
     listening = Listener(port, None, asyncio.Protocol)
     client = come(port, b"")
     assert await asyncio.wait_for(asyncio.get_running_loop().sock_recv(client, 1), 30) == b""
@@ -98,7 +98,7 @@ async def test_accept_resumes_after_file_descriptor_exhaustion(port: Port, monke
 async def test_close_disconnects_pending_clients(port: Port) -> None:
     listening = Listener(port, None, asyncio.Protocol)
     silent, speaking = come(port, b""), come(port, b"hello")
-    await until(lambda: listening._silent)
+    await until(lambda: listening._idle)
     listening.close()
     listening.close()
     loop = asyncio.get_running_loop()

@@ -56,6 +56,6 @@ def test_trailers() -> None:
 
 
 @pytest.mark.parametrize("value", ["two\nlines", "ü", "zero\0", b"\xff"])
-def test_text_that_cannot_be_sent_is_no_trailer(value: str | bytes) -> None:
+def test_unsendable_trailer_text_is_rejected(value: str | bytes) -> None:
     with pytest.raises(ValueError, match="'some'"):
         metadata.trailers(0, "", (("some", value),))

@@ -106,7 +106,7 @@ async def test_time_under_backpressure_does_not_count() -> None:
     await peer.close()
 
 
-async def test_a_peer_that_blocks_its_refusal_loses_the_connection() -> None:
+async def test_peer_that_keeps_a_refused_stream_open_is_disconnected() -> None:
     peer = Peer("/reads", struct.pack("!HI", 4, 0))  # a window of zero: the trailers wait behind the first response
     peer.send(HALF)
     assert await peer.seconds_until_reset() == 60

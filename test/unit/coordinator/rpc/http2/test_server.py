@@ -56,7 +56,7 @@ async def test_addresses(server: Http2Server, host: str, reached: set[str]) -> N
     assert found == reached
 
 
-async def test_a_port_has_one_server(server: Http2Server) -> None:
+async def test_port_in_use_cannot_be_bound(server: Http2Server) -> None:
     port = server.bind("127.0.0.1", 0)
     with pytest.raises(OSError, match="in use") as taken:
         Http2Server(HANDLERS, None).bind("127.0.0.1", port)

@@ -81,7 +81,7 @@ def test_header_fields_in_pieces_are_one_request(session: Session) -> None:
     assert b"some\0" + b"thing" * 100 + b"\0" in payload
 
 
-def test_trailers_of_a_client_are_an_end(session: Session) -> None:
+def test_client_trailers_end_the_stream(session: Session) -> None:
     trailers = frame(client.HEADERS, client.END_HEADERS | client.END_STREAM, 1, client.fields(("some", "thing")))
     records = session.receive(request(1) + frame(client.DATA, 0, 1, message(b"a") * 2) + trailers)
     assert [what for what, _, _ in records] == [http2.REQUEST, http2.MESSAGE, http2.MESSAGE | http2.LAST]
@@ -143,7 +143,7 @@ def test_ending_a_call_resets_a_stream_that_is_still_sending(session: Session) -
     assert (session.waiting(1), session.waiting(5)) == (-1, -1)
 
 
-def test_a_call_that_the_peer_gives_up_is_gone_whatever_its_state(session: Session) -> None:
+def test_cancelled_call_is_reported_in_every_state(session: Session) -> None:
     session.receive(b"".join(request(stream) for stream in (1, 3, 5, 7, 9)))
     session.answer(3, b"a" * 100_000)  # more than its window
     session.answer(5, None)
