@@ -73,7 +73,7 @@ class Backend:
     def state(self) -> State:
         return self.store.snapshot.state
 
-    def write(self, command: Any, *, suffix: str = "") -> Awaitable[Any]:
+    def write(self, command: Any, *, suffix: str = "") -> Awaitable[ApplyResult]:
         """Proposes a command for the current caller under the call's request id, and returns once it is durable and
         applied. Raises the error of a refused command, or of a retry whose first result may have been evicted."""
         call = current()

@@ -88,7 +88,7 @@ class KindHandlers(Generic[R, S]):
 
     @classmethod
     def _kind(cls) -> Kind:
-        return next(kind for kind in KINDS if kind.singular == cls.table.kind)  # type: ignore[misc]
+        return next(kind for kind in KINDS if kind.singular == cls.table.kind)
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend

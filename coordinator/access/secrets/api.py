@@ -11,6 +11,7 @@ from cloudless.coordinator.access.secrets import audit_api, delivery, key_api, m
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.access.secrets.state import DeleteSecret, PutSecret
 from cloudless.coordinator.access.secrets.table import TABLE
+from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.preconditions import expect_revision
 from cloudless.coordinator.core.state import State
@@ -130,7 +131,7 @@ class Secrets:
         await self._backend.write(DeleteSecret(namespace, name))
         return pb.DeleteSecretResponse()
 
-    async def _write(self, seal: Callable[[State, Envelope], PutSecret]) -> ApplyResult:
+    async def _write(self, seal: Callable[[State, Envelope], Command]) -> ApplyResult:
         if master_keys.keys_of(self._backend.state).candidate is not None:
             # A migration may have begun. Even a rejected entry would leave values under the former key in the log.
             await self._backend.store.read_barrier()

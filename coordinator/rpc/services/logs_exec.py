@@ -53,7 +53,7 @@ class LogsAndExec(Replicas):
 
     def _log_source(self, request: pb.LogsRequest) -> tuple[str, session_pb2.OpenChannel]:
         """The node that has the log, and what to ask it."""
-        shared = {
+        shared: dict[str, Any] = {
             "namespace": namespace_or_default(request.namespace),
             "follow": request.follow,
             "tail_lines": request.tail_lines,
