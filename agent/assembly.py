@@ -8,7 +8,7 @@ import dataclasses
 import json
 import random
 import uuid
-from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
+from collections.abc import AsyncIterator, Callable, Coroutine
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -20,10 +20,7 @@ from cloudless.agent.channels.server import ChannelServer
 from cloudless.agent.identity import enrollment, renewal
 from cloudless.agent.identity.trust import TrustFollower
 from cloudless.agent.images.archive_import import empty_spool
-from cloudless.agent.images.credentials import SECRETS_AWAY
 from cloudless.agent.images.peers import Neighbours
-from cloudless.agent.images.peers import Stream as BlobStream
-from cloudless.agent.images.reference import PullSecrets
 from cloudless.agent.ingress_role import IngressRole
 from cloudless.agent.logs import retention
 from cloudless.agent.logs.recorder import LogBook
@@ -32,12 +29,14 @@ from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.node_network import NodeNetwork
 from cloudless.agent.owner.enforcer import OwnerRules
 from cloudless.agent.owner.watcher import OwnerWatch
-from cloudless.agent.runtime import bucket_variables, service_accounts
+from cloudless.agent.runtime import service_accounts
 from cloudless.agent.runtime.parent_cgroup import ParentCgroup
+from cloudless.agent.runtime.process.records import boot_id
 from cloudless.agent.runtime_discovery import Runtimes
+from cloudless.agent.session.calls import CoordinatorCalls
 from cloudless.agent.session.client import Session
 from cloudless.agent.session.fingerprint import DeviceWatch
-from cloudless.agent.session.stream import LinkServices
+from cloudless.agent.session.stream import LinkServices, Stream
 from cloudless.agent.session.transport import Connection, GrpcStream
 from cloudless.agent.snapshots.tasks import VolumeTasks
 from cloudless.agent.state.journal import Journal, fabric_of
@@ -45,7 +44,7 @@ from cloudless.agent.state.signed_assignments import Grants
 from cloudless.agent.steps.reporter import StepReporter
 from cloudless.agent.storage.firewall import StorageFirewall
 from cloudless.agent.storage.launcher import NodeFacts, StorageLauncher
-from cloudless.agent.supervisor.config_watch import follow_config
+from cloudless.agent.supervisor.config_watch import follow_config, follow_logs
 from cloudless.agent.supervisor.leases import Tenure, boottime_ms
 from cloudless.agent.supervisor.node_limits import NodeLimits
 from cloudless.agent.supervisor.probes import NetworkProber
@@ -56,9 +55,6 @@ from cloudless.api.v1 import session_pb2
 from cloudless.build import version
 from cloudless.config import AgentConfig
 from cloudless.core.model import NodeUsage
-from cloudless.core.spec import all_containers
-from cloudless.core.syntax.registry_credentials import Credential
-from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition, Unavailable
 from cloudless.host.files import write_private
 from cloudless.identity.credentials import Credentials
 from cloudless.observe import metrics as metrics_server
@@ -80,8 +76,8 @@ class Agent:
         self._stopping = asyncio.Event()
         self._device = DeviceWatch(config, self._clock)
         self._owner: OwnerWatch | None = None
-        self._session: Session | None = None
-        self._storage = StorageLauncher(config, boot_id=_boot_id())
+        self._calls = CoordinatorCalls()
+        self._storage = StorageLauncher(config, boot_id=boot_id())
         self._device.storage_features = self._storage.features
         self._ingress = IngressRole(config)
 
@@ -102,7 +98,7 @@ class Agent:
             config.metrics, health=lambda: not self._stopping.is_set(), prepare=self._refresh_metrics
         )
         try:
-            credentials, learnt = await self._until_stopped(
+            credentials, enrolled_with = await self._until_stopped(
                 enrollment.obtain(config, self._clock, jitter=self._random.random)
             )
             name = credentials.spiffe_id.name
@@ -116,8 +112,8 @@ class Agent:
                 config,
                 self._clock,
                 node_name=name,
-                ask_secrets=self._pull_credentials,
-                read_secret=self._secret_data,
+                ask_secrets=self._calls.pull_credentials,
+                read_secret=self._calls.secret_data,
                 neighbours=neighbours,
                 resolver=network.services.resolver.server_for if network.services is not None else None,
                 subnets=network.subnets,
@@ -129,7 +125,7 @@ class Agent:
             try:
                 await self._until_stopped(runtimes.open())
                 metrics = serving.address if serving else ""
-                await self._serve(credentials, learnt, runtimes, neighbours, network, metrics=metrics)
+                await self._serve(credentials, enrolled_with, runtimes, neighbours, network, metrics=metrics)
             finally:
                 runtimes.accounts.close()
                 await runtimes.router.close()
@@ -157,7 +153,7 @@ class Agent:
     async def _serve(
         self,
         credentials: Credentials,
-        learnt: tuple[str, ...],
+        enrolled_with: tuple[str, ...],
         runtimes: Runtimes,
         neighbours: Neighbours,
         network: NodeNetwork,
@@ -170,11 +166,11 @@ class Agent:
         from cloudless.identity.renewal import Renewer
 
         config, clock, jitter, device = self._config, self._clock, self._random.random, self._device
-        router = runtimes.router
+        router, calls = runtimes.router, self._calls
         grants = Grants(credentials.history_pem, credentials.spiffe_id)
         journal = Journal(config.data_dir / "journal", fabric=fabric_of(credentials.first_bundle_pem), grants=grants)
         prober = NetworkProber(router)
-        tenure = Tenure(clock, boottime=boottime_ms, boot_id=_boot_id())
+        tenure = Tenure(clock, boottime=boottime_ms, boot_id=boot_id())
         kept = KeptLogs(
             config.data_dir / retention.FOLDER,
             bytes_max=config.runtime.log_kept_bytes,
@@ -183,8 +179,8 @@ class Agent:
         logbook = LogBook(router, kept)
         steps = StepReporter(
             router,
-            call=lambda method, request: _connection(self._session).step_job(method, request),
-            secret_of=lambda key_id: _connection(self._session).bucket_secret(key_id),
+            call=lambda method, request: calls.connection().step_job(method, request),
+            secret_of=lambda key_id: calls.connection().bucket_secret(key_id),
             gateway=self._storage.endpoint,
         )
         router.step_input = steps.input_of
@@ -215,7 +211,7 @@ class Agent:
         rules = OwnerRules(owner, supervisor)
         rules.apply()  # before anything is started
         rules.fit(device.known.capacity)
-        sampler = UsageSampler(config.data_dir, system=system, clock=clock, conditions=conditions)
+        sampler = UsageSampler(config.data_dir, system, conditions)
 
         async def reclaim(enough: Callable[[], bool]) -> int:
             unused_for_ms = config.registries.keep_unused_ms
@@ -256,12 +252,39 @@ class Agent:
         def addresses() -> tuple[str, ...]:
             """The configured coordinator addresses, then those last received from a coordinator or else at
             enrollment."""
-            return tuple(dict.fromkeys([*config.coordinators, *(journal.coordinators or learnt)]))
+            return tuple(dict.fromkeys([*config.coordinators, *(journal.coordinators or enrolled_with)]))
 
+        def overlay_changed() -> None:
+            device.take_overlay(network.overlay)
+            if calls.session is not None:
+                calls.session.device_changed()
+
+        def renewed(fresh: Credentials) -> None:
+            grants.trust(fresh.history_pem)
+            session.rotate()
+            if network.overlay is not None:
+                network.overlay.renewed()
+
+        reentry = renewal.Reentry(config)
+        renewer: Renewer = Renewer(
+            credentials,
+            renew=lambda csr_der: renewal.renewed(
+                config,
+                renewer.credentials,
+                csr_der,
+                now_ms=clock.now_ms(),
+                ask=lambda der: calls.connection().renew(der),
+                reentry=reentry,
+            ),
+            save=lambda fresh: fresh.save(enrollment.identity_directory(config)),
+            on_renewed=renewed,
+            clock=clock,
+            jitter=jitter,
+        )
         network.join(
-            credentials=lambda: holder.credentials,
+            credentials=lambda: renewer.credentials,
             own=lambda: device.known.addresses,
-            changed=lambda: self._overlay_changed(network),
+            changed=overlay_changed,
             call=lambda node_id: session.call_back(node_id),
             coordinators=addresses,
         )
@@ -279,7 +302,7 @@ class Agent:
             supervisor.volumes,
             runtimes.volume_store,
             router,
-            call=lambda method, request: _connection(session).volume_task(method, request),
+            call=lambda method, request: calls.connection().volume_task(method, request),
             gateway=self._storage.endpoint,
         )
 
@@ -295,21 +318,20 @@ class Agent:
             open_volume=open_volume,
             access_log=self._ingress.access_log,
         )
-        holder = _Holder(credentials)
         last_usage = [NodeUsage()]
 
         def usage() -> NodeUsage:
             last_usage[0] = dataclasses.replace(sampler.sample(), pressure=pressure.said)
             return last_usage[0]
 
-        async def connect(address: str) -> GrpcStream:  # type: ignore[type-arg]
-            return Connection(address, holder.credentials, clock).connect()
+        async def connect(address: str) -> Stream:
+            return Connection(address, renewer.credentials, clock).connect()
 
         trust = TrustFollower()
         link_services = LinkServices(
             node=supervisor,
             clock=clock,
-            boot_id=_boot_id(),
+            boot_id=boot_id(),
             instance_id=str(uuid.uuid4()),
             device=lambda: device.known,
             usage=usage,
@@ -326,25 +348,20 @@ class Agent:
             ingress=self._ingress,
             next_port_report=network.services.entrances.next_report if network.services is not None else None,
         )
-        session = self._session = Session(connect, link_services, addresses=addresses, jitter=jitter)
+        session = calls.session = Session(connect, link_services, addresses=addresses, jitter=jitter)
         network.membership.tell_with(session.endpoints_changed)
 
-        def connected_first() -> tuple[str, ...]:
-            with contextlib.suppress(Unavailable):
-                return tuple(dict.fromkeys([_connection(session).address, *addresses()]))
-            return addresses()
-
         runtimes.accounts.fabric = service_accounts.Fabric(
-            issue=lambda replica_id: _connection(session).replica_token(replica_id),
-            credentials=lambda: holder.credentials,
-            coordinators=connected_first,
+            issue=lambda replica_id: calls.connection().replica_token(replica_id),
+            credentials=lambda: renewer.credentials,
+            coordinators=lambda: calls.connected_first(addresses()),
         )
 
         def storage_facts() -> NodeFacts:
             overlay = network.overlay
             return NodeFacts(
-                credentials=holder.credentials,
-                coordinators=connected_first(),
+                credentials=renewer.credentials,
+                coordinators=calls.connected_first(addresses()),
                 addresses=device.known.addresses,
                 capacity_bytes=device.object_bytes,
                 resting=str(owner.verdict.reason),
@@ -356,39 +373,8 @@ class Agent:
             device.take_storage()
             session.device_changed()
 
-        def fetch_blob() -> BlobStream:
-            return _connection(session).fetch_blob()
-
         if config.registries.neighbours:
-            neighbours.dial = fetch_blob
-
-        reentry = renewal.Reentry(config)
-
-        async def renew(csr_der: bytes) -> tuple[bytes, int]:
-            return await renewal.renewed(
-                config,
-                holder.credentials,
-                csr_der,
-                now_ms=clock.now_ms(),
-                ask=lambda der: _connection(session).renew(der),
-                reentry=reentry,
-            )
-
-        def renewed(fresh: Credentials) -> None:
-            holder.credentials = fresh
-            grants.trust(fresh.history_pem)
-            session.rotate()
-            if network.overlay is not None:
-                network.overlay.renewed()
-
-        renewer = Renewer(
-            credentials,
-            renew=renew,
-            save=lambda fresh: fresh.save(enrollment.identity_directory(config)),
-            on_renewed=renewed,
-            clock=clock,
-            jitter=jitter,
-        )
+            neighbours.dial = lambda: calls.connection().fetch_blob()
         try:
             write_private(config.data_dir / LISTEN_FILE, json.dumps({"metrics": metrics}).encode())
         except OSError as error:  # the agent must run on a full disk, because it frees the space
@@ -412,7 +398,7 @@ class Agent:
             logbook.prune(),
             network.membership.run(),
             *([_for_ever(network.overlay.run())] if network.overlay is not None else []),
-            _watch_logs(supervisor, router.log_path, watcher),
+            follow_logs(supervisor, router.log_path, watcher),
             device.look(runtimes, session, owner, lambda: last_usage[0], towards=addresses),
             device.follow_owner(runtimes, session, owner, rules),
             _for_ever(conditions.ask_programs()),
@@ -433,7 +419,7 @@ class Agent:
                 network.proxy.run(
                     home=supervisor.namespace,
                     meshed=lambda: network.overlay is not None and network.overlay.available,
-                    relay=lambda: _connection(session).reach_replica(),
+                    relay=lambda: calls.connection().reach_replica(),
                 )
             )
         tasks = [asyncio.ensure_future(job) for job in jobs]
@@ -449,52 +435,6 @@ class Agent:
             await cancel_all([*tasks, stopping])
             log.info("agent.stopped")
 
-    def _overlay_changed(self, network: NodeNetwork) -> None:
-        self._device.take_overlay(network.overlay)
-        if self._session is not None:
-            self._session.device_changed()
-
-    async def _pull_credentials(self, secrets: PullSecrets) -> Mapping[str, Credential]:
-        """Fetches the credentials from the connected coordinator on every call; they are never stored."""
-        try:
-            return await _connection(self._session).pull_credentials(secrets)
-        except (Unavailable, DeadlineExceeded) as error:
-            raise FailedPrecondition(
-                f"the registry requires credentials, and pull secret {', '.join(secrets.names)} cannot be fetched from "
-                f"a coordinator: {error.message}",
-                reason=SECRETS_AWAY,
-                remedy="wait until a coordinator is reachable",
-            ) from None
-
-    async def _secret_data(self, namespace: str, name: str, replica_id: str) -> Mapping[str, bytes]:
-        of_bucket = name == bucket_variables.SOURCE
-        try:
-            if of_bucket:
-                return bucket_variables.key_variables(*await _connection(self._session).bucket_key(replica_id))
-            return await _connection(self._session).secret_data(namespace, name, replica_id)
-        except (Unavailable, DeadlineExceeded) as error:
-            what = "the bucket's access key" if of_bucket else f"secret {namespace}/{name}"
-            raise FailedPrecondition(
-                f"cannot fetch {what} from a coordinator: {error.message}",
-                reason="SecretUnavailable",
-                remedy="wait until a coordinator is reachable",
-            ) from None
-
-
-def _connection(session: Session | None) -> Connection:
-    """The current session's connection. Raises Unavailable."""
-    stream = session.stream if session is not None else None
-    if not isinstance(stream, GrpcStream):
-        raise Unavailable("no coordinator is connected", reason="CoordinatorUnreachable")
-    return stream.connection
-
-
-class _Holder:
-    """The current credentials."""
-
-    def __init__(self, credentials: Credentials) -> None:
-        self.credentials = credentials
-
 
 async def _dial(session: object) -> GrpcStream:  # type: ignore[type-arg]
     assert isinstance(session, GrpcStream)
@@ -505,22 +445,3 @@ async def _for_ever(work: Coroutine[Any, Any, None]) -> None:
     """Runs `work`, then blocks, so that its return does not stop the agent."""
     await work
     await asyncio.Event().wait()
-
-
-async def _watch_logs(supervisor: Supervisor, log_path: Callable[[str, str], Path], watcher: LogWatcher) -> None:
-    version = -1
-    while True:
-        await supervisor.reports.wait_beyond(version)
-        version = supervisor.reports.version
-        paths = []
-        for replica_id, assignment in supervisor.running().items():
-            with contextlib.suppress(CloudlessError):  # it has no sandbox yet
-                paths += [log_path(replica_id, container.name) for container in all_containers(assignment.spec)]
-        watcher.watch(paths)
-
-
-def _boot_id() -> str:
-    try:
-        return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
-    except OSError:
-        return ""

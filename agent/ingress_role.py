@@ -71,7 +71,7 @@ class IngressRole:
             services = catalogue.services.copy if network.services is None else network.services.current
             meshed = network.overlay is not None and bool(self._config.mesh.listen)
             around = Surroundings(node_id, fabric, catalogue, services, meshed)
-            self._node = IngressNode(self._config.ingress, self._directory, around, self._tell)
+            self._node = IngressNode(self._config.ingress, self._directory, around, self._publish)
             if self._table is not None:
                 self._node.take(self._table)
             self._wanted.clear()
@@ -80,7 +80,7 @@ class IngressRole:
             if self._table is not None and self._table.enabled:  # re-enabled during the removal
                 self._wanted.set()
 
-    def _tell(self, report: IngressReport) -> None:
+    def _publish(self, report: IngressReport) -> None:
         self._report = report
         reported, self._reported = self._reported, asyncio.Event()
         reported.set()

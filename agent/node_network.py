@@ -63,7 +63,7 @@ class NodeNetwork:
         network.membership.load()
         if network.services is not None:
             network.services.open(network.subnets.own)
-            network.subnets.watch(network._answer_all)
+            network.subnets.watch(network._listen_on_subnets)
         if network.proxy is not None:
             network.proxy.open()
         return network
@@ -107,7 +107,7 @@ class NodeNetwork:
             return self.services.catalogue
         return self.proxy.catalogue if self.proxy is not None else None
 
-    def _answer_all(self) -> None:
+    def _listen_on_subnets(self) -> None:
         """Makes the resolver listen on all of the node's current subnets."""
         if self.services is not None:
             self.services.listen({*self.subnets.own, *self.subnets.used})

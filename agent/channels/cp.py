@@ -110,7 +110,7 @@ async def _compare(root: Path, asked: pb.FileComparison, stream: Stream) -> None
         sorted(name for name, verdict in verdicts.items() if verdict is wanted)
         for wanted in (copy_from.Verdict.REPLACE, copy_from.Verdict.KEEP)
     )
-    await _tell(stream, pb.CopyReport(compared=pb.ComparedFiles(replaced=replaced, kept=kept)))
+    await _send_report(stream, pb.CopyReport(compared=pb.ComparedFiles(replaced=replaced, kept=kept)))
 
 
 async def _copy_volume(root: Path, asked: pb.CopyOpen, stream: Stream) -> None:
@@ -133,19 +133,7 @@ def _check_path(path: str) -> None:
 
 
 def _plan(access: FileAccess, asked: pb.CopyOpen) -> Plan:
-    return Plan(
-        root=access.root,
-        mounted_at=access.mounted_at,
-        working_dir=access.working_dir,
-        path=asked.path,
-        upload=asked.upload,
-        contents=asked.contents,
-        pid=access.pid,
-        uid=access.uid,
-        gid=access.gid,
-        groups=access.groups,
-        capabilities=access.capabilities,
-    )
+    return Plan(**asdict(access), path=asked.path, upload=asked.upload, contents=asked.contents)
 
 
 @contextlib.contextmanager
@@ -223,9 +211,9 @@ async def _upload(process: asyncio.subprocess.Process, stream: Stream) -> None:
         await asyncio.wait((report, taking), return_when=asyncio.FIRST_COMPLETED)
         if not report.done():
             taking.result()
-        said = await report
+        result = await report
         await cancel_all([taking])  # only one task may send at a time
-        await _tell(stream, said)
+        await _send_report(stream, result)
     finally:
         await cancel_all([report, taking])
 
@@ -261,23 +249,23 @@ async def _from_copier(process: asyncio.subprocess.Process, stream: Stream, wind
         await send(stream, pb.ChannelRequest(data=data))
     report = await _report(process)  # before `data_end`, which an incomplete archive must not get
     await send(stream, pb.ChannelRequest(data_end=True))
-    await _tell(stream, report)
+    await _send_report(stream, report)
 
 
 async def _report(process: asyncio.subprocess.Process) -> pb.CopyReport:
     """The copier's final report. Raises the error that it reports, or Internal if it reports nothing."""
     assert process.stderr
-    said = b""
+    stderr = b""
     while data := await process.stderr.read(_REPORT_BYTES_MAX):
-        said = (said + data)[-_REPORT_BYTES_MAX:]
+        stderr = (stderr + data)[-_REPORT_BYTES_MAX:]
     async with asyncio.timeout(_END_TIMEOUT_S):
         await process.wait()
-    return _parse_report(said, code=process.returncode)
+    return _parse_report(stderr, code=process.returncode)
 
 
-def _parse_report(said: bytes, *, code: int | None = None) -> pb.CopyReport:
+def _parse_report(stderr: bytes, *, code: int | None = None) -> pb.CopyReport:
     try:
-        values: dict[str, Any] = json.loads(said.splitlines()[-1])
+        values: dict[str, Any] = json.loads(stderr.splitlines()[-1])
         if values.get("error"):
             raise from_code(
                 values["error"], values["message"], reason=values["reason"], remedy=values.get("remedy", "")
@@ -289,21 +277,21 @@ def _parse_report(said: bytes, *, code: int | None = None) -> pb.CopyReport:
             left_out_count=values["left_out_count"],
         )
     except (ValueError, LookupError, TypeError):
-        raise _failure(said, code=code) from None
+        raise _failure(stderr, code=code) from None
 
 
-async def _tell(stream: Stream, report: pb.CopyReport) -> None:
+async def _send_report(stream: Stream, report: pb.CopyReport) -> None:
     await send(stream, pb.ChannelRequest(copied=report))
 
 
-def _failure(said: bytes, *, code: int | None = None) -> Internal | FailedPrecondition:
+def _failure(stderr: bytes, *, code: int | None = None) -> Internal | FailedPrecondition:
     if code == -9:
         return FailedPrecondition(
             "the copy was killed",
             reason=KILLED,
             remedy="its memory counts against the container's limit: check whether the container is at that limit",
         )
-    text = said.decode(errors="replace").strip()[-500:]
+    text = stderr.decode(errors="replace").strip()[-500:]
     return Internal(f"the copy failed{f': {text}' if text else ''}")
 
 

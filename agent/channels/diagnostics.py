@@ -6,8 +6,8 @@ import asyncio
 import os
 import socket
 import time
-from collections.abc import Awaitable, Callable, Collection
-from typing import TYPE_CHECKING, Final, Protocol
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Final
 
 from cloudless.agent.channels.frames import Stream, send, until_hung_up
 from cloudless.api.v1 import session_pb2 as pb
@@ -18,23 +18,15 @@ from cloudless.findings import OK, Finding
 
 if TYPE_CHECKING:
     from cloudless.agent.overlay.mesh import Mesh
+    from cloudless.agent.overlay.service import Overlay
 
 PINGS_MAX: Final = 1000
 INTERVAL_MS_MIN: Final = 100
 CONNECT_TIMEOUT_S: Final = 2.0
 
 
-class Overlay(Protocol):
-    """The overlay network, as used by channels."""
-
-    def meet(self, node_id: str) -> None: ...
-    async def path(self, node_id: str) -> pb.NetworkPath: ...
-    def present(self) -> Mesh: ...
-    async def facts(self, away: Collection[str]) -> diagnosis.Facts: ...
-
-
 async def path(overlay: Overlay | None, node_id: str, stream: Stream) -> None:
-    await send(stream, pb.ChannelRequest(path=await _taking_part(overlay).path(node_id)))
+    await send(stream, pb.ChannelRequest(path=await _required(overlay).path(node_id)))
 
 
 async def ping(overlay: Overlay | None, asked: pb.PingOpen, stream: Stream) -> None:
@@ -44,9 +36,9 @@ async def ping(overlay: Overlay | None, asked: pb.PingOpen, stream: Stream) -> N
         bounds = f"1 to {PINGS_MAX} pings, at least {INTERVAL_MS_MIN} ms apart"
         raise InvalidArgument(f"a request must ask for {bounds}", reason="BadPing")
     if asked.address:
-        once = _connecting(asked.address, asked.port)
+        once = _port_pinger(asked.address, asked.port)
     else:
-        once = _asking(_taking_part(overlay).present(), asked.node_id, asked.size_bytes)
+        once = _node_pinger(_required(overlay).present(), asked.node_id, asked.size_bytes)
 
     async def work() -> None:
         for number in range(asked.count):
@@ -71,13 +63,13 @@ async def diagnose(overlay: Overlay | None, asked: pb.DiagnoseOpen, stream: Stre
     await until_hung_up(work(), stream)
 
 
-def _taking_part(overlay: Overlay | None) -> Overlay:
+def _required(overlay: Overlay | None) -> Overlay:
     if overlay is None:
         raise FailedPrecondition("this node is not in the overlay network", reason="OverlayUnavailable")
     return overlay
 
 
-def _asking(mesh: Mesh, node_id: str, size_bytes: int) -> Callable[[], Awaitable[pb.Pong]]:
+def _node_pinger(mesh: Mesh, node_id: str, size_bytes: int) -> Callable[[], Awaitable[pb.Pong]]:
     """A function that measures one round trip to a node."""
     if not 0 <= size_bytes <= mesh.mtu:
         raise InvalidArgument(
@@ -100,7 +92,7 @@ def _asking(mesh: Mesh, node_id: str, size_bytes: int) -> Callable[[], Awaitable
     return once
 
 
-def _connecting(address: str, port: int) -> Callable[[], Awaitable[pb.Pong]]:
+def _port_pinger(address: str, port: int) -> Callable[[], Awaitable[pb.Pong]]:
     """A function that opens one TCP connection and closes it immediately."""
 
     async def once() -> pb.Pong:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Any, Final
 
 from cloudless.agent.channels.frames import Stream, Window, receive, send
@@ -101,22 +102,18 @@ async def _connect(replica_id: str, address: str, port: int) -> tuple[asyncio.St
         ) from None
 
 
+@dataclass(eq=False)
 class _Joined:
     """Both directions of one connection, independent of each other. The client's data is accepted immediately, as it is
     at most one window ahead of the replica, so the client's acknowledgements are never blocked behind it."""
 
-    def __init__(
-        self,
-        stream: MessageStream[Any, Any],
-        reader: asyncio.StreamReader,
-        writer: asyncio.StreamWriter,
-        frame: Callable[..., Any],
-    ) -> None:
+    stream: MessageStream[Any, Any]
+    reader: asyncio.StreamReader
+    writer: asyncio.StreamWriter
+    frame: Callable[..., Any]
+
+    def __post_init__(self) -> None:
         self.other_ended = asyncio.Event()
-        self._stream = stream
-        self._frame = frame
-        self._reader = reader
-        self._writer = writer
         self._window = Window()
         self._sending = asyncio.Lock()  # data and acknowledgements share the stream
         self._receipts = Receipts()
@@ -125,15 +122,15 @@ class _Joined:
         self._came = asyncio.Event()
 
     async def to_channel(self) -> None:
-        while data := await self._reader.read(_FRAME_BYTES):
+        while data := await self.reader.read(_FRAME_BYTES):
             await self._window.take(len(data))
-            await self._send(self._frame(data=data))
-        await self._send(self._frame(data_end=True))
+            await self._send(self.frame(data=data))
+        await self._send(self.frame(data_end=True))
 
     async def to_connection(self) -> None:
         """Ends only by raising, because a disconnect must be detected even after the client's last byte."""
         while True:
-            message = await receive(self._stream)
+            message = await receive(self.stream)
             kind = message.WhichOneof("frame")
             if kind == "received_bytes":
                 self._window.acknowledge(message.received_bytes)
@@ -143,11 +140,11 @@ class _Joined:
                     raise InvalidArgument(
                         "the peer sent more data than the flow-control window allows", reason="WindowExceeded"
                     )
-                self._writer.write(message.data)
+                self.writer.write(message.data)
                 self._came.set()
             elif kind == "data_end":
-                if not self.other_ended.is_set() and self._writer.can_write_eof():
-                    self._writer.write_eof()
+                if not self.other_ended.is_set() and self.writer.can_write_eof():
+                    self.writer.write_eof()
                 self.other_ended.set()
             else:
                 raise InvalidArgument("unexpected frame: expected connection data", reason="UnexpectedFrame")
@@ -158,11 +155,11 @@ class _Joined:
             await self._came.wait()
             self._came.clear()
             received = self._received
-            await self._writer.drain()
+            await self.writer.drain()
             new, self._taken = received - self._taken, received
             if total := self._receipts.add(new):
-                await self._send(self._frame(received_bytes=total))
+                await self._send(self.frame(received_bytes=total))
 
     async def _send(self, message: Any) -> None:
         async with self._sending:
-            await send(self._stream, message)
+            await send(self.stream, message)

@@ -12,6 +12,7 @@ import asyncio
 import contextlib
 import signal
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
+from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
 from typing import Any, Final, Protocol, TypeAlias
 
@@ -20,13 +21,13 @@ from opentelemetry import trace
 
 from cloudless.agent import metrics
 from cloudless.agent.channels import cp, diagnostics, port_forward, stats
-from cloudless.agent.channels.diagnostics import Overlay
 from cloudless.agent.channels.frames import Broken, HungUp, Stream, receive, send, until_hung_up
 from cloudless.agent.channels.image_blobs import NOT_SERVING, BlobServer
 from cloudless.agent.images.archive_import import receive_archive
 from cloudless.agent.logs.reader import LogReader
 from cloudless.agent.logs.recorder import LogBook
 from cloudless.agent.logs.watcher import LogWatcher
+from cloudless.agent.overlay.service import Overlay
 from cloudless.agent.runtime_api import ExecRequest, ExecSession, Image, Runtime
 from cloudless.aio.streams import MessageStream
 from cloudless.aio.tasks import TaskSet, cancel_all
@@ -34,7 +35,7 @@ from cloudless.aio.waiting import wait_for_event
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.core.model import Assignment, ReplicaPhase
-from cloudless.core.spec import Container, running_containers
+from cloudless.core.spec import running_containers
 from cloudless.errors import (
     CloudlessError,
     FailedPrecondition,
@@ -71,34 +72,24 @@ class Replicas(Protocol):
     def address(self, replica_id: str) -> str: ...
 
 
+@dataclass(eq=False)
 class ChannelServer:
     """`dial` opens a channel's stream on the connection of the session that requested it. `spool` is a directory for
     archives. Without an `overlay` this node has no path to other nodes."""
 
-    def __init__(
-        self,
-        runtime: Runtime,
-        replicas: Replicas,
-        watcher: LogWatcher,
-        *,
-        dial: Callable[[SessionStream], Awaitable[Stream]],
-        spool: Path,
-        logbook: LogBook | None = None,
-        blobs: BlobServer | None = None,
-        overlay: Overlay | None = None,
-        open_volume: cp.OpenVolume | None = None,
-        access_log: Callable[[pb.AccessLogOpen], AsyncGenerator[bytes, None]] | None = None,
-    ) -> None:
-        self._runtime = runtime
-        self._replicas = replicas
-        self._watcher = watcher
-        self._dial = dial
-        self._spool = spool
-        self._logbook = logbook
-        self._blobs = blobs
-        self._overlay = overlay
-        self._open_volume = open_volume
-        self._access_log = access_log
+    runtime: Runtime
+    replicas: Replicas
+    watcher: LogWatcher
+    _: KW_ONLY
+    dial: Callable[[SessionStream], Awaitable[Stream]]
+    spool: Path
+    logbook: LogBook | None = None
+    blobs: BlobServer | None = None
+    overlay: Overlay | None = None
+    open_volume: cp.OpenVolume | None = None
+    access_log: Callable[[pb.AccessLogOpen], AsyncGenerator[bytes, None]] | None = None
+
+    def __post_init__(self) -> None:
         self._tasks = TaskSet()
 
     def open(self, order: pb.OpenChannel, session: SessionStream) -> None:
@@ -112,7 +103,7 @@ class ChannelServer:
     async def _serve(self, order: pb.OpenChannel, session: SessionStream) -> None:
         kind = order.WhichOneof("open") or "unknown"
         try:
-            stream = await self._dial(session)
+            stream = await self.dial(session)
         except (CloudlessError, OSError) as error:
             log.warning("channel.dial_failed", kind=kind, cause=str(error))
             return
@@ -133,49 +124,49 @@ class ChannelServer:
                 raise ResourceExhausted(
                     f"this node is at its limit of {CHANNELS_AT_ONCE} open channels", reason="TooManyChannels"
                 )
-            if kind in _TO_A_REPLICA and not self._replicas.ready.is_set():
+            if kind in _TO_A_REPLICA and not self.replicas.ready.is_set():
                 # The session begins before adoption, and the coordinator still has the replicas' last status.
-                await wait_for_event(self._replicas.ready, _ADOPTION_S)
+                await wait_for_event(self.replicas.ready, _ADOPTION_S)
             match kind:
                 case "logs":
                     await self._logs(order.logs, stream)
-                case "access_log" if self._access_log is not None:
-                    await until_hung_up(_send_log(self._access_log(order.access_log), stream), stream)
+                case "access_log" if self.access_log is not None:
+                    await until_hung_up(_send_log(self.access_log(order.access_log), stream), stream)
                 case "exec":
                     return pb.ChannelEnd(exit_code=await self._exec(order.exec, stream))
                 case "port":
                     await self._port(order.port, stream)
-                case "copy" if order.copy.volume_uid and self._open_volume is not None:
-                    await cp.copy_volume(self._open_volume, order.copy, stream)
+                case "copy" if order.copy.volume_uid and self.open_volume is not None:
+                    await cp.copy_volume(self.open_volume, order.copy, stream)
                 case "copy":
                     container = self._container(order.copy.replica_id, order.copy.container)
-                    await cp.copy(self._runtime, order.copy, container, stream)
+                    await cp.copy(self.runtime, order.copy, container, stream)
                 case "usage":
                     await self._usage(order.usage, stream)
-                case "meet" if self._overlay is not None:
-                    self._overlay.meet(order.meet.node_id)
+                case "meet" if self.overlay is not None:
+                    self.overlay.meet(order.meet.node_id)
                 case "path":
-                    await diagnostics.path(self._overlay, order.path.node_id, stream)
+                    await diagnostics.path(self.overlay, order.path.node_id, stream)
                 case "ping":
-                    await diagnostics.ping(self._overlay, order.ping, stream)
+                    await diagnostics.ping(self.overlay, order.ping, stream)
                 case "diagnose":
-                    await diagnostics.diagnose(self._overlay, order.diagnose, stream)
+                    await diagnostics.diagnose(self.overlay, order.diagnose, stream)
                 case "import_image":
                     await self._import(order.import_image, stream)
                 case "list_images":
-                    for image in await self._runtime.images():
+                    for image in await self.runtime.images():
                         await _send_image(stream, image)
                 case "pull_image":
                     await until_hung_up(self._pull(order.pull_image, stream), stream)
                 case "prune_images":
-                    for image in await self._runtime.prune_images(
-                        self._replicas.images(), unused_for_ms=max(0, order.prune_images.unused_for_ms)
+                    for image in await self.runtime.prune_images(
+                        self.replicas.images(), unused_for_ms=max(0, order.prune_images.unused_for_ms)
                     ):
                         await _send_image(stream, image)
                 case "serve_blob":
-                    if self._blobs is None:
+                    if self.blobs is None:
                         raise FailedPrecondition("this node does not serve images to other nodes", reason=NOT_SERVING)
-                    await self._blobs.serve(order.serve_blob, stream)
+                    await self.blobs.serve(order.serve_blob, stream)
                 case _:
                     raise InvalidArgument("this agent does not support that channel type", reason="UnknownChannel")
         except HungUp:
@@ -194,7 +185,7 @@ class ChannelServer:
         return pb.ChannelEnd()
 
     def _absent(self, replica_id: str) -> CloudlessError:
-        if self._replicas.ready.is_set():
+        if self.replicas.ready.is_set():
             return NotFound(f"replica {replica_id} is not on this node", reason="ReplicaNotFound")
         return Unavailable(
             f"the node's agent has not found replica {replica_id} since it started",
@@ -204,7 +195,7 @@ class ChannelServer:
 
     def _container(self, replica_id: str, container: str) -> str:
         """The container's name; without one given, the replica's first. Raises NotFound."""
-        assignment = self._replicas.assignment(replica_id)
+        assignment = self.replicas.assignment(replica_id)
         if assignment is None:
             raise self._absent(replica_id)
         names = [c.name for c in (*assignment.spec.containers, *assignment.spec.init_containers)]
@@ -219,7 +210,7 @@ class ChannelServer:
     async def _logs(self, asked: pb.LogsOpen, stream: Stream) -> None:
         reader = LogReader(
             await self._log_path(asked),
-            self._watcher,
+            self.watcher,
             tail_lines=max(-1, asked.tail_lines),
             since_ms=asked.since_ms,
             timestamps=asked.timestamps,
@@ -232,7 +223,7 @@ class ChannelServer:
                 await reader.open()
                 await send(stream, pb.ChannelRequest(ready=pb.ChannelReady(log_position=reader.position)))
                 chunks = reader.chunks(
-                    follow=asked.follow, finished=lambda: self._replicas.phase(asked.replica_id) in _OVER
+                    follow=asked.follow, finished=lambda: self.replicas.phase(asked.replica_id) in _OVER
                 )
                 async with contextlib.aclosing(chunks):
                     async for data in chunks:
@@ -246,15 +237,15 @@ class ChannelServer:
         """The log of a current or removed replica. Raises NotFound."""
 
         def present() -> Path:
-            return self._runtime.log_path(asked.replica_id, self._container(asked.replica_id, asked.container))
+            return self.runtime.log_path(asked.replica_id, self._container(asked.replica_id, asked.container))
 
-        if self._logbook is None:
+        if self.logbook is None:
             return present()
-        if self._replicas.assignment(asked.replica_id) is not None:
+        if self.replicas.assignment(asked.replica_id) is not None:
             with contextlib.suppress(NotFound):  # its sandbox and files are removed shortly before its assignment
                 if (path := present()).exists():
                     return path
-        kept = await self._logbook.find(asked.replica_id)
+        kept = await self.logbook.find(asked.replica_id)
         if kept is None:
             return present()
         if asked.namespace and kept.namespace != asked.namespace:
@@ -262,7 +253,7 @@ class ChannelServer:
         container = asked.container or next(iter(kept.containers), "")
         if container not in kept.containers:
             raise _no_container(asked.replica_id, container, kept.containers)
-        return self._logbook.kept.path(asked.replica_id, container)
+        return self.logbook.kept.path(asked.replica_id, container)
 
     # Exec ------------------------------------------------------------------------------------------------
 
@@ -279,7 +270,7 @@ class ChannelServer:
             columns=asked.size.columns or 80,
             rows=asked.size.rows or 24,
         )
-        session = await self._runtime.exec(request)
+        session = await self.runtime.exec(request)
         log.info("exec.started", replica=asked.replica_id, container=container, tty=asked.tty)
         try:
             await send(stream, pb.ChannelRequest(ready=pb.ChannelReady()))
@@ -290,9 +281,9 @@ class ChannelServer:
     # Ports -----------------------------------------------------------------------------------------------
 
     async def _port(self, asked: pb.PortOpen, stream: Stream) -> None:
-        if self._replicas.assignment(asked.replica_id) is None:
+        if self.replicas.assignment(asked.replica_id) is None:
             raise self._absent(asked.replica_id)
-        address = self._replicas.address(asked.replica_id)
+        address = self.replicas.address(asked.replica_id)
         log.info("port.opened", replica=asked.replica_id, port=asked.port)
         await port_forward.forward(stream, replica_id=asked.replica_id, address=address, port=asked.port)
 
@@ -302,15 +293,15 @@ class ChannelServer:
         containers = [
             (replica_id, container.name)
             for replica_id in asked.replica_ids
-            if (assignment := self._replicas.assignment(replica_id)) is not None
+            if (assignment := self.replicas.assignment(replica_id)) is not None
             for container in running_containers(assignment.spec)
         ]
 
         async def work() -> None:
             if asked.image_volumes:
-                answers = await stats.image_volumes(self._runtime, frozenset(asked.replica_ids))
+                answers = await stats.image_volumes(self.runtime, frozenset(asked.replica_ids))
             else:
-                answers = await stats.measured(self._runtime, containers, interval_ms=asked.interval_ms)
+                answers = await stats.measured(self.runtime, containers, interval_ms=asked.interval_ms)
             for found in answers:
                 await send(stream, pb.ChannelRequest(usage=found))
 
@@ -320,8 +311,8 @@ class ChannelServer:
 
     async def _import(self, asked: pb.ImportOpen, stream: Stream) -> None:
         await send(stream, pb.ChannelRequest(ready=pb.ChannelReady()))
-        async with receive_archive(_archive(stream), self._spool) as (archive, size):
-            images = await self._runtime.import_image(archive, reference=asked.reference)
+        async with receive_archive(_archive(stream), self.spool) as (archive, size):
+            images = await self.runtime.import_image(archive, reference=asked.reference)
         log.info("image.imported", images=[image.reference for image in images], bytes=size)
         for image in images:
             await _send_image(stream, image)
@@ -344,7 +335,7 @@ class ChannelServer:
 
         reporting = asyncio.ensure_future(report())
         try:
-            image = await self._runtime.pull_image(asked.reference, tell=tell)
+            image = await self.runtime.pull_image(asked.reference, tell=tell)
         finally:
             await cancel_all([reporting])
         await _send_image(stream, image)
@@ -411,10 +402,6 @@ def _no_container(replica_id: str, container: str, names: Sequence[str]) -> NotF
         reason="ContainerNotFound",
         remedy=f"it has {', '.join(names)}",
     )
-
-
-def _containers(assignment: Assignment | None) -> Sequence[Container]:
-    return () if assignment is None else running_containers(assignment.spec)
 
 
 async def _archive(stream: Stream) -> AsyncIterator[bytes]:

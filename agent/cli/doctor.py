@@ -133,7 +133,7 @@ def _fabric(config: AgentConfig) -> Iterator[Finding]:
         known = stored.load(enrollment.identity_directory(config))
     except NotFound:
         remedy = "run the command that `cloudlessctl join` prints"
-        if config.join_token_file != Path() and config.join_token_file.exists():
+        if enrollment.has_token(config):
             remedy = f"check the agent's log: journalctl -u cloudless-agent. For a new token, {remedy}"
         yield Finding(PROBLEM, "identity", "this device is not enrolled", remedy)
         return
@@ -238,11 +238,13 @@ def _containerd_features(config: AgentConfig) -> Sequence[Feature]:
 def _disk(config: AgentConfig) -> Finding:
     """Whether the agent would evict replicas for lack of disk space."""
     folders = [config.data_dir, *map(Path, config.pressure.folders)]
-    room = volumes(folders, System.here())
+    file_systems = volumes(folders, System.here())
     limits = Limits(disk_bytes=config.pressure.disk_bytes, inodes_percent=config.pressure.inodes_percent)
-    measure = disk(Reading(0, 0, volumes=room), limits)
+    measure = disk(Reading(0, 0, volumes=file_systems), limits)
     if measure.short:
         return Finding(
             PROBLEM, "disk", f"{measure.story}: replicas are evicted", "free disk space, or lower pressure.disk"
         )
-    return Finding(OK, "disk", ", ".join(f"{each.free_bytes / 2**30:.1f} GiB free for {each.where}" for each in room))
+    return Finding(
+        OK, "disk", ", ".join(f"{each.free_bytes / 2**30:.1f} GiB free for {each.where}" for each in file_systems)
+    )

@@ -31,7 +31,7 @@ from cloudless.errors import CloudlessError, InvalidArgument
 PROGRAM: Final = "cloudless-agent owner"
 EXIT_FAILED: Final = 1
 EXIT_USAGE: Final = 2
-_TOLD_TIMEOUT_S: Final = 5.0
+_APPLY_TIMEOUT_S: Final = 5.0
 _POLL_S: Final = 0.1
 
 _ABOUT: Final = "Show or change how the fabric may use this device. Changes apply within a second, even offline."
@@ -54,25 +54,26 @@ def main(argv: Sequence[str]) -> int:
     given = _parser().parse_args(list(argv))
     flags = [f"--{name}={value}" for name in ("config", "data-dir", "owner-file") if (value := _flag(given, name))]
     try:
-        config = _as_it_runs(load(AgentConfig, PROGRAM, flags, os.environ))
+        config = _with_running_settings(load(AgentConfig, PROGRAM, flags, os.environ))
         command: Callable[[AgentConfig, argparse.Namespace], int] = given.command
         return command(config, given)
     except CloudlessError as error:
-        remedy = f" ({error.remedy})" if error.remedy and error.remedy not in str(error) else ""
-        sys.stderr.write(f"{PROGRAM}: {error.reason}: {error}{remedy}\n")
+        sys.stderr.write(f"{PROGRAM}: {error.reason}: {error}\n")
         return EXIT_USAGE if isinstance(error, InvalidArgument) else EXIT_FAILED
     except OSError as error:
         sys.stderr.write(f"{PROGRAM}: {error}\n")
         return EXIT_FAILED
 
 
-def _as_it_runs(config: AgentConfig) -> AgentConfig:
+def _with_running_settings(config: AgentConfig) -> AgentConfig:
     """The config with the running agent's owner settings, which may come from its flags or environment."""
-    said = _state(config).get("settings")
-    if not isinstance(said, dict):
+    running = _state(config).get("settings")
+    if not isinstance(running, dict):
         return config
     known: dict[str, Any] = {
-        name: tuple(said[name]) if isinstance(said[name], list) else said[name] for name in SETTINGS if name in said
+        name: tuple(running[name]) if isinstance(running[name], list) else running[name]
+        for name in SETTINGS
+        if name in running
     }
     return dataclasses.replace(config, owner=dataclasses.replace(config.owner, **known))
 
@@ -146,7 +147,7 @@ def _set(config: AgentConfig, given: argparse.Namespace) -> int:
     if not changed and not given.unset:
         raise InvalidArgument("no change was specified", reason="BadUsage", remedy=f"see: {PROGRAM} set --help")
     _make_folder(path)
-    _say(_described(config, terms_file.write_terms(config.owner, path, stated)))
+    _print(_described(config, terms_file.write_terms(config.owner, path, stated)))
     for name, switch in (("disk", "--allow-volumes"), ("object_disk", "--allow-objects")):
         if (text := getattr(given, f"set_{name}")) and not quantity.parse_bytes(text):
             warning = f"{wanted[name].flag} 0 selects the default size; to lend no space, use {switch} false"
@@ -168,7 +169,7 @@ def _pause(config: AgentConfig, given: argparse.Namespace) -> int:
     _make_folder(path)
     terms_file.write_pause(path, until_ms=until_ms)
     shown = "until it is resumed" if until_ms is None else f"until {_time(until_ms)}"
-    _say([("paused", f"{shown}; {_noticed(config, lambda state: state.get('reason') == 'Paused')}")])
+    _print([("paused", f"{shown}; {_wait_for_agent(config, lambda state: state.get('reason') == 'Paused')}")])
     return 0
 
 
@@ -176,8 +177,8 @@ def _resume(config: AgentConfig, _given: argparse.Namespace) -> int:
     path = terms_file.pause_file(config)
     was = path.exists()
     path.unlink(missing_ok=True)
-    shown = _noticed(config, lambda state: state.get("reason") != "Paused")
-    _say([("resumed", shown if was else f"it was not paused; {shown}")])
+    shown = _wait_for_agent(config, lambda state: state.get("reason") != "Paused")
+    _print([("resumed", shown if was else f"it was not paused; {shown}")])
     return 0
 
 
@@ -212,7 +213,7 @@ def _show(config: AgentConfig, given: argparse.Namespace) -> int:
         lines += _described(config, terms)
     place = f"{path}" if path.exists() else f"{path} (not found: the agent's settings apply)"
     lines.append(("file", f"{path}: INVALID, the last valid terms apply: {problem}" if problem else place))
-    _say(lines)
+    _print(lines)
     return EXIT_FAILED if problem else 0
 
 
@@ -297,14 +298,14 @@ def _hours(config: AgentConfig, terms: Terms) -> str:
     return f"{', '.join(terms.hours)} (it is {hours.show(weekday, minute)}: {'open' if within else 'closed'}{until})"
 
 
-def _noticed(config: AgentConfig, condition: Callable[[dict[str, Any]], bool]) -> str:
+def _wait_for_agent(config: AgentConfig, condition: Callable[[dict[str, Any]], bool]) -> str:
     """Waits briefly for the agent to pick up the change."""
-    deadline = time.monotonic() + _TOLD_TIMEOUT_S
+    deadline = time.monotonic() + _APPLY_TIMEOUT_S
     while state := _state(config):
         if condition(state):
             return "the agent has applied the change"
         if time.monotonic() > deadline:
-            return f"the agent has not applied the change within {_TOLD_TIMEOUT_S:.0f} s: see its log"
+            return f"the agent has not applied the change within {_APPLY_TIMEOUT_S:.0f} s: see its log"
         time.sleep(_POLL_S)
     return "the agent is not running; the change applies when it starts"
 
@@ -336,7 +337,7 @@ def _time(at_ms: int) -> str:
     return datetime.fromtimestamp(at_ms / 1000, UTC).astimezone().strftime("%Y-%m-%d %H:%M %Z")
 
 
-def _say(lines: Sequence[tuple[str, str]]) -> None:
+def _print(lines: Sequence[tuple[str, str]]) -> None:
     width = max(len(name) for name, _ in lines)
     for name, text in lines:
         sys.stdout.write(f"{name:<{width}}  {text}\n")

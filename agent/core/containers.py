@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from dataclasses import fields
 from typing import Any, Final
 
 from cloudless.agent.core import backoff, probes
-from cloudless.agent.core.model import ContainerFacts, ContainerTrack, Role, Stage
+from cloudless.agent.core.model import ContainerFacts, ContainerTrack, Moment, Role, Stage
 from cloudless.agent.runtime_api import ContainerState, ContainerView
 from cloudless.core.replacing import replace
 from cloudless.core.rules.defaults import MEMORY_LIMIT_FACTOR
@@ -44,6 +45,9 @@ _NOT_STOPPING: Final[dict[str, Any]] = {
     "pre_stops_done": 0,
     "pre_stop_sleep_until_ms": 0,
 }
+# Every other journaled fact is an unchanged copy of the track's field with the same name.
+_DERIVED: Final = ("exited", "started", "ready", "hooks_done", "message", "retry_at_wall_ms")
+_COPIED: Final = tuple(each.name for each in fields(ContainerFacts) if each.name not in _DERIVED)
 LIVENESS_FAILED: Final = "LivenessProbeFailed"
 STARTUP_FAILED: Final = "StartupProbeFailed"
 POST_START_FAILED: Final = "PostStartHookFailed"
@@ -82,28 +86,12 @@ def recalled(
     if facts.retry_at_wall_ms:  # the remaining delay, capped at the full delay in case the clock jumped
         wait_ms = min(max(0, facts.retry_at_wall_ms - wall_ms), wait_ms)
     return ContainerTrack(
+        **_copied(facts),
         retry_at_ms=now_ms + wait_ms if backing_off else 0,
         retry_at_wall_ms=wall_ms + wait_ms if backing_off else 0,
-        name=facts.name,
         stage=Stage.EXITED if facts.exited else Stage.WAITING,
-        attempt=facts.attempt,
-        ended_attempt=facts.ended_attempt,
-        failures=facts.failures,
-        terminal_failure=facts.terminal_failure,
-        reason=facts.reason,
         message=facts.message,
-        exit_code=facts.exit_code,
-        last_reason=facts.last_reason,
-        last_exit_code=facts.last_exit_code,
-        evicted_reason=facts.evicted_reason,
-        evicted_message=facts.evicted_message,
-        stop_since_wall_ms=facts.stop_since_wall_ms,
         stop_until_ms=now_ms + max(0, grace_ms - max(0, wall_ms - facts.stop_since_wall_ms)),
-        stop_cause=facts.stop_cause,
-        held=facts.held,
-        pre_stop_done=facts.pre_stop_done,
-        pre_stops_done=facts.pre_stops_done,
-        passed=facts.passed,
         # The probe results of the journaled run, kept until it is known whether that run is still current.
         probes=probes.ContainerProbes(
             started=facts.started,
@@ -115,30 +103,18 @@ def recalled(
 
 def facts_of(track: ContainerTrack) -> ContainerFacts:
     return ContainerFacts(
-        name=track.name,
-        attempt=track.attempt,
-        ended_attempt=track.ended_attempt,
-        failures=track.failures,
+        **_copied(track),
         exited=track.stage is Stage.EXITED,
-        terminal_failure=track.terminal_failure,
-        reason=track.reason,
-        exit_code=track.exit_code,
-        last_reason=track.last_reason,
-        last_exit_code=track.last_exit_code,
         started=track.probes.started,
         ready=probes.ready(track.probes),
-        evicted_reason=track.evicted_reason,
-        evicted_message=track.evicted_message,
         retry_at_wall_ms=track.retry_at_wall_ms if track.ended_attempt == track.attempt else 0,
         message=track.message if track.ended_attempt == track.attempt and not track.start_failures else "",
-        stop_since_wall_ms=track.stop_since_wall_ms,
-        stop_cause=track.stop_cause,
-        held=track.held,
-        pre_stop_done=track.pre_stop_done,
-        pre_stops_done=track.pre_stops_done,
-        passed=track.passed,
         hooks_done=track.probes.hooks_done,
     )
+
+
+def _copied(source: ContainerTrack | ContainerFacts) -> dict[str, Any]:
+    return {name: getattr(source, name) for name in _COPIED}
 
 
 def age_ms(track: ContainerTrack, *, wall_ms: int) -> int:
@@ -146,9 +122,7 @@ def age_ms(track: ContainerTrack, *, wall_ms: int) -> int:
     return max(0, wall_ms - track.started_at_wall_ms) if track.started_at_wall_ms else 0
 
 
-def running(
-    track: ContainerTrack, container: Container | None, view: ContainerView, *, now_ms: int, wall_ms: int
-) -> ContainerTrack:
+def running(track: ContainerTrack, container: Container | None, view: ContainerView, *, now: Moment) -> ContainerTrack:
     """The track of a running container, which was either just started or adopted."""
     if track.stage in (Stage.RUNNING, Stage.STOPPING) and track.attempt == view.attempt:
         return track
@@ -162,7 +136,7 @@ def running(
         attempt=view.attempt,
         ended_attempt=min(track.ended_attempt, view.attempt - 1),
         start_failures=0,
-        unstable_until_ms=now_ms + _stable_after_ms(track) if track.reason == CRASH_LOOP else 0,
+        unstable_until_ms=now.monotonic_ms + _stable_after_ms(track) if track.reason == CRASH_LOOP else 0,
         retry_at_ms=0,
         retry_at_wall_ms=0,
         reason="",
@@ -179,8 +153,8 @@ def running(
         adopted,
         probes=probes.begin(
             container,
-            now_ms=now_ms,
-            age_ms=age_ms(adopted, wall_ms=wall_ms),
+            now_ms=now.monotonic_ms,
+            age_ms=age_ms(adopted, wall_ms=now.wall_ms),
             started=same_run and track.probes.started,
             ready=same_run and probes.ready(track.probes),
             hooks_done=track.probes.hooks_done if same_run else 0,
@@ -208,12 +182,10 @@ def observed(
     container: Container | None,
     view: ContainerView | None,
     *,
-    now_ms: int,
-    wall_ms: int,
-    jitter: float,
+    now: Moment,
 ) -> ContainerTrack:
     """The track after observing the runtime. A container with an operation in flight is unchanged."""
-    seen = _seen(track, spec, container, view, now_ms=now_ms, wall_ms=wall_ms, jitter=jitter)
+    seen = _seen(track, spec, container, view, now=now)
     return replace(seen, rebooted=False) if seen.rebooted else seen
 
 
@@ -223,9 +195,7 @@ def _seen(
     container: Container | None,
     view: ContainerView | None,
     *,
-    now_ms: int,
-    wall_ms: int,
-    jitter: float,
+    now: Moment,
 ) -> ContainerTrack:
     if track.busy or track.stage is Stage.EXITED:
         return track
@@ -233,12 +203,12 @@ def _seen(
         if track.attempt <= track.ended_attempt:
             return track
         gone = ContainerView("", track.name, ContainerState.EXITED, track.attempt, exit_code=EXIT_CODE_UNKNOWN)
-        return _ended(track, spec, gone, reason=LOST, now_ms=now_ms, wall_ms=wall_ms, jitter=jitter)
+        return _ended(track, spec, gone, reason=LOST, now=now)
     match view.state:
         case ContainerState.RUNNING:
-            return running(track, container, view, now_ms=now_ms, wall_ms=wall_ms)
+            return running(track, container, view, now=now)
         case ContainerState.EXITED if view.attempt > track.ended_attempt:
-            return ended(track, spec, view, now_ms=now_ms, wall_ms=wall_ms, jitter=jitter)
+            return ended(track, spec, view, now=now)
         case ContainerState.CREATED if view.attempt > track.ended_attempt and track.stage is not Stage.WAITING:
             # Created but never started, which only happens after a crash between the two: the run does not count.
             return replace(track, stage=Stage.WAITING, attempt=view.attempt - 1)
@@ -246,15 +216,7 @@ def _seen(
             return track
 
 
-def ended(
-    track: ContainerTrack,
-    spec: WorkloadSpec | None,
-    view: ContainerView,
-    *,
-    now_ms: int,
-    wall_ms: int,
-    jitter: float,
-) -> ContainerTrack:
+def ended(track: ContainerTrack, spec: WorkloadSpec | None, view: ContainerView, *, now: Moment) -> ContainerTrack:
     """The track after a run ended. Counts the exit once, then schedules a restart or not, according to the policy."""
     if view.oom_killed:
         reason = OOM_KILLED
@@ -262,23 +224,16 @@ def ended(
         reason = track.stop_cause
     else:
         reason = COMPLETED if view.exit_code == 0 else ERROR
-    return _ended(track, spec, view, reason=reason, now_ms=now_ms, wall_ms=wall_ms, jitter=jitter)
+    return _ended(track, spec, view, reason=reason, now=now)
 
 
 def _ended(
-    track: ContainerTrack,
-    spec: WorkloadSpec | None,
-    view: ContainerView,
-    *,
-    reason: str,
-    now_ms: int,
-    wall_ms: int,
-    jitter: float,
+    track: ContainerTrack, spec: WorkloadSpec | None, view: ContainerView, *, reason: str, now: Moment
 ) -> ContainerTrack:
     rules = spec.restart_policy if spec is not None else RestartPolicy()
     delays = backoff.from_spec(rules.backoff)
     started = view.started_at_ms or track.started_at_wall_ms
-    finished = view.finished_at_ms or wall_ms
+    finished = view.finished_at_ms or now.wall_ms
     lasted = finished - started if started else 0
     failures = 1 if lasted >= delays.reset_ms else track.failures + 1
     with_device = _ended_with_device(track, view)
@@ -305,24 +260,26 @@ def _ended(
     policy = _policy_for(track.role, spec)
     if track.held and reason == track.stop_cause and policy is not RestartPolicyKind.NEVER:
         after = replace(after, stage=Stage.WAITING, failures=track.failures, reason=reason)
-        return replace(after, retry_at_ms=now_ms, retry_at_wall_ms=wall_ms)
+        return replace(after, retry_at_ms=now.monotonic_ms, retry_at_wall_ms=now.wall_ms)
     wanted = policy is RestartPolicyKind.ALWAYS or (policy is RestartPolicyKind.ON_FAILURE and not completed)
     if not wanted:
         return replace(after, stage=Stage.EXITED, reason=reason, terminal_failure=not completed)
     if with_device:
-        return replace(after, stage=Stage.WAITING, reason=reason, retry_at_ms=now_ms, retry_at_wall_ms=wall_ms)
+        return replace(
+            after, stage=Stage.WAITING, reason=reason, retry_at_ms=now.monotonic_ms, retry_at_wall_ms=now.wall_ms
+        )
     if 0 < rules.max_retries < failures and track.role is not Role.SIDECAR:
-        message = f"exited {failures} times in a row, last with {_in_words(after)}"
+        message = f"exited {failures} times in a row, last with {_last_exit(after)}"
         return replace(after, stage=Stage.EXITED, reason=RETRIES_EXHAUSTED, message=message, terminal_failure=True)
-    wait = backoff.delay_ms(delays, failures=failures, jitter=jitter)
+    wait = backoff.delay_ms(delays, failures=failures, jitter=now.jitter)
     times = f"{failures} times in a row, last" if failures > 1 else "once,"
     return replace(
         after,
         stage=Stage.WAITING,
         reason=CRASH_LOOP if failures >= _CRASH_LOOP_ENDS else RESTARTING,
-        message=f"exited {times} with {_in_words(after)}; restarting after {wait / 1000:.1f} s",
-        retry_at_ms=now_ms + wait,
-        retry_at_wall_ms=wall_ms + wait,
+        message=f"exited {times} with {_last_exit(after)}; restarting after {wait / 1000:.1f} s",
+        retry_at_ms=now.monotonic_ms + wait,
+        retry_at_wall_ms=now.wall_ms + wait,
     )
 
 
@@ -332,7 +289,7 @@ def _ended_with_device(track: ContainerTrack, view: ContainerView) -> bool:
     return track.rebooted and not own
 
 
-def _in_words(ended: ContainerTrack) -> str:
+def _last_exit(ended: ContainerTrack) -> str:
     cause = f": {ended.message}" if ended.message else ""
     return f"{ended.last_reason} (exit code {ended.last_exit_code}){cause}"
 
@@ -368,28 +325,20 @@ def _out_of_memory(resources: Resources) -> str:
 
 
 def start_refused(
-    track: ContainerTrack,
-    *,
-    reason: str,
-    message: str,
-    permanent: bool,
-    delays: backoff.Delays,
-    now_ms: int,
-    wall_ms: int,
-    jitter: float,
+    track: ContainerTrack, *, reason: str, message: str, permanent: bool, delays: backoff.Delays, now: Moment
 ) -> ContainerTrack:
     """The track after a failed start. Unless `permanent`, the start is retried with the same attempt number."""
     if permanent:
         return replace(track, stage=Stage.EXITED, busy=False, terminal_failure=True, reason=reason, message=message)
     failures = track.start_failures + 1
-    wait = backoff.delay_ms(delays, failures=failures, jitter=jitter)
+    wait = backoff.delay_ms(delays, failures=failures, jitter=now.jitter)
     return replace(
         track,
         stage=Stage.WAITING,
         busy=False,
         start_failures=failures,
-        retry_at_ms=now_ms + wait,
-        retry_at_wall_ms=wall_ms + wait,
+        retry_at_ms=now.monotonic_ms + wait,
+        retry_at_wall_ms=now.wall_ms + wait,
         reason=reason,
         message=message,
     )

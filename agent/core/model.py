@@ -8,13 +8,21 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from cloudless.agent.core.probes import ContainerProbes, ProbeKind
 from cloudless.agent.runtime_api import ContainerView, SandboxView
 from cloudless.core.model import Assignment, PortBinding, ReplicaPhase, ReplicaStatus
 from cloudless.core.quick import quick_frozen
 from cloudless.core.spec import Probe
+
+
+class Moment(NamedTuple):
+    """The clocks and the randomness of one step."""
+
+    monotonic_ms: int
+    wall_ms: int
+    jitter: float  # in [0, 1)
 
 
 class Stage(StrEnum):

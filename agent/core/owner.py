@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from cloudless.core.model import OwnerTerms
@@ -117,47 +117,21 @@ def surplus(claims: Iterable[Claim], *, cpu_millis: int, memory_bytes: int) -> t
     return tuple(gone)
 
 
-def terms(
-    *,
-    share: float,
-    cpu_millis: int,
-    memory_bytes: int,
-    hours_text: tuple[str, ...],
-    battery_floor_percent: int,
-    battery_resume_percent: int,
-    allow_metered: bool,
-    namespaces: tuple[str, ...],
-    allow_privileged: bool,
-    allow_volumes: bool = True,
-    disk_bytes: int = 0,
-    host_paths: tuple[str, ...] = (),
-    devices: tuple[str, ...] = (),
-    allow_objects: bool = True,
-    object_disk_bytes: int = 0,
-) -> Terms:
-    """Checked terms. Raises ValueError for invalid hours, paths or devices, and a resume level below the floor."""
-    resume = battery_resume_percent
-    if battery_floor_percent and not resume:
-        resume = min(100, battery_floor_percent + _RESUME_ABOVE_FLOOR_PERCENT)
-    if resume < battery_floor_percent:
-        raise ValueError(f"battery_resume_percent {resume} is below battery_floor_percent {battery_floor_percent}")
-    return Terms(
-        share=share,
-        cpu_millis=cpu_millis,
-        memory_bytes=memory_bytes,
-        hours=hours_text,
-        windows=tuple(parse(text) for text in hours_text),
-        battery_floor_percent=battery_floor_percent,
-        battery_resume_percent=resume if battery_floor_percent else 0,
-        allow_metered=allow_metered,
-        namespaces=tuple(sorted(set(namespaces))),
-        allow_privileged=allow_privileged,
-        allow_volumes=allow_volumes,
-        disk_bytes=disk_bytes,
-        host_paths=host_path_entries(host_paths),
-        devices=device_entries(devices),
-        allow_objects=allow_objects,
-        object_disk_bytes=object_disk_bytes,
+def validated(stated: Terms) -> Terms:
+    """The terms in canonical form, with `windows` and the default resume level. Raises ValueError for invalid hours,
+    paths or devices, and a resume level below the floor."""
+    floor, resume = stated.battery_floor_percent, stated.battery_resume_percent
+    if floor and not resume:
+        resume = min(100, floor + _RESUME_ABOVE_FLOOR_PERCENT)
+    if resume < floor:
+        raise ValueError(f"battery_resume_percent {resume} is below battery_floor_percent {floor}")
+    return replace(
+        stated,
+        windows=tuple(parse(text) for text in stated.hours),
+        battery_resume_percent=resume if floor else 0,
+        namespaces=tuple(sorted(set(stated.namespaces))),
+        host_paths=host_path_entries(stated.host_paths),
+        devices=device_entries(stated.devices),
     )
 
 

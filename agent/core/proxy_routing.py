@@ -47,19 +47,14 @@ class Ways:
         return self.beginning_with(zlib.crc32(client.encode()))
 
 
+@dataclass(eq=False)
 class Reach:
-    """Resolves against `services`, keyed by namespace and name, which is read at each lookup."""
+    """Resolves against `services`, keyed by namespace and name, which is read at each lookup. `admits` returns
+    whether network policies leave a TCP port of an endpoint open to processes."""
 
-    def __init__(
-        self,
-        services: Mapping[tuple[str, str], CatalogueService],
-        distance: Distance,
-        admits: Callable[[ServiceEndpoint, int], bool] = lambda *_: True,
-    ) -> None:
-        """`admits` tells whether network policies leave a TCP port of an endpoint open to processes."""
-        self._admits = admits
-        self._services = services
-        self._distance = distance
+    services: Mapping[tuple[str, str], CatalogueService]
+    distance: Distance
+    admits: Callable[[ServiceEndpoint, int], bool] = lambda *_: True
 
     def find(self, namespace: str, host: str, port: int) -> Ways | None:
         """The endpoints of `host` for a replica of `namespace`; None if the name is outside the fabric. Raises NotFound
@@ -91,7 +86,7 @@ class Reach:
             )
         by_address = {each.address: each for each in service.endpoints}
         ends = ((by_address[address], target) for address, target in targets)
-        turns = tuple(Way(e.address, target, e.replica_id, e.node_id) for e, target in ends if self._admits(e, target))
+        turns = tuple(Way(e.address, target, e.replica_id, e.node_id) for e, target in ends if self.admits(e, target))
         if not turns:
             raise denied_by_policy(service.namespace, f"service {service.namespace}/{service.name}", port)
         return Ways(service.key, turns, service.session_affinity is SessionAffinity.CLIENT_IP)
@@ -105,9 +100,9 @@ class Reach:
     def _balanced(self, service: CatalogueService, port: int, *, own: bool) -> tuple[tuple[str, int], ...]:
         for at, each in enumerate(service.ports):
             if each.port == port and not each.node_only and (each.protocol or Protocol.TCP) is Protocol.TCP:
-                return targets_of(service, at, self._distance)
+                return targets_of(service, at, self.distance)
         if service.all_ports and own:
-            return tuple((address, port) for address, _ in targets_of(service, None, self._distance))
+            return tuple((address, port) for address, _ in targets_of(service, None, self.distance))
         known = ", ".join(str(p.port) for p in service.ports if (p.protocol or Protocol.TCP) is Protocol.TCP)
         raise NotFound(
             f"service {service.namespace}/{service.name} has no TCP port {port}",
@@ -118,11 +113,11 @@ class Reach:
     def _named(self, namespace: str, host: str) -> tuple[Found | None, str]:
         """Resolves a name or virtual IP, following external names. Returns the match (None for a host outside the
         fabric) and the final name."""
-        labels, directory = tuple(host.split(".")), Directory(self._services)
+        labels, directory = tuple(host.split(".")), Directory(self.services)
         found = directory.find(labels, namespace)
         if found is None and len(labels) == 2:
             found = directory.qualified(labels, namespace)
-        if found is None and (owner := next((s for s in self._services.values() if s.virtual_ip == host), None)):
+        if found is None and (owner := next((s for s in self.services.values() if s.virtual_ip == host), None)):
             found = Found((owner,))
         if found is not None:
             try:

@@ -6,7 +6,7 @@ from typing import Final
 
 from cloudless.agent.core import backoff, containers, initialization, probes
 from cloudless.agent.core import model as m
-from cloudless.agent.core.model import ContainerTrack, Event, ReplicaState, SandboxStage, Stage
+from cloudless.agent.core.model import ContainerTrack, Event, Moment, ReplicaState, SandboxStage, Stage
 from cloudless.agent.runtime_api import ContainerState, ContainerView, SandboxView
 from cloudless.core.model import Assignment
 from cloudless.core.replacing import replace
@@ -15,7 +15,7 @@ from cloudless.core.spec import Container, WorkloadSpec, all_containers
 _OPERATION_DELAYS: Final = backoff.Delays(initial_ms=1_000, max_ms=60_000)
 
 
-def fold(state: ReplicaState, event: Event, *, now_ms: int, wall_ms: int, jitter: float) -> ReplicaState:
+def fold(state: ReplicaState, event: Event, *, now: Moment) -> ReplicaState:
     match event:
         case m.AssignmentChanged(assignment):
             return follow(state, assignment)
@@ -34,7 +34,7 @@ def fold(state: ReplicaState, event: Event, *, now_ms: int, wall_ms: int, jitter
         case m.Observed(view):
             # A requested observation may predate a hint that arrived meanwhile. An unrequested one is current.
             state = replace(state, must_look=state.must_look and state.looking, looking=False)
-            return _observe(state, view, now_ms=now_ms, wall_ms=wall_ms, jitter=jitter)
+            return _observe(state, view, now=now)
         case m.SandboxReady(view):
             ready = replace(state, sandbox=SandboxStage.PRESENT, sandbox_failures=0, retry_at_ms=0, reason="")
             return replace(ready, message="", address=view.address, ports=view.ports)
@@ -50,18 +50,18 @@ def fold(state: ReplicaState, event: Event, *, now_ms: int, wall_ms: int, jitter
                 return state
             return with_track(state, replace(track, image_reason=reason, image_message=message))
         case m.OperationFailed():
-            return _operation_failed(state, event, now_ms=now_ms, wall_ms=wall_ms, jitter=jitter)
+            return _operation_failed(state, event, now=now)
         case m.ContainerStarted(view):
             track = track_of(state, view.name)
             if track is None:
                 return state
-            return with_track(state, _started(state, track, view, now_ms=now_ms, wall_ms=wall_ms, jitter=jitter))
+            return with_track(state, _started(state, track, view, now=now))
         case m.ContainerStopped(name):
             track = track_of(state, name)
             if track is None:
                 return state
             # The next observation shows whether it exited and with which code. If it did not, the stop is retried.
-            return replace(with_track(state, _stop_again_later(track, now_ms=now_ms, jitter=jitter)), must_look=True)
+            return replace(with_track(state, _stop_again_later(track, now=now)), must_look=True)
         case m.PreStopFinished(name, attempt, _, _):
             track = track_of(state, name)
             if track is None or track.attempt != attempt or track.stage is not Stage.STOPPING or track.pre_stop_done:
@@ -73,8 +73,10 @@ def fold(state: ReplicaState, event: Event, *, now_ms: int, wall_ms: int, jitter
             track, container = track_of(state, name), container_of(state, name)
             if track is None or container is None or track.attempt != attempt or track.stage is not Stage.RUNNING:
                 return state
-            age = containers.age_ms(track, wall_ms=wall_ms)
-            checked = probes.record(track.probes, container, kind, ok=ok, detail=detail, now_ms=now_ms, age_ms=age)
+            age = containers.age_ms(track, wall_ms=now.wall_ms)
+            checked = probes.record(
+                track.probes, container, kind, ok=ok, detail=detail, now_ms=now.monotonic_ms, age_ms=age
+            )
             return with_track(state, replace(track, probes=checked))
         case m.TimerFired():
             return state
@@ -101,9 +103,7 @@ def _evict(state: ReplicaState, *, reason: str, message: str) -> ReplicaState:
     return replace(state, containers=tracks)
 
 
-def _observe(
-    state: ReplicaState, view: SandboxView | None, *, now_ms: int, wall_ms: int, jitter: float
-) -> ReplicaState:
+def _observe(state: ReplicaState, view: SandboxView | None, *, now: Moment) -> ReplicaState:
     if state.sandbox in (SandboxStage.PREPARING, SandboxStage.REMOVING, SandboxStage.GONE):
         return state
     sandbox = SandboxStage.ABSENT if view is None else SandboxStage.PRESENT
@@ -121,32 +121,24 @@ def _observe(
         )
     for track in state.containers:
         seen = containers.observed(
-            track,
-            rules_of(state),
-            container_of(state, track.name),
-            views.get(track.name),
-            now_ms=now_ms,
-            wall_ms=wall_ms,
-            jitter=jitter,
+            track, rules_of(state), container_of(state, track.name), views.get(track.name), now=now
         )
         state = with_track(state, seen)
     return initialization.begun_again(state) if is_lost else state
 
 
-def _operation_failed(
-    state: ReplicaState, event: m.OperationFailed, *, now_ms: int, wall_ms: int, jitter: float
-) -> ReplicaState:
+def _operation_failed(state: ReplicaState, event: m.OperationFailed, *, now: Moment) -> ReplicaState:
     state = replace(state, must_look=state.must_look or event.ambiguous)
     if not event.container:
         failures = state.sandbox_failures + 1
-        wait = backoff.delay_ms(_OPERATION_DELAYS, failures=failures, jitter=jitter)
+        wait = backoff.delay_ms(_OPERATION_DELAYS, failures=failures, jitter=now.jitter)
         removing = state.sandbox is SandboxStage.REMOVING
         final = state.failed and not state.stopping  # keep the original failure reason
         return replace(
             state,
             sandbox=SandboxStage.PRESENT if removing else SandboxStage.ABSENT,
             sandbox_failures=failures,
-            retry_at_ms=now_ms + wait,
+            retry_at_ms=now.monotonic_ms + wait,
             reason=state.reason if final else event.reason,
             message=state.message if final else event.message,
             failed=state.failed or (event.permanent and not removing and not state.stopping),
@@ -155,36 +147,32 @@ def _operation_failed(
     if track is None:
         return state
     if track.stage is Stage.STOPPING:
-        return with_track(state, _stop_again_later(track, now_ms=now_ms, jitter=jitter))
+        return with_track(state, _stop_again_later(track, now=now))
     refused = containers.start_refused(
         track,
         reason=event.reason,
         message=event.message,
         permanent=event.permanent,
         delays=_OPERATION_DELAYS if event.for_image else delays_of(state),
-        now_ms=now_ms,
-        wall_ms=wall_ms,
-        jitter=jitter,
+        now=now,
     )
     return with_track(state, replace(refused, requested_volumes=event.requested_volumes))
 
 
-def _stop_again_later(track: ContainerTrack, *, now_ms: int, jitter: float) -> ContainerTrack:
+def _stop_again_later(track: ContainerTrack, *, now: Moment) -> ContainerTrack:
     failures = track.start_failures + 1
-    wait = backoff.delay_ms(_OPERATION_DELAYS, failures=failures, jitter=jitter)
-    return replace(track, busy=False, start_failures=failures, retry_at_ms=now_ms + wait)
+    wait = backoff.delay_ms(_OPERATION_DELAYS, failures=failures, jitter=now.jitter)
+    return replace(track, busy=False, start_failures=failures, retry_at_ms=now.monotonic_ms + wait)
 
 
-def _started(
-    state: ReplicaState, track: ContainerTrack, view: ContainerView, *, now_ms: int, wall_ms: int, jitter: float
-) -> ContainerTrack:
+def _started(state: ReplicaState, track: ContainerTrack, view: ContainerView, *, now: Moment) -> ContainerTrack:
     """The track after the runtime answered a start."""
     match view.state:
         case ContainerState.RUNNING:
             container = container_of(state, view.name)
-            return containers.running(replace(track, busy=False), container, view, now_ms=now_ms, wall_ms=wall_ms)
+            return containers.running(replace(track, busy=False), container, view, now=now)
         case ContainerState.EXITED if view.attempt > track.ended_attempt:
-            return containers.ended(track, rules_of(state), view, now_ms=now_ms, wall_ms=wall_ms, jitter=jitter)
+            return containers.ended(track, rules_of(state), view, now=now)
         case _:
             return containers.start_refused(
                 track,
@@ -192,9 +180,7 @@ def _started(
                 message="the runtime created the container but did not start it",
                 permanent=False,
                 delays=delays_of(state),
-                now_ms=now_ms,
-                wall_ms=wall_ms,
-                jitter=jitter,
+                now=now,
             )
 
 

@@ -22,7 +22,7 @@ from typing import Final
 
 from cloudless.agent.core import backoff, containers, initialization, lifecycle, probes, termination
 from cloudless.agent.core import model as m
-from cloudless.agent.core.model import ContainerTrack, Effect, Event, ReplicaState, SandboxStage, Stage
+from cloudless.agent.core.model import ContainerTrack, Effect, Event, Moment, ReplicaState, SandboxStage, Stage
 from cloudless.agent.core.reducer import any_busy, container_of, fold, follow, is_evicted, note_failure, with_track
 from cloudless.agent.core.status import phase_of, status_of
 from cloudless.core.model import Assignment
@@ -61,11 +61,12 @@ def step(
 
     Raises only on a bug (`lifecycle.IllegalTransition`).
     """
-    folded = initialization.advanced(note_failure(fold(state, event, now_ms=now_ms, wall_ms=wall_ms, jitter=jitter)))
+    now = Moment(now_ms, wall_ms, jitter)
+    folded = initialization.advanced(note_failure(fold(state, event, now=now)))
     # Act on an observation that may predate a hint, then request another. If it were discarded instead, a replica that
     # produces hints continuously could never be stopped.
     again = folded.must_look and isinstance(event, m.Observed) and folded.sandbox is not SandboxStage.GONE
-    decided, operations = _decide(replace(folded, must_look=False) if again else folded, now_ms=now_ms, wall_ms=wall_ms)
+    decided, operations = _decide(replace(folded, must_look=False) if again else folded, now=now)
     if again:
         decided, operations = replace(decided, looking=True), [*operations, m.Look()]
     after = lifecycle.move(state.phase, phase_of(decided), story=f"replica {state.replica_id}, after {event!r}")
@@ -120,7 +121,7 @@ def _stops_later(state: ReplicaState, track: ContainerTrack) -> bool:
 # Deciding -------------------------------------------------------------------------------------------------
 
 
-def _decide(state: ReplicaState, *, now_ms: int, wall_ms: int) -> tuple[ReplicaState, list[Effect]]:
+def _decide(state: ReplicaState, *, now: Moment) -> tuple[ReplicaState, list[Effect]]:
     if state.sandbox is SandboxStage.GONE:
         return state, []
     if state.looking:
@@ -128,34 +129,34 @@ def _decide(state: ReplicaState, *, now_ms: int, wall_ms: int) -> tuple[ReplicaS
     if state.must_look:
         return replace(state, must_look=False, looking=True), [m.Look()]
     if state.stopping:
-        return _decide_stop(state, now_ms=now_ms, wall_ms=wall_ms)
+        return _decide_stop(state, now=now)
     if state.failed:
         cause = state.reason if is_evicted(state) else _REPLICA_FAILED
         if state.clearing and state.sandbox is SandboxStage.PRESENT:
-            return _clear(state, cause, now_ms=now_ms, wall_ms=wall_ms)
-        return _stop_running(state, cause, now_ms=now_ms, wall_ms=wall_ms)
+            return _clear(state, cause, now=now)
+        return _stop_running(state, cause, now=now)
     if state.held:
-        return _stop_running(state, state.held, now_ms=now_ms, wall_ms=wall_ms)
+        return _stop_running(state, state.held, now=now)
     if initialization.is_finished(state):  # only sidecars may still run
-        return _stop_running(state, containers.COMPLETED, now_ms=now_ms, wall_ms=wall_ms)
-    if state.sandbox is SandboxStage.ABSENT and now_ms >= state.retry_at_ms and not any_busy(state):
+        return _stop_running(state, containers.COMPLETED, now=now)
+    if state.sandbox is SandboxStage.ABSENT and now.monotonic_ms >= state.retry_at_ms and not any_busy(state):
         assert state.assignment is not None
         return replace(state, sandbox=SandboxStage.PREPARING), [m.EnsureSandbox(state.assignment)]
     if state.sandbox is SandboxStage.PRESENT:
-        return _decide_run(state, now_ms=now_ms, wall_ms=wall_ms)
+        return _decide_run(state, now=now)
     return state, []
 
 
-def _decide_run(state: ReplicaState, *, now_ms: int, wall_ms: int) -> tuple[ReplicaState, list[Effect]]:
+def _decide_run(state: ReplicaState, *, now: Moment) -> tuple[ReplicaState, list[Effect]]:
     assignment = state.assignment
     assert assignment is not None, "only what is assigned runs"
     effects: list[Effect] = []
-    state = _after_sleeps(state, now_ms=now_ms, wall_ms=wall_ms)
+    state = _after_sleeps(state, now=now)
     for track in state.containers:
-        if 0 < track.unstable_until_ms <= now_ms:
+        if 0 < track.unstable_until_ms <= now.monotonic_ms:
             state = with_track(state, replace(track, unstable_until_ms=0))
     for track in state.containers:
-        if track.busy or now_ms < track.retry_at_ms:
+        if track.busy or now.monotonic_ms < track.retry_at_ms:
             continue
         match track.stage:
             case Stage.WAITING if not initialization.is_blocked(state, track):
@@ -165,13 +166,13 @@ def _decide_run(state: ReplicaState, *, now_ms: int, wall_ms: int) -> tuple[Repl
                 )
                 effects.append(m.StartContainer(assignment, track.name, attempt))
             case Stage.STOPPING:
-                state, stop = _stop(state, track, track.stop_cause, now_ms=now_ms, wall_ms=wall_ms)
+                state, stop = _stop(state, track, track.stop_cause, now=now)
                 effects += stop
             case Stage.RUNNING if (kind := probes.failed(track.probes)) is not None:
-                state, stop = _stop(state, track, containers.FAILURE_OF[kind], now_ms=now_ms, wall_ms=wall_ms)
+                state, stop = _stop(state, track, containers.FAILURE_OF[kind], now=now)
                 effects += stop
             case Stage.RUNNING:
-                checked, due = probes.take_due(track.probes, now_ms=now_ms)
+                checked, due = probes.take_due(track.probes, now_ms=now.monotonic_ms)
                 state = with_track(state, replace(track, probes=checked))
                 effects += _probe_effects(state, track, due)
             case _:
@@ -179,12 +180,12 @@ def _decide_run(state: ReplicaState, *, now_ms: int, wall_ms: int) -> tuple[Repl
     return state, effects
 
 
-def _after_sleeps(state: ReplicaState, *, now_ms: int, wall_ms: int) -> ReplicaState:
+def _after_sleeps(state: ReplicaState, *, now: Moment) -> ReplicaState:
     """Completes the postStart sleep hooks that have elapsed, which may let a sidecar pass."""
     for track in state.containers:
         if track.stage is Stage.RUNNING and track.probes.hook and (container := container_of(state, track.name)):
-            age_ms = containers.age_ms(track, wall_ms=wall_ms)
-            slept = probes.after_sleeps(track.probes, container, now_ms=now_ms, age_ms=age_ms)
+            age_ms = containers.age_ms(track, wall_ms=now.wall_ms)
+            slept = probes.after_sleeps(track.probes, container, now_ms=now.monotonic_ms, age_ms=age_ms)
             state = initialization.advanced(with_track(state, replace(track, probes=slept)))
     return state
 
@@ -197,38 +198,38 @@ def _probe_effects(state: ReplicaState, track: ContainerTrack, due: Iterable[pro
     return [m.RunProbe(track.name, track.attempt, kind, probe, state.address) for kind, probe in found if probe]
 
 
-def _decide_stop(state: ReplicaState, *, now_ms: int, wall_ms: int) -> tuple[ReplicaState, list[Effect]]:
+def _decide_stop(state: ReplicaState, *, now: Moment) -> tuple[ReplicaState, list[Effect]]:
     if state.sandbox is SandboxStage.ABSENT and not any_busy(state):
         return replace(state, sandbox=SandboxStage.GONE), []
     if state.sandbox is not SandboxStage.PRESENT:
         return state, []
-    return _clear(state, state.stop_reason or "Stopping", now_ms=now_ms, wall_ms=wall_ms)
+    return _clear(state, state.stop_reason or "Stopping", now=now)
 
 
-def _clear(state: ReplicaState, cause: str, *, now_ms: int, wall_ms: int) -> tuple[ReplicaState, list[Effect]]:
+def _clear(state: ReplicaState, cause: str, *, now: Moment) -> tuple[ReplicaState, list[Effect]]:
     """Stops what runs, then removes the sandbox."""
-    state, effects = _stop_running(state, cause, now_ms=now_ms, wall_ms=wall_ms)
+    state, effects = _stop_running(state, cause, now=now)
     blocked = any(
         track.busy or (track.stage in (Stage.RUNNING, Stage.STOPPING) and track.start_failures < _STOPS_BEFORE_REMOVAL)
         for track in state.containers
     )
-    if not effects and not blocked and now_ms >= state.retry_at_ms:
+    if not effects and not blocked and now.monotonic_ms >= state.retry_at_ms:
         return replace(state, sandbox=SandboxStage.REMOVING), [m.RemoveSandbox()]
     return state, effects
 
 
-def _stop_running(state: ReplicaState, cause: str, *, now_ms: int, wall_ms: int) -> tuple[ReplicaState, list[Effect]]:
+def _stop_running(state: ReplicaState, cause: str, *, now: Moment) -> tuple[ReplicaState, list[Effect]]:
     effects: list[Effect] = []
     for track in state.containers:
-        if track.busy or track.stage not in (Stage.RUNNING, Stage.STOPPING) or now_ms < track.retry_at_ms:
+        if track.busy or track.stage not in (Stage.RUNNING, Stage.STOPPING) or now.monotonic_ms < track.retry_at_ms:
             continue
         if track.start_failures >= _STOPS_BEFORE_REMOVAL and _leaves(state):
             continue
         if _stops_later(state, track):  # its wait counts against the replica's grace period
-            waiting = termination.begun(state, track, cause, held=_is_held(state), now_ms=now_ms, wall_ms=wall_ms)
+            waiting = termination.begun(state, track, cause, held=_is_held(state), now=now)
             state = with_track(state, waiting)
             continue
-        state, stop = _stop(state, track, cause, now_ms=now_ms, wall_ms=wall_ms)
+        state, stop = _stop(state, track, cause, now=now)
         effects += stop
     return state, effects
 
@@ -237,10 +238,8 @@ def _is_held(state: ReplicaState) -> bool:
     return bool(state.held) and not state.failed and not state.stopping
 
 
-def _stop(
-    state: ReplicaState, track: ContainerTrack, cause: str, *, now_ms: int, wall_ms: int
-) -> tuple[ReplicaState, list[Effect]]:
-    track, effect = termination.advance(state, track, cause, held=_is_held(state), now_ms=now_ms, wall_ms=wall_ms)
+def _stop(state: ReplicaState, track: ContainerTrack, cause: str, *, now: Moment) -> tuple[ReplicaState, list[Effect]]:
+    track, effect = termination.advance(state, track, cause, held=_is_held(state), now=now)
     return with_track(state, track), [effect] if effect is not None else []
 
 

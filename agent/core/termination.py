@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from cloudless.agent.core import model as m
-from cloudless.agent.core.model import ContainerTrack, Stage
+from cloudless.agent.core.model import ContainerTrack, Moment, Stage
 from cloudless.agent.core.reducer import container_of
 from cloudless.core.model import Assignment
 from cloudless.core.replacing import replace
@@ -45,9 +45,7 @@ def _owner(spec: WorkloadSpec, page: HttpProbe) -> str:
     return spec.containers[0].name
 
 
-def begun(
-    state: m.ReplicaState, track: ContainerTrack, cause: str, *, held: bool, now_ms: int, wall_ms: int
-) -> ContainerTrack:
+def begun(state: m.ReplicaState, track: ContainerTrack, cause: str, *, held: bool, now: Moment) -> ContainerTrack:
     """Starts the container's grace period. Idempotent."""
     if track.stop_since_wall_ms:
         return track
@@ -56,28 +54,28 @@ def begun(
         stage=Stage.STOPPING,
         stop_cause=cause,
         held=held,
-        stop_since_wall_ms=max(1, wall_ms),
-        stop_until_ms=now_ms + grace_ms(state.assignment),
+        stop_since_wall_ms=max(1, now.wall_ms),
+        stop_until_ms=now.monotonic_ms + grace_ms(state.assignment),
     )
 
 
 def advance(
-    state: m.ReplicaState, track: ContainerTrack, cause: str, *, held: bool, now_ms: int, wall_ms: int
+    state: m.ReplicaState, track: ContainerTrack, cause: str, *, held: bool, now: Moment
 ) -> tuple[ContainerTrack, m.RunPreStop | m.StopContainer | None]:
     """The next step in terminating a running container; None: wait until `retry_at_ms`. Idempotent."""
     grace = grace_ms(state.assignment)
-    track = begun(state, track, cause, held=held, now_ms=now_ms, wall_ms=wall_ms)
-    left = max(0, track.stop_until_ms - now_ms)
+    track = begun(state, track, cause, held=held, now=now)
+    left = max(0, track.stop_until_ms - now.monotonic_ms)
     container = container_of(state, track.name)
     if container is not None and container.pre_stop:
-        return _own_hooks(track, container.pre_stop, address=state.address, now_ms=now_ms)
+        return _own_hooks(track, container.pre_stop, address=state.address, now_ms=now.monotonic_ms)
     hook = hook_of(state.assignment.spec, track.name) if state.assignment is not None else None
     if hook is not None and left and not track.pre_stop_done:
         if hook.exec is not None or hook.http is not None:
             check = Probe(http=hook.http, exec=hook.exec, timeout_ms=left)
             return replace(track, busy=True), m.RunPreStop(track.name, track.attempt, check, state.address)
         over_at_ms = track.stop_until_ms - max(0, grace - hook.sleep_ms)
-        if now_ms < over_at_ms:
+        if now.monotonic_ms < over_at_ms:
             return replace(track, retry_at_ms=over_at_ms), None
     least = LEAST_GRACE_MS if hook is not None else min(LEAST_GRACE_MS, grace)
     return replace(track, busy=True), m.StopContainer(track.name, max(left, least), track.stop_cause)

@@ -14,16 +14,16 @@ _UNANSWERED_MAX = 4  # consecutive failures after which the last reading is too 
 
 
 class Conditions:
-    """Event loop only. `power` and `metered` are as of the last `refresh`. `metered` starts as the result of `detect`,
+    """Event loop only. `power` and `metered` are as of the last `refresh`. `metered` is set to the result of `detect`,
     and holds until the default route changes or the system reports otherwise."""
 
-    def __init__(self, system: System, clock: Clock, *, metered: bool = False) -> None:
+    def __init__(self, system: System, clock: Clock) -> None:
         self._system = system
         self._clock = clock
         self._interface = network.default_interface(system)
         self._asked: power.Power | None = None  # as reported by a system program
         self.power = power.read(system)
-        self.metered = metered
+        self.metered = False
         self._read_at_ms = clock.monotonic_ms()
 
     def refresh(self) -> None:
@@ -46,13 +46,13 @@ class Conditions:
         unanswered = 0
         while battery or link:
             if battery:
-                told = await asyncio.to_thread(power.ask_termux, battery)
-                unanswered = 0 if told else unanswered + 1
-                if told or unanswered >= _UNANSWERED_MAX:
-                    self._asked = told
+                reported = await asyncio.to_thread(power.ask_termux, battery)
+                unanswered = 0 if reported else unanswered + 1
+                if reported or unanswered >= _UNANSWERED_MAX:
+                    self._asked = reported
             if link:
                 interface = self._interface
-                said = await asyncio.to_thread(network.networkmanager_says_metered, interface)
+                metered = await asyncio.to_thread(network.networkmanager_says_metered, interface)
                 if interface == self._interface:
-                    self.metered = said or network.is_cellular(self._system, interface)
+                    self.metered = metered or network.is_cellular(self._system, interface)
             await asyncio.sleep(_PROGRAMS_INTERVAL_S)

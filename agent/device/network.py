@@ -13,21 +13,28 @@ from collections.abc import Sequence
 from cloudless.agent.device.system import System
 
 _CELLULAR = ("wwan", "rmnet", "ccmni", "ppp", "wwp")
+_ZERO = "00000000"
+
+
+def _ipv4_routes(system: System) -> list[list[str]]:
+    """The rows of /proc/net/route: link, destination, gateway, three counters, metric and mask."""
+    rows = map(str.split, system.read("/proc/net/route").splitlines()[1:])
+    return [fields for fields in rows if len(fields) > 7]
+
+
+def _address(number: str) -> str:
+    """The kernel prints an address as a hexadecimal number in host byte order."""
+    return socket.inet_ntoa(struct.pack("=I", int(number, 16)))
 
 
 def default_interface(system: System) -> str:
     """The interface of the default route with the least metric, IPv4 before IPv6; "" without one."""
-    best: tuple[int, str] | None = None
-    for line in system.read("/proc/net/route").splitlines()[1:]:
-        fields = line.split()
-        if len(fields) > 7 and fields[1] == "00000000" and fields[7] == "00000000":
-            best = min(best or (1 << 32, ""), (int(fields[6]), fields[0]))
-    if best is None:
-        for line in system.read("/proc/net/ipv6_route").splitlines():
-            fields = line.split()
+    found = [(int(fields[6]), fields[0]) for fields in _ipv4_routes(system) if fields[1] == fields[7] == _ZERO]
+    if not found:
+        for fields in map(str.split, system.read("/proc/net/ipv6_route").splitlines()):
             if len(fields) > 9 and fields[0] == "0" * 32 and fields[1] == "00" and fields[9] != "lo":
-                best = min(best or (1 << 33, ""), (int(fields[5], 16), fields[9]))
-    return best[1] if best else ""
+                found.append((int(fields[5], 16), fields[9]))
+    return min(found)[1] if found else ""
 
 
 def addresses(system: System, *, bridge: str = "") -> tuple[str, ...]:
@@ -58,24 +65,16 @@ def addresses(system: System, *, bridge: str = "") -> tuple[str, ...]:
 
 def routes(system: System) -> list[tuple[str, ipaddress.IPv4Network, bool]]:
     """The IPv4 routes of the main table: link, network, and whether it is directly connected."""
-    found = []
-    for line in system.read("/proc/net/route").splitlines()[1:]:
-        fields = line.split()
-        if len(fields) > 7:
-            # The kernel prints an address as a number in host byte order.
-            start, mask = (socket.inet_ntoa(struct.pack("=I", int(fields[at], 16))) for at in (1, 7))
-            found.append((fields[0], ipaddress.IPv4Network((start, mask)), fields[2] == "00000000"))
-    return found
+    return [
+        (fields[0], ipaddress.IPv4Network((_address(fields[1]), _address(fields[7]))), fields[2] == _ZERO)
+        for fields in _ipv4_routes(system)
+    ]
 
 
 def router(system: System) -> str:
     """The gateway of the IPv4 default route with the lowest metric; empty if there is none."""
-    best = (1 << 32, "")
-    for line in system.read("/proc/net/route").splitlines()[1:]:
-        fields = line.split()
-        if len(fields) > 7 and fields[1] == fields[7] == "00000000" and fields[2] != "00000000":
-            best = min(best, (int(fields[6]), socket.inet_ntoa(struct.pack("=I", int(fields[2], 16)))))
-    return best[1]
+    defaults = (fields for fields in _ipv4_routes(system) if fields[1] == fields[7] == _ZERO != fields[2])
+    return min(((int(fields[6]), _address(fields[2])) for fields in defaults), default=(0, ""))[1]
 
 
 def _networks(system: System, link: str) -> list[ipaddress.IPv4Network]:

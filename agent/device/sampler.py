@@ -9,24 +9,13 @@ from cloudless.agent.device import capacity
 from cloudless.agent.device.conditions import Conditions
 from cloudless.agent.device.system import System
 from cloudless.agent.paths import nearest_existing
-from cloudless.aio.clock import Clock, SystemClock
 from cloudless.core.model import NodeUsage
 
 
 class UsageSampler:
-    """`conditions`: the shared instance. Without it, the sampler creates its own, with `metered` from `detect`."""
-
-    def __init__(
-        self,
-        data_dir: Path,
-        *,
-        system: System | None = None,
-        clock: Clock | None = None,
-        metered: bool = False,
-        conditions: Conditions | None = None,
-    ) -> None:
-        self._system = system or System.here()
-        self._conditions = conditions or Conditions(self._system, clock or SystemClock(), metered=metered)
+    def __init__(self, data_dir: Path, system: System, conditions: Conditions) -> None:
+        self._system = system
+        self._conditions = conditions
         self._data_dir = data_dir
         self._memory_total, self._memory_group = capacity.memory_limit(self._system)
         self._last_cpu = self._cpu()
@@ -76,9 +65,9 @@ class UsageSampler:
                     return float(figures.split(" ", 1)[0])
         return 0.0
 
-    def sample(self, *, rtt_us: int = 0) -> NodeUsage:
+    def sample(self) -> NodeUsage:
         """CPU usage since the previous sample, and current values for the rest. Takes well under a millisecond. Power
-        and link are read at most every 5 s. `rtt_us` is passed through: the last heartbeat's round trip."""
+        and link are read at most every 5 s."""
         self._conditions.refresh()
         stat = self._system.statvfs(nearest_existing(self._data_dir))
         return NodeUsage(
@@ -88,5 +77,4 @@ class UsageSampler:
             battery_percent=self._conditions.power.battery_percent,
             power_source=self._conditions.power.source,
             metered=self._conditions.metered,
-            rtt_us=rtt_us,
         )

@@ -20,6 +20,7 @@ import sys
 import sysconfig
 import tempfile
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass
 from importlib import metadata
 from pathlib import Path
 from typing import IO, Final
@@ -77,18 +78,17 @@ def why_unavailable() -> str:
     return ""
 
 
+@dataclass(eq=False)
 class WorkerImage:
     """`take_in` imports an archive; `target` gives the digest that a name stands for, or "" if there is none."""
 
-    def __init__(
-        self,
-        spool: Path,
-        *,
-        architecture: str,
-        take_in: Callable[[Path], Awaitable[Sequence[Image]]],
-        target: Callable[[str], Awaitable[str]],
-    ) -> None:
-        self._spool, self._architecture, self._take_in, self._target = spool, architecture, take_in, target
+    spool: Path
+    _: KW_ONLY
+    architecture: str
+    take_in: Callable[[Path], Awaitable[Sequence[Image]]]
+    target: Callable[[str], Awaitable[str]]
+
+    def __post_init__(self) -> None:
         self._lock = asyncio.Lock()
         self._digest = ""
 
@@ -96,19 +96,19 @@ class WorkerImage:
         """Assembles it once after each start of the agent, which may be an upgrade, and again if it was pruned or
         replaced. Raises FailedPrecondition, ResourceExhausted."""
         async with self._lock:
-            if self._digest and await self._target(IMAGE) == self._digest:
+            if self._digest and await self.target(IMAGE) == self._digest:
                 return
             try:
-                self._spool.mkdir(mode=0o700, parents=True, exist_ok=True)
-                check_space(self._spool, needed=_SPACE_BYTES)
-                with tempfile.NamedTemporaryFile(prefix="import-", suffix=".tar", dir=self._spool) as archive:
-                    await asyncio.to_thread(write_archive, Path(archive.name), architecture=self._architecture)
-                    await self._take_in(Path(archive.name))
+                self.spool.mkdir(mode=0o700, parents=True, exist_ok=True)
+                check_space(self.spool, needed=_SPACE_BYTES)
+                with tempfile.NamedTemporaryFile(prefix="import-", suffix=".tar", dir=self.spool) as archive:
+                    await asyncio.to_thread(write_archive, Path(archive.name), architecture=self.architecture)
+                    await self.take_in(Path(archive.name))
             except (OSError, subprocess.SubprocessError) as error:
                 raise FailedPrecondition(
                     f"cannot assemble the image of the built-in worker: {error}", reason="ImageMissing"
                 ) from None
-            self._digest = await self._target(IMAGE)
+            self._digest = await self.target(IMAGE)
 
 
 def write_archive(path: Path, *, architecture: str) -> None:

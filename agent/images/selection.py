@@ -21,7 +21,7 @@ def candidates(manifests: object, platform: Platform, *, name: str) -> Sequence[
         return found[:TRIED_MAX]
     assert isinstance(manifests, list)
     known = [entry.get("platform") for entry in manifests]
-    offered = sorted({_words(p) for p in known if isinstance(p, dict) and p.get("os") != "unknown"})
+    offered = sorted({_platform_name(p) for p in known if isinstance(p, dict) and p.get("os") != "unknown"})
     raise FailedPrecondition(
         f"{name} has no image for {platform}; it has {', '.join(offered[:_SHOWN_MAX]) or 'none at all'}",
         reason=PLATFORM_MISSING,
@@ -29,6 +29,6 @@ def candidates(manifests: object, platform: Platform, *, name: str) -> Sequence[
     )
 
 
-def _words(platform: Mapping[str, Any]) -> str:
+def _platform_name(platform: Mapping[str, Any]) -> str:
     parts = [str(platform.get(key, "")) for key in ("os", "architecture", "variant")]
     return "/".join(part for part in parts if part)[:64]

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import os
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
-from dataclasses import dataclass
+from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
 from typing import Final
 
@@ -34,6 +34,7 @@ class _Segment:
         os.close(self.file)
 
 
+@dataclass(eq=False)
 class LogReader:
     """`tail_lines` -1: all lines. `since_ms` 0: from the start. `previous`: only the previous run's output, which
     cannot be followed. `from_position`: resume at an earlier reader's position, overriding the other options.
@@ -42,24 +43,16 @@ class LogReader:
     not exist yet is empty.
     """
 
-    def __init__(
-        self,
-        path: Path,
-        watcher: LogWatcher,
-        *,
-        tail_lines: int = -1,
-        since_ms: int = 0,
-        timestamps: bool = False,
-        previous: bool = False,
-        from_position: int = 0,
-    ) -> None:
-        self._path = path
-        self._watcher = watcher
-        self._tail_lines = tail_lines
-        self._since_ms = since_ms
-        self._timestamps = timestamps
-        self._previous = previous
-        self._from_position = from_position
+    path: Path
+    watcher: LogWatcher
+    _: KW_ONLY
+    tail_lines: int = -1
+    since_ms: int = 0
+    timestamps: bool = False
+    previous: bool = False
+    from_position: int = 0
+
+    def __post_init__(self) -> None:
         self.position = 0  # after the last byte returned, counted from 1; 0: there is no log yet
         self.missed_bytes = 0  # bytes after `from_position` that are no longer retained
         self._segments: list[_Segment] = []  # rotated files first, the current log last
@@ -80,7 +73,7 @@ class LogReader:
         """Yields batches of whole lines, in order; the last line may lack its newline. With `follow`, continues until
         `finished` and everything is read. A slow consumer slows the reader, never the container. Raises
         FailedPrecondition if there is no previous run."""
-        follow = follow and not self._previous
+        follow = follow and not self.previous
         await self.open()
         while True:
             last_round = not follow or finished()
@@ -101,14 +94,14 @@ class LogReader:
             yield last
 
     def _find(self) -> WatchedLog | None:
-        self._log = self._log or self._watcher.find(self._path)
+        self._log = self._log or self.watcher.find(self.path)
         return self._log
 
     async def open(self) -> None:
         """Finds the start position, if the log exists and this was not done yet. `chunks` also calls it."""
         if self._segments:
             return
-        async with self._watcher.rotating:
+        async with self.watcher.rotating:
             log = self._find()
             self._rotations = log.rotations if log is not None else 0
             self._segments = await asyncio.to_thread(self._open_files)
@@ -118,7 +111,7 @@ class LogReader:
     def _open_files(self) -> list[_Segment]:
         found: list[_Segment] = []
         paths: list[Path] = []
-        for path in (files.rotated(self._path), self._path):
+        for path in (files.rotated(self.path), self.path):
             try:
                 file = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
             except FileNotFoundError:
@@ -127,11 +120,11 @@ class LogReader:
             index = files.LogIndex.read(path, fallback_ms=status.st_mtime_ns // 1_000_000)
             found.append(_Segment(file, 0, status.st_size, index))
             paths.append(path)
-        if found and not self._previous and not self._path.exists():
+        if found and not self.previous and not self.path.exists():
             for segment in found:
                 segment.close()
             return []
-        if self._previous:  # without a file, this reports that there is no previous run
+        if self.previous:  # without a file, this reports that there is no previous run
             try:
                 ranges = run_index.previous(paths, [segment.end for segment in found])
             except BaseException:
@@ -141,8 +134,8 @@ class LogReader:
             for segment, (start, end) in zip(found, ranges, strict=True):
                 segment.position, segment.end = start, end
         self._base(found)
-        if self._from_position:
-            self._go_on(found)
+        if self.from_position:
+            self._resume(found)
         else:
             self._skip(found)
         return found
@@ -150,22 +143,22 @@ class LogReader:
     def _base(self, found: list[_Segment]) -> None:
         if not found:
             return
-        found[-1].base = files.read_base(self._path) or 0
+        found[-1].base = files.read_base(self.path) or 0
         if len(found) == 2:
-            base = files.read_base(files.rotated(self._path))
+            base = files.read_base(files.rotated(self.path))
             found[0].base = found[1].base - os.fstat(found[0].file).st_size if base is None else base
 
-    def _go_on(self, found: list[_Segment]) -> None:
+    def _resume(self, found: list[_Segment]) -> None:
         """Resumes at `from_position`. A log shorter than that is a different log."""
         if not found:
             return
-        wanted = self._from_position - 1
+        wanted = self.from_position - 1
         if wanted > found[-1].base + found[-1].end:
             wanted = found[0].base
         self.missed_bytes = max(0, found[0].base - wanted)
         for segment in found:
             segment.position = min(max(wanted - segment.base, 0), segment.end)
-        self._from_position = 0
+        self.from_position = 0
 
     def _note_position(self) -> None:
         """Sets `position` from the first file that is not fully read."""
@@ -174,11 +167,11 @@ class LogReader:
 
     def _skip(self, found: list[_Segment]) -> None:
         """Advances the segments' start positions to the requested tail or time."""
-        wanted = self._tail_lines
+        wanted = self.tail_lines
         for place in range(len(found) - 1, -1, -1):
             segment = found[place]
-            if self._since_ms:
-                since = segment.index.offset_since(self._since_ms)
+            if self.since_ms:
+                since = segment.index.offset_since(self.since_ms)
                 since = files.line_start(segment.file, since, end=segment.end)
                 segment.position = max(segment.position, since)
             if wanted >= 0:
@@ -196,7 +189,7 @@ class LogReader:
         """Extends the segments with new output, and follows a rotation."""
         if not self._segments:
             return
-        async with self._watcher.rotating:
+        async with self.watcher.rotating:
             log = self._find()
             rotations = log.rotations if log is not None else 0
             await asyncio.to_thread(self._extend_files, rotations - self._rotations)
@@ -206,21 +199,21 @@ class LogReader:
         current = self._segments[-1]
         if rotated_times:  # the unread rest is in the copy; after two rotations, part of it is lost
             with contextlib.suppress(OSError):
-                copy = os.open(files.rotated(self._path), os.O_RDONLY | os.O_CLOEXEC)
+                copy = os.open(files.rotated(self.path), os.O_RDONLY | os.O_CLOEXEC)
                 status = os.fstat(copy)
-                times = files.LogIndex.read(files.rotated(self._path), fallback_ms=status.st_mtime_ns // 1_000_000)
+                times = files.LogIndex.read(files.rotated(self.path), fallback_ms=status.st_mtime_ns // 1_000_000)
                 start = min(current.position, status.st_size) if rotated_times == 1 else 0
-                base = files.read_base(files.rotated(self._path))
+                base = files.read_base(files.rotated(self.path))
                 copied = _Segment(copy, start, status.st_size, times, current.base if base is None else base)
                 self._segments.insert(-1, copied)
         if rotated_times:
             current.position = 0
-            current.base = files.read_base(self._path) or 0
+            current.base = files.read_base(self.path) or 0
         status = os.fstat(current.file)
         if status.st_size < current.position:  # truncated by another program
             current.position = 0
         current.end = status.st_size
-        if self._timestamps:
+        if self.timestamps:
             current.index = files.LogIndex((1 << 62,), (status.st_mtime_ns // 1_000_000,))
 
     async def _drain(self) -> AsyncIterator[bytes]:
@@ -264,4 +257,4 @@ class LogReader:
 
     def _finish_line(self, rest: bytes) -> bytes:
         line, self._pending = self._pending + rest, b""
-        return files.stamp(line, self._pending_ms) if self._timestamps else line
+        return files.stamp(line, self._pending_ms) if self.timestamps else line

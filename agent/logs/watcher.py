@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import os
+import struct
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -45,9 +46,9 @@ class WatchedLog:
     rotations: int = 0  # since watching began
     changed: asyncio.Event = field(default_factory=asyncio.Event)  # of the next change; replaced when set
 
-    def tell(self) -> None:
-        told, self.changed = self.changed, asyncio.Event()
-        told.set()
+    def notify(self) -> None:
+        changed, self.changed = self.changed, asyncio.Event()
+        changed.set()
 
 
 class LogWatcher:
@@ -67,7 +68,7 @@ class LogWatcher:
         for path in [p for p in self._watched if p not in wanted]:
             gone = self._watched.pop(path)
             self._unwatch(gone)
-            gone.tell()
+            gone.notify()
         for path in wanted - set(self._watched):
             self._watched[path] = WatchedLog(path)
         self._wake.set()
@@ -113,7 +114,7 @@ class LogWatcher:
             if self._max_bytes and max(held.size, held.index_bytes) >= self._max_bytes:
                 async with self.rotating:
                     await asyncio.to_thread(_rotate, held)
-            held.tell()
+            held.notify()
 
     def _due(self) -> list[WatchedLog]:
         if self._inotify is None:
@@ -245,9 +246,7 @@ class _Inotify:
                 return overflow, watches, ended
             at = 0
             while at + 16 <= len(data):
-                watch = int.from_bytes(data[at : at + 4], "little", signed=True)
-                mask = int.from_bytes(data[at + 4 : at + 8], "little")
-                length = int.from_bytes(data[at + 12 : at + 16], "little")
+                watch, mask, _, length = struct.unpack_from("=iIII", data, at)
                 overflow = overflow or bool(mask & _IN_Q_OVERFLOW)
                 (ended if mask & _IN_IGNORED else watches).add(watch)
                 at += 16 + length

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, Final
 from zoneinfo import ZoneInfo
 
-from cloudless.agent.core.owner import Terms, terms
+from cloudless.agent.core.owner import Terms, validated
 from cloudless.config import AgentConfig, OwnerConfig, OwnerTermsConfig, leaves, overlaid
 from cloudless.config.files import read_file
 from cloudless.errors import InvalidArgument
@@ -59,8 +59,7 @@ def read_terms(settings: OwnerConfig, path: Path | None = None) -> Terms:
             if path.stat().st_size > _SIZE_MAX:
                 raise ValueError(f"larger than {_SIZE_MAX} bytes")
             stated = dataclasses.asdict(overlaid(OwnerTermsConfig, path, under=stated))
-        hours = stated.pop("hours")
-        return terms(**stated, hours_text=hours)
+        return validated(Terms(**stated))
     except InvalidArgument as error:
         raise _bad(error.message) from None
     except (OSError, ValueError) as error:

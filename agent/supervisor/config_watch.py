@@ -1,17 +1,22 @@
-"""Keeps the mounted files of running replicas up to date with their config maps, labels and service accounts."""
+"""Keeps the mounted files of running replicas up to date with their sources, and their logs watched."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from typing import Final
 
 import structlog
 
+from cloudless.agent.logs.watcher import LogWatcher
 from cloudless.agent.runtime_api import Runtime
 from cloudless.agent.supervisor.operations import sandbox_of
+from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.core.model import Assignment
 from cloudless.core.references import config_map_sources, shows_labels
+from cloudless.core.spec import all_containers
 from cloudless.errors import CloudlessError
 
 log = structlog.get_logger(__name__)
@@ -36,3 +41,16 @@ async def follow_config(running: Callable[[], Mapping[str, Assignment]], runtime
                 if before.get(replica_id) != error.message:
                     log.warning("replica.files_not_updated", replica=replica_id, cause=error.message)
         await asyncio.sleep(_INTERVAL_S)
+
+
+async def follow_logs(supervisor: Supervisor, log_path: Callable[[str, str], Path], watcher: LogWatcher) -> None:
+    """Tells the watcher which logs the replicas have. Runs until cancelled."""
+    version = -1
+    while True:
+        await supervisor.reports.wait_beyond(version)
+        version = supervisor.reports.version
+        paths = []
+        for replica_id, assignment in supervisor.running().items():
+            with contextlib.suppress(CloudlessError):  # it has no sandbox yet
+                paths += [log_path(replica_id, container.name) for container in all_containers(assignment.spec)]
+        watcher.watch(paths)

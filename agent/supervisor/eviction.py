@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Final
 
 import structlog
 from prometheus_client import Counter, Gauge
@@ -15,8 +16,8 @@ from cloudless.agent.core.pressure import Candidate, Limits, Reading, Volume, Wo
 from cloudless.agent.device import Conditions, System, UsageSampler
 from cloudless.agent.logs.files import rotated
 from cloudless.agent.paths import nearest_existing
-from cloudless.agent.runtime_api import ContainerStats
-from cloudless.agent.state.status import ReportBook
+from cloudless.agent.runtime_api import Runtime
+from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.aio.clock import Clock
 from cloudless.config import PressureConfig
 from cloudless.core.model import Assignment, ReplicaPhase
@@ -37,53 +38,28 @@ _STATS_TIMEOUT_S: Final = 5.0
 _EVICTABLE: Final = (ReplicaPhase.STARTING, ReplicaPhase.RUNNING, ReplicaPhase.READY)
 
 
-class Evictor(Protocol):
-    """The supervisor, as used by this module."""
-
-    reports: ReportBook
-
-    def evict(self, replica_id: str, reason: str, message: str) -> bool: ...
-    def clear_evicted(self) -> bool: ...
-    def running(self) -> Mapping[str, Assignment]: ...
-
-
-class Stats(Protocol):
-    """The runtime, as used by this module."""
-
-    async def stats(self, replica_id: str, container: str) -> ContainerStats: ...
-    def log_path(self, replica_id: str, container: str) -> Path: ...
-
-
+@dataclass(eq=False)
 class PressureWatch:
     """Event loop only. `said`: the pressure conditions for the next heartbeat. `battery_floor_percent` returns the
-    owner's current floor."""
+    owner's current floor.
 
-    def __init__(
-        self,
-        config: PressureConfig,
-        *,
-        folders: Sequence[Path],
-        sampler: UsageSampler,
-        system: System,
-        conditions: Conditions,
-        battery_floor_percent: Callable[[], int],
-        supervisor: Evictor,
-        runtime: Stats,
-        clock: Clock,
-        reclaim: Callable[[Callable[[], bool]], Awaitable[int]] | None = None,
-    ) -> None:
-        """`reclaim` frees disk space without stopping anything, until its argument returns True. It returns the number
-        of images removed; 0: none is left to remove."""
-        self._reclaim = reclaim
-        self._config = config
-        self._folders = tuple(folders)
-        self._sampler = sampler
-        self._system = system
-        self._conditions = conditions
-        self._battery_floor_percent = battery_floor_percent
-        self._supervisor = supervisor
-        self._runtime = runtime
-        self._clock = clock
+    `reclaim` frees disk space without stopping anything, until its argument returns True. It returns the number of
+    images removed; 0: none is left to remove.
+    """
+
+    config: PressureConfig
+    _: KW_ONLY
+    folders: Sequence[Path]
+    sampler: UsageSampler
+    system: System
+    conditions: Conditions
+    battery_floor_percent: Callable[[], int]
+    supervisor: Supervisor
+    runtime: Runtime
+    clock: Clock
+    reclaim: Callable[[Callable[[], bool]], Awaitable[int]] | None = None
+
+    def __post_init__(self) -> None:
         self._state = pressure.State()
         self._clearing = False  # at the last check, evicted replicas still used disk space
 
@@ -101,7 +77,7 @@ class PressureWatch:
         """Measures pressure once, and evicts a replica if necessary."""
         reading = await asyncio.to_thread(self._read)
         before = self._state.said
-        decision = pressure.step(self._state, reading, self._limits(), now_ms=self._clock.monotonic_ms())
+        decision = pressure.step(self._state, reading, self._limits(), now_ms=self.clock.monotonic_ms())
         self._state = decision.state
         for word in Word:
             if (word.value in self.said) != (word.value in before):
@@ -109,7 +85,7 @@ class PressureWatch:
                 log.warning("node.pressure", resource=word.value, transition=step, message=decision.stories[word])
             PRESSURE.labels(word.value).set(word.value in self.said)
         clearing = self._clears()
-        if decision.evict_for is Word.DISK and (await self._made_room() or clearing):
+        if decision.evict_for is Word.DISK and (await self._freed_space() or clearing):
             return
         if decision.evict_for is not None and not self._ending():
             await self._evict(decision.evict_for, decision.stories[decision.evict_for])
@@ -122,68 +98,61 @@ class PressureWatch:
     def _clears(self) -> bool:
         """Whether replicas evicted for disk pressure are still being removed. No other is evicted until a later check
         shows how much space that freed."""
-        before, self._clearing = self._clearing, Word.DISK.value in self.said and self._supervisor.clear_evicted()
+        before, self._clearing = self._clearing, Word.DISK.value in self.said and self.supervisor.clear_evicted()
         return before or self._clearing
 
-    async def _made_room(self) -> bool:
+    async def _freed_space(self) -> bool:
         """Removes unused images. True if any was removed or the disk is no longer short, as after the cleanup of a
         partial pull; no replica is then evicted for now."""
-        if self._reclaim is None:
+        if self.reclaim is None:
             return False
         limits = self._limits()
 
         def disk() -> pressure.Measure:
-            return pressure.disk(Reading(0, 0, volumes=volumes(self._folders, self._system)), limits)
+            return pressure.disk(Reading(0, 0, volumes=volumes(self.folders, self.system)), limits)
 
         try:
-            removed = await self._reclaim(lambda: disk().well)
+            removed = await self.reclaim(lambda: disk().well)
         except (CloudlessError, OSError) as error:
             log.warning("node.reclaim_failed", cause=str(error))
             return False
         if removed:
             log.info("node.reclaimed", images=removed)
-            self._state = pressure.evicted(self._state, now_ms=self._clock.monotonic_ms())
+            self._state = pressure.evicted(self._state, now_ms=self.clock.monotonic_ms())
         return removed > 0 or not disk().short
 
     def _limits(self) -> Limits:
-        config = self._config
+        config = self.config
         return Limits(
             memory_bytes=config.memory_bytes,
             memory_stall_percent=config.memory_stall_percent,
             disk_bytes=config.disk_bytes,
             inodes_percent=config.inodes_percent,
-            battery_floor_percent=self._battery_floor_percent(),
+            battery_floor_percent=self.battery_floor_percent(),
             battery_percent=config.battery_percent,
         )
 
     def _read(self) -> Reading:
-        used, total = self._sampler.memory()
-        power = self._conditions.power
+        used, total = self.sampler.memory()
+        power = self.conditions.power
         return Reading(
             memory_available_bytes=max(0, total - used),
             memory_bytes=total,
-            memory_stall_percent=self._sampler.memory_stall_percent(),
-            volumes=volumes(self._folders, self._system),
+            memory_stall_percent=self.sampler.memory_stall_percent(),
+            volumes=volumes(self.folders, self.system),
             on_mains=power.source == "mains",
             battery_percent=power.battery_percent,
         )
 
     def _ending(self) -> bool:
         """Whether an evicted replica is still running. The next eviction waits until it has released its resources."""
-        for observation in self._supervisor.reports.everything():
-            status = observation.status
-            if (
-                not observation.gone
-                and status.reason == EVICTED
-                and any(c.state == "running" for c in status.containers)
-            ):
-                return True
-        return False
+        evicted = (each for each in self.supervisor.reports.everything() if each.status.reason == EVICTED)
+        return any(c.state == "running" for each in evicted if not each.gone for c in each.status.containers)
 
     async def _evict(self, word: Word, story: str) -> None:
         candidates = []
-        for replica_id, assignment in sorted(self._supervisor.running().items()):
-            observation = self._supervisor.reports.get(replica_id)
+        for replica_id, assignment in sorted(self.supervisor.running().items()):
+            observation = self.supervisor.reports.get(replica_id)
             if observation is None or observation.gone or observation.status.phase not in _EVICTABLE:
                 continue
             used = await (self._memory_of if word is Word.MEMORY else self._disk_of)(replica_id, assignment)
@@ -207,8 +176,8 @@ class PressureWatch:
         message = f"the node is low on {word.value}: {story}; priority {chosen.priority}, {_uses(word, chosen)}"
         if chosen.unlimited:
             message += "; replicas without a memory limit are evicted first"
-        if self._supervisor.evict(chosen.replica_id, EVICTED, message):
-            self._state = pressure.evicted(self._state, now_ms=self._clock.monotonic_ms())
+        if self.supervisor.evict(chosen.replica_id, EVICTED, message):
+            self._state = pressure.evicted(self._state, now_ms=self.clock.monotonic_ms())
             EVICTIONS.labels(word.value).inc()
             log.warning("replica.evicted", replica=chosen.replica_id, resource=word.value, message=message)
 
@@ -217,7 +186,7 @@ class PressureWatch:
         for container in all_containers(assignment.spec):
             try:
                 async with asyncio.timeout(_STATS_TIMEOUT_S):
-                    total += (await self._runtime.stats(replica_id, container.name)).memory_bytes
+                    total += (await self.runtime.stats(replica_id, container.name)).memory_bytes
             except (CloudlessError, TimeoutError, OSError):
                 continue  # it has just exited, or the runtime does not respond
         return total
@@ -230,7 +199,7 @@ class PressureWatch:
         total = 0
         for container in all_containers(assignment.spec):
             try:
-                path = self._runtime.log_path(replica_id, container.name)
+                path = self.runtime.log_path(replica_id, container.name)
                 total += sum(each.stat().st_size for each in (path, rotated(path)) if each.exists())
             except (CloudlessError, OSError):
                 continue

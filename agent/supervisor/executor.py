@@ -4,7 +4,7 @@ Slow work (a runtime operation, a probe, a hook) runs as a task. The core reques
 and one per sandbox. A container is stopped only after new connections are routed elsewhere, and a replica is reported
 ready only after its host ports forward to it.
 
-Text from a runtime, registry, probe or hook enters a replica's state only through `_post`, which redacts secrets: the
+Text from a runtime, registry, probe or hook enters a replica's state only through `_post_redacted`, because the
 status, its events and the journal are all derived from that state.
 """
 
@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import KW_ONLY, dataclass, field
 from typing import Any, Final
 
 import structlog
@@ -54,6 +54,7 @@ class LocalReplica:
     reported: ReplicaStatus | None = None  # the latest status, reported or about to be
 
 
+@dataclass(eq=False)
 class Effects:
     """Executes effects for one agent. Event loop only.
 
@@ -62,41 +63,28 @@ class Effects:
     `Supervisor`.
     """
 
-    def __init__(
-        self,
-        replicas: Mapping[str, LocalReplica],
-        *,
-        operator: Operator,
-        prober: Prober,
-        looking: Looking,
-        serving: Serving,
-        reports: ReportBook,
-        runtime_name: Callable[[WorkloadSpec], str],
-        withdrawn: Callable[[str], Awaitable[None]] | None,
-        post: Callable[[str, m.Event], None],
-        remember: Callable[[str, tuple[m.ContainerFacts, ...]], None],
-        drop: Callable[[str], None],
-        volumes: Volumes | None = None,
-    ) -> None:
-        self._replicas = replicas
-        self._operator = operator
-        self._prober = prober
-        self._looking = looking
-        self._serving = serving
-        self._reports = reports
-        self._runtime_name = runtime_name
-        self._withdrawn = withdrawn
-        self._post_event = post
-        self._remember = remember
-        self._drop = drop
-        self._volumes = volumes
+    replicas: Mapping[str, LocalReplica]
+    _: KW_ONLY
+    operator: Operator
+    prober: Prober
+    looking: Looking
+    serving: Serving
+    reports: ReportBook
+    runtime_name: Callable[[WorkloadSpec], str]
+    withdrawn: Callable[[str], Awaitable[None]] | None
+    post: Callable[[str, m.Event], None]
+    remember: Callable[[str, tuple[m.ContainerFacts, ...]], None]
+    drop: Callable[[str], None]
+    volumes: Volumes | None = None
+
+    def __post_init__(self) -> None:
         self._tasks = TaskSet()
 
     def carry_out(self, replica_id: str, local: LocalReplica, effects: Iterable[m.Effect]) -> None:
         """Executes or starts the effects of the replica's latest step."""
         state = local.state
         if state.assignment is not None and has_host_ports(state.assignment):
-            self._serving.put(
+            self.serving.put(
                 replica_id,
                 workload=f"{state.assignment.namespace}/{state.assignment.workload}",
                 ready=state.phase is ReplicaPhase.READY,
@@ -115,7 +103,7 @@ class Effects:
     def _carry_out(self, replica_id: str, local: LocalReplica, effect: m.Effect) -> None:
         match effect:
             case m.Look():
-                self._looking.mark(replica_id)
+                self.looking.mark(replica_id)
             case m.EnsureSandbox() | m.StartContainer() | m.StopContainer() | m.RemoveSandbox():
                 self._tasks.spawn(self._operate(replica_id, local, effect))
             case m.RunProbe():
@@ -130,21 +118,21 @@ class Effects:
                     self._report(replica_id, local, status)
             case m.ReportGone():
                 log.info("replica.gone", **labels_of(replica_id, local.state.assignment))
-                self._looking.gone(replica_id)
+                self.looking.gone(replica_id)
                 if local.state.assignment is not None:
-                    self._reports.put_gone(replica_id)
-                    self._reports.set_assigned(replica_id, local.assigned)
+                    self.reports.put_gone(replica_id)
+                    self.reports.set_assigned(replica_id, local.assigned)
                 local.trace.end("Gone")
                 if not local.assigned:
-                    self._drop(replica_id)
+                    self.drop(replica_id)
             case m.Remember(facts):
-                self._remember(replica_id, facts)
+                self.remember(replica_id, facts)
             case m.AnnouncePhase() | m.AnnounceEnd() | m.AnnouncePreStop() | m.AnnounceProbeFailure():
                 announce(effect, labels_of(replica_id, local.state.assignment))
 
-    def _post(self, replica_id: str, event: m.Event, earlier: Iterable[redaction.SecretValues] = ()) -> None:
+    def _post_redacted(self, replica_id: str, event: m.Event, earlier: Iterable[redaction.SecretValues] = ()) -> None:
         """`earlier`: the replica's secrets when a check began, as its result may come after they were removed."""
-        local = self._replicas.get(replica_id)
+        local = self.replicas.get(replica_id)
         assignment = local.state.assignment if local else None
         secrets = redaction.known(replica=replica_id, namespace=assignment.namespace if assignment else None)
         secrets += (each for each in earlier if each.replica and each not in secrets)
@@ -155,60 +143,60 @@ class Effects:
                 event = replace(event, message=redaction.redact(event.message, secrets))
             case m.ProbeFinished() | m.PreStopFinished():
                 event = replace(event, detail="" if event.ok else redaction.redact(event.detail, secrets))
-        self._post_event(replica_id, event)
+        self.post(replica_id, event)
 
     # Reports ---------------------------------------------------------------------------------------------
 
     def _report(self, replica_id: str, local: LocalReplica, status: ReplicaStatus) -> None:
         assignment = local.state.assignment
         if assignment is not None:
-            self._reports.put(replica_id, replace(status, runtime=self._runtime_name(assignment.spec)))
-            self._reports.set_assigned(replica_id, local.assigned)
+            self.reports.put(replica_id, replace(status, runtime=self.runtime_name(assignment.spec)))
+            self.reports.set_assigned(replica_id, local.assigned)
             local.trace.reported(status.phase)
-        count_containers(each.state for each in self._replicas.values())
+        count_containers(each.state for each in self.replicas.values())
 
     def _is_yet_to_serve(self, replica_id: str, local: LocalReplica) -> bool:
         """Whether the replica was last reported as not ready, and its host ports do not forward to it yet."""
-        if not has_host_ports(local.state.assignment) or self._serving.is_told(replica_id):
+        if not has_host_ports(local.state.assignment) or self.serving.is_told(replica_id):
             return False
-        known = self._reports.get(replica_id)
+        known = self.reports.get(replica_id)
         return known is not None and known.status is not None and known.status.phase is not ReplicaPhase.READY
 
     async def _report_when_served(self, replica_id: str, local: LocalReplica, status: ReplicaStatus) -> None:
         """Reports Ready once the host ports forward, as clients then send requests immediately. Skipped if a newer
         status was reported meanwhile."""
-        await self._serving.admitted(replica_id)
-        if local.reported is status and self._replicas.get(replica_id) is local:
+        await self.serving.admitted(replica_id)
+        if local.reported is status and self.replicas.get(replica_id) is local:
             self._report(replica_id, local, status)
 
     # Operations and checks -------------------------------------------------------------------------------
 
     async def _operate(self, replica_id: str, local: LocalReplica, operation: m.Operation) -> None:
         if isinstance(operation, m.StopContainer):  # withdraw it from traffic before stopping it
-            await self._serving.withdrawn(replica_id)
-            if self._withdrawn is not None:
-                await self._withdrawn(replica_id)
+            await self.serving.withdrawn(replica_id)
+            if self.withdrawn is not None:
+                await self.withdrawn(replica_id)
         event: m.Event | None = None
         if isinstance(operation, m.StartContainer):
             event = await self._prepare_image(replica_id, local, operation)
         if event is None:
-            event = await self._operator.run(replica_id, operation, local.state.assignment, parent=local.trace.parent)
+            event = await self.operator.run(replica_id, operation, local.state.assignment, parent=local.trace.parent)
         local.operations_ended += 1
-        if self._replicas.get(replica_id) is local:
-            self._post(replica_id, event)
+        if self.replicas.get(replica_id) is local:
+            self._post_redacted(replica_id, event)
 
     async def _prepare_image(self, replica_id: str, local: LocalReplica, operation: m.StartContainer) -> m.Event | None:
         """Returns None once the image and the volumes are ready. The wait is cancelled if the replica is stopped, held
         or fails meanwhile."""
 
         def tell(reason: str, message: str) -> None:
-            if self._replicas.get(replica_id) is local:
-                self._post(replica_id, m.ImageAwaited(operation.container, reason, message))
+            if self.replicas.get(replica_id) is local:
+                self._post_redacted(replica_id, m.ImageAwaited(operation.container, reason, message))
 
         async def prepare() -> m.OperationFailed | None:
-            failure = await self._operator.prepare_image(operation, tell=tell, parent=local.trace.parent)
-            if failure is None and operation.assignment.volumes and self._volumes is not None:
-                await self._volumes.admit(lambda: local.state.assignment, tell=tell)
+            failure = await self.operator.prepare_image(operation, tell=tell, parent=local.trace.parent)
+            if failure is None and operation.assignment.volumes and self.volumes is not None:
+                await self.volumes.admit(lambda: local.state.assignment, tell=tell)
             return failure
 
         preparing = asyncio.ensure_future(prepare())
@@ -225,16 +213,18 @@ class Effects:
         return preparing.result()
 
     async def _probe(self, replica_id: str, check: m.RunProbe) -> None:
-        local = self._replicas.get(replica_id)
+        local = self.replicas.get(replica_id)
         assignment = local.state.assignment if local else None
         if assignment is None:
             return
         secrets = redaction.known(replica=replica_id)
-        ok, detail = await self._prober(replica_id, assignment, check)
-        self._post(replica_id, m.ProbeFinished(check.container, check.attempt, check.kind, ok, detail), secrets)
+        ok, detail = await self.prober(replica_id, assignment, check)
+        self._post_redacted(
+            replica_id, m.ProbeFinished(check.container, check.attempt, check.kind, ok, detail), secrets
+        )
 
     async def _pre_stop(self, replica_id: str, hook: m.RunPreStop) -> None:
-        local = self._replicas.get(replica_id)
+        local = self.replicas.get(replica_id)
         assignment = local.state.assignment if local else None
         if assignment is None:
             return
@@ -243,5 +233,5 @@ class Effects:
         detail = "no time was left to run the hook"
         with contextlib.suppress(TimeoutError):  # bounds the wait for a slot; the prober times the hook itself
             async with asyncio.timeout(hook.probe.timeout_ms / 1000 + _HOOK_MARGIN_S):
-                ok, detail = await self._prober(replica_id, assignment, hook)
-        self._post(replica_id, m.PreStopFinished(hook.container, hook.attempt, ok, detail), secrets)
+                ok, detail = await self.prober(replica_id, assignment, hook)
+        self._post_redacted(replica_id, m.PreStopFinished(hook.container, hook.attempt, ok, detail), secrets)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import errno
 from collections.abc import Awaitable, Callable
+from dataclasses import KW_ONLY, dataclass
 from typing import Final
 
 import structlog
@@ -24,15 +25,16 @@ _TRANSIENT: Final = (errno.EBUSY, errno.EINTR, errno.EAGAIN, errno.ENOMEM)
 _HEADROOM_BYTES: Final = 64 * 2**20  # above the current usage: for kernel memory, and for shutting down
 
 
+@dataclass(eq=False)
 class NodeLimits:
     """Event loop only. `lent` gives the node's capacity now; `evict` evicts one replica for the given cause."""
 
-    def __init__(
-        self, cgroup: ParentCgroup, *, lent: Callable[[], ResourceAmounts], evict: Callable[[str], Awaitable[None]]
-    ) -> None:
-        self._cgroup = cgroup
-        self._lent = lent
-        self._evict = evict
+    cgroup: ParentCgroup
+    _: KW_ONLY
+    lent: Callable[[], ResourceAmounts]
+    evict: Callable[[str], Awaitable[None]]
+
+    def __post_init__(self) -> None:
         self._applied = {"memory": 0, "pids": 0}
         self._failures: dict[str, str] = {}
 
@@ -44,19 +46,17 @@ class NodeLimits:
 
     async def apply(self) -> None:
         """Idempotent; touches no file while nothing changes."""
-        lent = self._lent()
-        await self._set("pids", self._cgroup.limit_pids, lent.pids)
+        lent = self.lent()
+        await self._set("pids", self.cgroup.limit_pids, lent.pids)
         if lent.memory_bytes in (0, self._applied["memory"]):
             return
-        used_bytes = await asyncio.to_thread(self._cgroup.used_bytes)
+        used_bytes = await asyncio.to_thread(self.cgroup.used_bytes)
         if used_bytes <= lent.memory_bytes:
-            await self._set("memory", self._cgroup.limit_memory, lent.memory_bytes)
+            await self._set("memory", self.cgroup.limit_memory, lent.memory_bytes)
             return
         if not 0 < self._applied["memory"] <= used_bytes + _HEADROOM_BYTES:
-            await self._set("memory", self._cgroup.limit_memory, used_bytes + _HEADROOM_BYTES)
-        await self._evict(
-            f"its owner lends {format_bytes(lent.memory_bytes)}, and replicas use {used_bytes // 2**20}Mi"
-        )
+            await self._set("memory", self.cgroup.limit_memory, used_bytes + _HEADROOM_BYTES)
+        await self.evict(f"its owner lends {format_bytes(lent.memory_bytes)}, and replicas use {used_bytes // 2**20}Mi")
 
     async def _set(self, resource: str, limit: Callable[[int], None], amount: int) -> None:
         if amount in (0, self._applied[resource]):

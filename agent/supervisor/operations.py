@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
+from dataclasses import KW_ONLY, dataclass
 from typing import Final, TypeAlias
 
 import structlog
@@ -48,21 +49,18 @@ def sandbox_of(assignment: Assignment) -> Sandbox:
     )
 
 
+@dataclass(eq=False)
 class Operator:
     """Runs at most `operations_at_once` operations at a time. Stops have a separate, fixed limit."""
 
-    def __init__(
-        self,
-        runtime: Runtime,
-        *,
-        operations_at_once: int,
-        logbook: LogBook | None = None,
-        before_removal: BeforeRemoval | None = None,
-    ) -> None:
-        self._before_removal = before_removal
-        self._runtime = runtime
-        self._logbook = logbook
-        self._slots = asyncio.Semaphore(operations_at_once)
+    runtime: Runtime
+    _: KW_ONLY
+    operations_at_once: int
+    logbook: LogBook | None = None
+    before_removal: BeforeRemoval | None = None
+
+    def __post_init__(self) -> None:
+        self._slots = asyncio.Semaphore(self.operations_at_once)
         self._stops = asyncio.Semaphore(_STOPS_AT_ONCE)
 
     async def run(
@@ -81,8 +79,8 @@ class Operator:
         if isinstance(operation, m.StopContainer):
             slots, timeout_s = self._stops, _TIMEOUT_S + operation.grace_ms / 1000
         attributes = {"replica": replica_id, "container": container}
-        if isinstance(operation, m.RemoveSandbox) and assignment is not None and self._before_removal is not None:
-            await self._before_removal(assignment)
+        if isinstance(operation, m.RemoveSandbox) and assignment is not None and self.before_removal is not None:
+            await self.before_removal(assignment)
         async with slots:
             started_s = time.perf_counter()
             with tracing.span(_tracer, f"container.{name}", attributes, parent=parent) as span:
@@ -115,7 +113,7 @@ class Operator:
         try:
             with tracing.span(_tracer, "container.image", {"container": name}, parent=parent):
                 check_config_maps(sandbox_of(assignment), container)
-                note = await self._runtime.prepare_image(sandbox_of(assignment), container, tell=tell)
+                note = await self.runtime.prepare_image(sandbox_of(assignment), container, tell=tell)
         except CloudlessError as error:
             log.warning(
                 "container.image_awaited",
@@ -133,14 +131,14 @@ class Operator:
         return None
 
     async def _call(self, replica_id: str, operation: m.Operation, known: Assignment | None) -> m.Event:
-        runtime = self._runtime
+        runtime = self.runtime
         match operation:
             case m.EnsureSandbox(assignment):
                 return m.SandboxReady(await runtime.ensure_sandbox(sandbox_of(assignment)))
             case m.StartContainer(assignment, name, attempt):
                 container = next(c for c in all_containers(assignment.spec) if c.name == name)
-                if self._logbook is not None:
-                    await self._logbook.starting(replica_id, name, attempt)
+                if self.logbook is not None:
+                    await self.logbook.starting(replica_id, name, attempt)
                 if known is not None:  # these may have changed during a long pull
                     assignment = replace(assignment, config_maps=known.config_maps, labels=known.labels)
                 view = await runtime.start_container(sandbox_of(assignment), container, attempt=attempt)
@@ -149,8 +147,8 @@ class Operator:
                 await runtime.stop_container(replica_id, name, grace_ms=grace_ms)
                 return m.ContainerStopped(name)
             case m.RemoveSandbox():
-                if self._logbook is not None:
-                    await self._logbook.removing(replica_id, known)
+                if self.logbook is not None:
+                    await self.logbook.removing(replica_id, known)
                 await runtime.remove_sandbox(replica_id)
                 return m.SandboxRemoved()
 
@@ -166,7 +164,7 @@ def _failure(error: Exception, operation: m.Operation, container: str) -> m.Even
         return m.OperationFailed(container, error.reason, error.message, permanent, ambiguous=not definite)
     if isinstance(error, TimeoutError):
         return m.OperationFailed(container, "RuntimeTimeout", "the runtime did not respond in time")
-    if isinstance(error, OSError) and error.filename and (said := explained(error)) is not None:
-        return m.OperationFailed(container, said.reason, said.message)
+    if isinstance(error, OSError) and error.filename and (known := explained(error)) is not None:
+        return m.OperationFailed(container, known.reason, known.message)
     log.error("operation.broke", operation=type(operation).__name__, container=container, exc_info=error)
     return m.OperationFailed(container, "RuntimeError", f"{type(error).__name__}: {error}")

@@ -226,14 +226,10 @@ async def _grpc(probe: GrpcProbe, host: str, port: int, *, place: str) -> tuple[
 
 
 def _encode_health(service: str) -> bytes:
-    """Encodes HealthCheckRequest, which has one string field, without depending on its generated code."""
-    name = service.encode()
-    if not name:
-        return b""
-    size, length = len(name), b""
-    while size > 0x7F:
-        length, size = length + bytes([size & 0x7F | 0x80]), size >> 7
-    return b"\x0a" + length + bytes([size]) + name
+    """Encodes HealthCheckRequest without its package: StringValue has the same single field."""
+    from google.protobuf.wrappers_pb2 import StringValue
+
+    return bytes(StringValue(value=service).SerializeToString())
 
 
 def _decode_health(data: bytes) -> int:

@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Mapping
-from typing import Final, Protocol
+from typing import Final
 
 import structlog
 
-from cloudless.agent.runtime_api import Sandbox
+from cloudless.agent.runtime_api import Runtime
 from cloudless.agent.supervisor.operations import sandbox_of
-from cloudless.core.model import Assignment
+from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.core.spec import WorkloadSpec, all_containers
 from cloudless.errors import CloudlessError
 
@@ -26,23 +25,10 @@ _INTERVAL_S: Final = 5.0
 _SHARE_OF_TIME: Final = 0.05  # the largest fraction of time spent measuring
 
 
-class Evictor(Protocol):
-    """The supervisor, as used by this module."""
-
-    def evict(self, replica_id: str, reason: str, message: str) -> bool: ...
-    def running(self) -> Mapping[str, Assignment]: ...
-
-
-class Measuring(Protocol):
-    """The runtime, as used by this module."""
-
-    async def over_limit(self, sandbox: Sandbox) -> str: ...
-
-
 class StorageWatch:
     """Event loop only."""
 
-    def __init__(self, supervisor: Evictor, runtime: Measuring) -> None:
+    def __init__(self, supervisor: Supervisor, runtime: Runtime) -> None:
         self._supervisor = supervisor
         self._runtime = runtime
 

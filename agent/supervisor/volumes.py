@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from dataclasses import KW_ONLY, dataclass
 from typing import Final, Protocol
 
 import structlog
@@ -47,24 +48,21 @@ class VolumeDisk(Protocol):
     async def delete(self, uid: str) -> None: ...
 
 
+@dataclass(eq=False)
 class Volumes:
     """The persistent volumes of one agent. Event loop only. `replicas` gives the states of the node's replicas;
     `epochs_changed` is called when the disk has a newer epoch than the assignments. Without a `disk` the node has no
     volumes."""
 
-    def __init__(
-        self,
-        disk: VolumeDisk | None,
-        *,
-        replicas: Callable[[], Iterable[m.ReplicaState]],
-        epochs_changed: Callable[[], None],
-    ) -> None:
+    disk: VolumeDisk | None
+    _: KW_ONLY
+    replicas: Callable[[], Iterable[m.ReplicaState]]
+    epochs_changed: Callable[[], None]
+
+    def __post_init__(self) -> None:
         self.version = 0  # of `reports`
         self.tasks: dict[str, VolumeTask] = {}  # by id
         self._uploads: list[str] = []  # the uid of each running `cp` into a volume
-        self._disk = disk
-        self._replicas = replicas
-        self._epochs_changed = epochs_changed
         self._assigned: dict[str, AssignedVolume] = {}
         self._stored: dict[str, StoredVolume] = {}
         self._epochs: dict[str, int] = {}  # the newest epoch seen, by uid; never decreases
@@ -151,16 +149,13 @@ class Volumes:
     async def changed(self) -> None:
         await self._changed.wait()
 
-    def replicas(self) -> Iterable[m.ReplicaState]:
-        return self._replicas()
-
     def task_obstacle(self, task: VolumeTask) -> str:
         if not (uid := task.volume_uid):
             return ""
         if not self._scanned:
             return "waiting for the volume to be opened"
         assigned = self._assigned.get(uid)
-        written = uid in self._uploads or (assigned is not None and rules.in_use(assigned, self._replicas()))
+        written = uid in self._uploads or (assigned is not None and rules.in_use(assigned, self.replicas()))
         return rules.task_obstacle(task, assigned, self._stored.get(uid), written=written, error=self._error(uid))
 
     # For the session
@@ -178,7 +173,7 @@ class Volumes:
 
     async def run(self, ready: asyncio.Event) -> None:
         """Until cancelled. `ready` is set once `replicas` is complete."""
-        disk = self._disk
+        disk = self.disk
         if disk is None:
             return
         await ready.wait()
@@ -192,7 +187,7 @@ class Volumes:
                 continue
             self._scanned = True
             if self._see(self._stored.values()):
-                self._epochs_changed()
+                self.epochs_changed()
             self._report()
             if any([await self._act(disk, uid) for uid in sorted(self._assigned)]):
                 continue
@@ -208,7 +203,7 @@ class Volumes:
         volume, loop = self._assigned.get(uid), asyncio.get_running_loop()
         if volume is None:
             return False
-        in_use = rules.in_use(volume, self._replicas())
+        in_use = rules.in_use(volume, self.replicas())
         action = rules.next_action(volume, self._stored.get(uid), in_use=in_use)
         if action is None:
             return self._errors.pop(uid, None) is not None
@@ -259,7 +254,7 @@ class Volumes:
         for attachment in assignment.volumes:
             if (unusable := self._unusable(attachment.uid, attachment.volume))[0]:
                 return unusable
-            if writer := rules.older_writer(attachment, self._replicas()):
+            if writer := rules.older_writer(attachment, self.replicas()):
                 return rules.VOLUME_IN_USE, f"waiting for replica {writer} to release volume {attachment.volume}"
         return "", ""
 

@@ -177,7 +177,7 @@ class Node:
         self.watch = PressureWatch(
             PressureConfig(),
             folders=[directory, directory / "nowhere"],
-            sampler=UsageSampler(directory, system=self.system, clock=self.clock, conditions=conditions),
+            sampler=UsageSampler(directory, self.system, conditions),
             system=self.system,
             conditions=conditions,
             battery_floor_percent=lambda: 0,

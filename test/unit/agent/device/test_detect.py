@@ -426,22 +426,28 @@ class Clock:
 STAT = "cpu  {user} 0 0 {idle} 0 0 0 0 0 0\ncpu0 0 0 0 0 0 0 0 0 0 0\ncpu1 0 0 0 0 0 0 0 0 0 0\n"
 
 
+def sampler_of(directory, system, clock, *, metered=False):
+    conditions = Conditions(system, clock)
+    conditions.metered = metered
+    return UsageSampler(directory, system, conditions)
+
+
 def test_samples_tell_use_since_the_last_one(make, tmp_path):
     files = LAPTOP | {"/proc/stat": STAT.format(user=100, idle=900)}
     clock = Clock()
-    sampler = UsageSampler(tmp_path, system=make(files), clock=clock)
+    sampler = sampler_of(tmp_path, make(files), clock)
     make({"/proc/stat": STAT.format(user=150, idle=1050)})  # 50 of 200 ticks on two CPUs
-    usage = sampler.sample(rtt_us=1234)
+    usage = sampler.sample()
     assert usage.cpu_millis == 500
     assert usage.memory_bytes == 8_000_000 * 1024
     assert usage.storage_bytes == 3800 * 4096
-    assert (usage.battery_percent, usage.power_source, usage.rtt_us) == (40, "battery", 1234)
+    assert (usage.battery_percent, usage.power_source) == (40, "battery")
     assert sampler.sample().cpu_millis == 0
 
 
 def test_power_and_link_state_are_refreshed_periodically(make, tmp_path):
     clock = Clock()
-    sampler = UsageSampler(tmp_path, system=make(LAPTOP), clock=clock, metered=True)
+    sampler = sampler_of(tmp_path, make(LAPTOP), clock, metered=True)
     make({"/sys/class/power_supply/AC/online": "1\n"})
     clock.ms = 4_999
     assert sampler.sample().power_source == "battery"
@@ -522,13 +528,13 @@ def test_gpus_of_each_maker_are_counted(make, tmp_path, name):
 
 def test_memory_stall_is_read_from_psi_when_available(make, tmp_path):
     text = "some avg10=50.00 avg60=1 avg300=0 total=1\nfull avg10=12.50 avg60=1 avg300=0 total=1\n"
-    sampler = UsageSampler(tmp_path, system=make({**LAPTOP, "/proc/pressure/memory": text}), clock=Clock())
+    sampler = sampler_of(tmp_path, make({**LAPTOP, "/proc/pressure/memory": text}), Clock())
     assert sampler.memory_stall_percent() == 12.5
-    assert UsageSampler(tmp_path, system=make(VPS), clock=Clock()).memory_stall_percent() == 0.0
+    assert sampler_of(tmp_path, make(VPS), Clock()).memory_stall_percent() == 0.0
 
 
 def test_memory_of_a_limited_agent_is_its_cgroups(make, tmp_path):
-    sampler = UsageSampler(tmp_path, system=make(VPS), clock=Clock())
+    sampler = sampler_of(tmp_path, make(VPS), Clock())
     assert sampler.sample().memory_bytes == GIB - GIB // 4
 
 
@@ -540,7 +546,7 @@ def test_this_machine(tmp_path):
     assert info.capacity.storage_bytes > 0
     assert info.iops_class
     assert {f.name for f in info.features} >= {"seccomp", "landlock", "cgroup-v1", "cgroup-v2", "userns", "tun"}
-    usage = UsageSampler(config.data_dir).sample()
+    usage = sampler_of(config.data_dir, System.here(), Clock()).sample()
     assert 0 < usage.memory_bytes <= info.capacity.memory_bytes
 
 

@@ -48,7 +48,7 @@ class Disk:
         watch = PressureWatch(
             PressureConfig(memory_bytes=1, memory_stall_percent=100),
             folders=[node.directory],
-            sampler=UsageSampler(node.directory, system=system, clock=node.clock, conditions=conditions),
+            sampler=UsageSampler(node.directory, system, conditions),
             system=system,
             conditions=conditions,
             battery_floor_percent=lambda: 0,

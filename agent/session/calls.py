@@ -1,0 +1,59 @@
+"""Calls the connected coordinator, beside the session's stream."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Mapping, Sequence
+
+from cloudless.agent.images.credentials import SECRETS_AWAY
+from cloudless.agent.images.reference import PullSecrets
+from cloudless.agent.runtime import bucket_variables
+from cloudless.agent.session.client import Session
+from cloudless.agent.session.transport import Connection, GrpcStream
+from cloudless.core.syntax.registry_credentials import Credential
+from cloudless.errors import DeadlineExceeded, FailedPrecondition, Unavailable
+
+_REMEDY = "wait until a coordinator is reachable"
+
+
+class CoordinatorCalls:
+    """Event loop only. Exists before `session` is set, because the runtimes start first."""
+
+    session: Session | None = None
+
+    def connection(self) -> Connection:
+        """The current session's connection. Raises Unavailable."""
+        stream = self.session.stream if self.session is not None else None
+        if not isinstance(stream, GrpcStream):
+            raise Unavailable("no coordinator is connected", reason="CoordinatorUnreachable")
+        return stream.connection
+
+    def connected_first(self, addresses: Sequence[str]) -> tuple[str, ...]:
+        with contextlib.suppress(Unavailable):
+            return tuple(dict.fromkeys([self.connection().address, *addresses]))
+        return tuple(addresses)
+
+    async def pull_credentials(self, secrets: PullSecrets) -> Mapping[str, Credential]:
+        """Implements `AskSecrets`. The credentials are fetched on every call, and never stored."""
+        try:
+            return await self.connection().pull_credentials(secrets)
+        except (Unavailable, DeadlineExceeded) as error:
+            raise FailedPrecondition(
+                f"the registry requires credentials, and pull secret {', '.join(secrets.names)} cannot be fetched from "
+                f"a coordinator: {error.message}",
+                reason=SECRETS_AWAY,
+                remedy=_REMEDY,
+            ) from None
+
+    async def secret_data(self, namespace: str, name: str, replica_id: str) -> Mapping[str, bytes]:
+        """Implements `ReadSecret`."""
+        of_bucket = name == bucket_variables.SOURCE
+        try:
+            if of_bucket:
+                return bucket_variables.key_variables(*await self.connection().bucket_key(replica_id))
+            return await self.connection().secret_data(namespace, name, replica_id)
+        except (Unavailable, DeadlineExceeded) as error:
+            what = "the bucket's access key" if of_bucket else f"secret {namespace}/{name}"
+            raise FailedPrecondition(
+                f"cannot fetch {what} from a coordinator: {error.message}", reason="SecretUnavailable", remedy=_REMEDY
+            ) from None
