@@ -21,7 +21,7 @@ from cloudless.agent.network.firewall import host_firewall, rulesets
 from cloudless.agent.network.netlink import Netlink
 from cloudless.agent.overlay.membership import Membership
 from cloudless.config import MeshConfig
-from cloudless.core.overlay.diagnosis import Blockage, Facts, Server, Way
+from cloudless.core.overlay.diagnosis import Facts, FirewallBlock, PathProbe, Server
 from cloudless.core.overlay.paths import Endpoint
 from cloudless.core.overlay.subnets import endpoint as in_words
 from cloudless.core.replacing import replace
@@ -78,7 +78,7 @@ async def of_mesh(facts: Facts, mesh: Mesh) -> Facts:
     )
 
 
-async def ways(mesh: Mesh, *, mtu: int, away: Collection[str]) -> tuple[Way, ...]:
+async def ways(mesh: Mesh, *, mtu: int, away: Collection[str]) -> tuple[PathProbe, ...]:
     """Tests the paths to peers with a session, and retries unreachable ones. In a small fabric, tests all peers that
     are not `away`."""
     small = len(mesh.neighbours) <= _SMALL
@@ -89,21 +89,21 @@ async def ways(mesh: Mesh, *, mtu: int, away: Collection[str]) -> tuple[Way, ...
     ]
     turns = asyncio.Semaphore(_AT_ONCE)
 
-    async def tried(node_id: str) -> Way:
+    async def tried(node_id: str) -> PathProbe:
         async with turns:
             return await _way(mesh, node_id, mtu=mtu)
 
     return tuple(await asyncio.gather(*(tried(name) for _, name in sorted(known)[:_WAYS_MAX])))
 
 
-async def _way(mesh: Mesh, node_id: str, *, mtu: int) -> Way:
+async def _way(mesh: Mesh, node_id: str, *, mtu: int) -> PathProbe:
     try:
         neighbour = await mesh.reach(node_id)
     except CloudlessError as error:  # it was removed meanwhile
-        return Way(node_id, None, error.message)
+        return PathProbe(node_id, None, error.message)
     if neighbour.current is None or not await _returns(mesh, neighbour, tries=_TRIES):
-        return Way(node_id, None, neighbour.unreachable or "it no longer responds")
-    return Way(
+        return PathProbe(node_id, None, neighbour.unreachable or "it no longer responds")
+    return PathProbe(
         node_id,
         neighbour.kind,
         whole=await _returns(mesh, neighbour, tries=_TRIES, size_bytes=mtu),
@@ -136,7 +136,7 @@ def _forwards() -> bool:
         return True
 
 
-def other_firewalls(links: Collection[str]) -> tuple[tuple[Blockage, ...], tuple[str, ...]]:
+def other_firewalls(links: Collection[str]) -> tuple[tuple[FirewallBlock, ...], tuple[str, ...]]:
     """`Facts.blocked` and `Facts.closed`; both are empty where there is no bridge for replicas. Blocks."""
     try:
         with Netlink() as kernel:

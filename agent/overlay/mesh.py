@@ -41,7 +41,7 @@ from cloudless.api.v1.session_pb2 import NetworkPath
 from cloudless.core.overlay import packets, paths
 from cloudless.core.overlay.diagnosis import OPEN_PORT
 from cloudless.core.overlay.embedded import Embedding
-from cloudless.core.overlay.paths import Care, Path
+from cloudless.core.overlay.paths import Path, SessionAction
 from cloudless.core.overlay.routing import Peer
 from cloudless.core.overlay.subnets import endpoint as in_words
 from cloudless.errors import NotFound, Unavailable
@@ -416,12 +416,12 @@ class Mesh:
                 self._catch_up(session, now)
                 spare = session is not neighbour.current
                 match paths.care(session.condition(), now=now, here=self._roster.who.name, spare=spare):
-                    case Care.PING:
+                    case SessionAction.PING:
                         self._ping(session)
-                    case Care.REPLACE:
+                    case SessionAction.REPLACE:
                         neighbour.choose(now=now)
                         self._dialler.dial(neighbour, now)
-                    case Care.END_IDLE | Care.END_LOST as why:
+                    case SessionAction.END_IDLE | SessionAction.END_LOST as why:
                         self._end(session, why.value)
                         self._remove(session)
 

@@ -1,6 +1,6 @@
 """The append-only log: segments, group append with one fdatasync, recovery, truncation and compaction.
 
-Entries are numbered from 1 without gaps. `append` and `set_hard_state` are durable when they return. A truncated suffix
+Entries are numbered from 1 without gaps. `append` is durable when it returns. A truncated suffix
 (Raft entries that conflict with the leader's) is not overwritten; a TRUNCATE record voids it, which preserves any term
 and vote written since. Compaction drops whole segments from the front; every segment repeats the hard state.
 
@@ -300,10 +300,6 @@ class Log:
             raise ValueError(f"entries {listed} cannot follow entry {first - 1}/{before}")
         if max(sizes, default=0) > record.PAYLOAD_BYTES_MAX:
             raise ValueError(f"an entry may have {record.PAYLOAD_BYTES_MAX} bytes, this one has {max(sizes)}")
-
-    def set_hard_state(self, hard_state: HardState) -> None:
-        """Writes term and vote; durable when it returns. Raises as `append`."""
-        self.append((), hard_state=hard_state)
 
     def truncate_from(self, index: int) -> None:
         """Drops the entries from `index` on; durable with the next sync (until then a crash brings them back).

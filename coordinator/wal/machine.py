@@ -142,10 +142,10 @@ class FabricMachine:
         return applied
 
     def encode(self, state: State, *, index: int, term: int) -> bytes:
-        return snapshot.encode(state, index=index, term=term, between=_give_way)
+        return snapshot.encode(state, index=index, term=term, between=_yield_gil)
 
     def decode(self, data: bytes) -> tuple[State, int, int]:
-        decoded = snapshot.decode(data, between=_give_way)
+        decoded = snapshot.decode(data, between=_yield_gil)
         self._check_understood(decoded[0])
         return decoded
 
@@ -171,7 +171,7 @@ class FabricMachine:
             raise behind
 
 
-def _give_way() -> None:
+def _yield_gil() -> None:
     """Yields the GIL to a waiting event loop. That would otherwise wait a millisecond each time (`gc_tuning`), and it
     needs the GIL several times per write."""
     time.sleep(0)

@@ -115,7 +115,7 @@ def prepare(log: Log, disk: SimDisk, model: Model, step, term: int) -> tuple[Cal
         return truncate, [model, after]
     if kind == "vote":
         after = dataclasses.replace(model, hard_state=HardState(term, f"c{number}"))
-        return lambda: log.set_hard_state(after.hard_state), [model, after]
+        return lambda: log.append((), hard_state=after.hard_state), [model, after]
     if kind == "compact":
         after = dataclasses.replace(model, covered=max(model.covered, model.last - number))
         return lambda: log.compact(after.covered) and None, [after]

@@ -12,7 +12,7 @@ from typing import Final
 from cloudless.agent.network.addresses import mesh_link
 from cloudless.agent.network.firewall import rule_evaluation
 from cloudless.agent.network.firewall.rule_evaluation import BaseChain, Drop, Packet, Ruleset
-from cloudless.core.overlay.diagnosis import Blockage
+from cloudless.core.overlay.diagnosis import FirewallBlock
 
 _RULE_CHARS_MAX: Final = 200
 _FAMILIES: Final = {"ip": "ipv4", "ip6": "ipv6"}  # a table of `inet` sees both
@@ -49,7 +49,7 @@ def flows(bridge: str, gateways: Iterable[IPv4Interface | IPv6Interface], *, upl
             yield Flow("published ports", "forward", {**published, "oif": mesh}, "oif")
 
 
-def blockages(rulesets: Iterable[Ruleset], needed: Sequence[Flow]) -> tuple[Blockage, ...]:
+def blockages(rulesets: Iterable[Ruleset], needed: Sequence[Flow]) -> tuple[FirewallBlock, ...]:
     """One for each firewall that blocks any of `needed`."""
     found: dict[str, list[tuple[Ruleset, BaseChain, Flow, Drop]]] = {}
     for ruleset in rulesets:
@@ -60,7 +60,7 @@ def blockages(rulesets: Iterable[Ruleset], needed: Sequence[Flow]) -> tuple[Bloc
                 if applies and (drop := rule_evaluation.dropped(ruleset, base, flow.packet)) is not None:
                     found.setdefault(_manager(ruleset, drop), []).append((ruleset, base, flow, drop))
     return tuple(
-        Blockage(
+        FirewallBlock(
             firewall=manager,
             traffic=_unique(flow.name for _, _, flow, _ in drops),
             rules=_unique(_rule(ruleset, base, drop) for ruleset, base, _, drop in drops),

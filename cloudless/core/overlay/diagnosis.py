@@ -33,7 +33,7 @@ class Server:
 
 
 @dataclass(frozen=True, slots=True)
-class Way:
+class PathProbe:
     """The tested path to another node. `kind` is None if there is no path, and `why` gives the reason. `whole`:
     full-size packets arrive. `line_bytes`: the link's MTU; 0 if unknown."""
 
@@ -45,7 +45,7 @@ class Way:
 
 
 @dataclass(frozen=True, slots=True)
-class Blockage:
+class FirewallBlock:
     """The `rules` of another firewall that block `traffic` of replicas, and the shell `command` that allows it.
     `certain`: no rule that could not be evaluated accepts that traffic first."""
 
@@ -75,7 +75,7 @@ class Facts:
     outside: tuple[str, ...] = ()
     servers: tuple[Server, ...] = ()
     mtu: int = 1280
-    ways: tuple[Way, ...] = ()
+    ways: tuple[PathProbe, ...] = ()
     away: frozenset[str] = frozenset()
     forwards: bool = True
     nftables: str = ""
@@ -83,7 +83,7 @@ class Facts:
     foreign: tuple[tuple[IPv4Network, str], ...] = field(default=())
     closed: tuple[str, ...] = ()
     links: tuple[str, ...] = ()
-    blocked: tuple[Blockage, ...] = ()
+    blocked: tuple[FirewallBlock, ...] = ()
 
 
 def examine(facts: Facts) -> list[Finding]:
@@ -218,7 +218,7 @@ def _kernel(facts: Facts) -> Iterator[Finding]:
         yield Finding(OK, "kernel", "IP forwarding and nftables are available")
 
 
-def _firewall(found: Blockage) -> Finding:
+def _firewall(found: FirewallBlock) -> Finding:
     verb = "blocks" if found.certain else "may block"
     text = f"{found.firewall} {verb} the replicas' {', '.join(found.traffic)}: {'; '.join(found.rules)}"
     kept = "" if found.firewall in ("ufw", "firewalld") else ", and add it to the firewall's saved rules"
@@ -237,3 +237,7 @@ def _routes(facts: Facts) -> Iterator[Finding]:
         yield Finding(PROBLEM, "routes", text, "renumber that network, or change network.replicas")
     if facts.fabric and not taken:
         yield Finding(OK, "routes", "no local network overlaps the replica network")
+
+
+Way = PathProbe  # its released name
+Blockage = FirewallBlock  # its released name

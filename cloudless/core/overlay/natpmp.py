@@ -13,7 +13,7 @@ ASKS_ADDRESS: Final = bytes((0, _ADDRESS))
 
 
 @dataclass(frozen=True, slots=True)
-class Opened:
+class PortMapping:
     """A port mapping: the external `port` forwards to this device for `lifetime_s`."""
 
     port: int
@@ -30,12 +30,12 @@ def read_address(message: bytes) -> str:
     return str(IPv4Address(_read(message, _ADDRESS, 12)[8:]))
 
 
-def read_port(message: bytes, port: int) -> Opened:
+def read_port(message: bytes, port: int) -> PortMapping:
     """Parses the mapping of this local port. Raises ValueError for a malformed response or a refusal."""
     here, outside, lifetime_s = struct.unpack_from("!HHI", _read(message, _UDP, 16), 8)
     if here != port or not outside or not lifetime_s:
         raise ValueError("the router did not map the requested port")
-    return Opened(outside, lifetime_s)
+    return PortMapping(outside, lifetime_s)
 
 
 def _read(message: bytes, asked: int, length: int) -> bytes:
@@ -44,3 +44,6 @@ def _read(message: bytes, asked: int, length: int) -> bytes:
     if refusal := int.from_bytes(message[2:4], "big"):
         raise ValueError(f"the router refused the request ({refusal})")
     return message
+
+
+Opened = PortMapping  # its released name

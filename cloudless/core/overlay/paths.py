@@ -139,7 +139,7 @@ class Condition:
     relayed: bool = False
 
 
-class Care(Enum):
+class SessionAction(Enum):
     """The maintenance action that a session needs."""
 
     NOTHING = "nothing"
@@ -149,17 +149,21 @@ class Care(Enum):
     END_LOST = "lost"
 
 
-def care(session: Condition, *, now: float, here: str, spare: bool = False) -> Care:
+def care(session: Condition, *, now: float, here: str, spare: bool = False) -> SessionAction:
     """What to do with a session now. `here`: this node's id; `spare`: traffic uses another session."""
     silent_s = 0.0 if session.asked_at is None else now - session.asked_at
     if silent_s >= LOST_S:
-        return Care.END_LOST
+        return SessionAction.END_LOST
     if now - session.carried_at >= (SPARE_S if spare and session.relayed else IDLE_S):
-        return Care.END_IDLE
+        return SessionAction.END_IDLE
     if silent_s >= DOUBT_S:
-        return Care.REPLACE
+        return SessionAction.REPLACE
     # The initiator may be behind a NAT, whose mapping needs periodic traffic.
-    return Care.PING if session.begun_by == here and now - session.sent_at >= KEEPALIVE_S else Care.NOTHING
+    return (
+        SessionAction.PING
+        if session.begun_by == here and now - session.sent_at >= KEEPALIVE_S
+        else SessionAction.NOTHING
+    )
 
 
 def preferred(sessions: Sequence[Condition], *, now: float) -> int:
@@ -171,3 +175,6 @@ def preferred(sessions: Sequence[Condition], *, now: float) -> int:
         return doubtful, session.relayed, session.begun_by, -session.since
 
     return min(range(len(sessions)), key=rank)
+
+
+Care = SessionAction  # its released name

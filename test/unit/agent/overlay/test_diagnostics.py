@@ -8,7 +8,7 @@ import pytest
 from cloudless.agent.device.system import System
 from cloudless.agent.overlay import diagnostics
 from cloudless.core.overlay import diagnosis, paths
-from cloudless.core.overlay.diagnosis import Facts, Server, Way
+from cloudless.core.overlay.diagnosis import Facts, PathProbe, Server
 from cloudless.core.overlay.paths import Kind, Nat, Path
 from cloudless.findings import OK, PROBLEM, WARNING
 
@@ -20,7 +20,7 @@ WELL = Facts(
     nat=Nat.CONE,
     outside=("203.0.113.7:8445",),
     servers=(Server("198.51.100.1:8443", True, True), Server("198.51.100.2:3478", False, False)),
-    ways=(Way("n2", Kind.DIRECT, line_bytes=1500), Way("n3", Kind.RELAYED), Way("n4", Kind.PUNCHED)),
+    ways=(PathProbe("n2", Kind.DIRECT, line_bytes=1500), PathProbe("n3", Kind.RELAYED), PathProbe("n4", Kind.PUNCHED)),
     fabric=(REPLICAS,),
     foreign=((IPv4Network("10.0.0.0/8"), "tun0"), (IPv4Network("192.168.1.0/24"), "eth0")),
 )
@@ -51,14 +51,19 @@ def test_all_is_well():
             "c1:8443",
         ),
         (
-            {"ways": (Way("n2", None, "none of 1.2.3.4:5 answers"),)},
+            {"ways": (PathProbe("n2", None, "none of 1.2.3.4:5 answers"),)},
             PROBLEM,
             "peers",
             "no path to n2: none of 1.2.3.4:5",
         ),
-        ({"ways": (Way("n2", None, "silence"),), "away": frozenset({"n2"})}, WARNING, "peers", "no path to n2, which"),
-        ({"ways": (Way("n2", Kind.DIRECT, whole=False),)}, PROBLEM, "mtu", "1280 bytes do not arrive at n2"),
-        ({"ways": (Way("n2", Kind.DIRECT, line_bytes=1320),)}, WARNING, "mtu", "is 1320 bytes"),
+        (
+            {"ways": (PathProbe("n2", None, "silence"),), "away": frozenset({"n2"})},
+            WARNING,
+            "peers",
+            "no path to n2, which",
+        ),
+        ({"ways": (PathProbe("n2", Kind.DIRECT, whole=False),)}, PROBLEM, "mtu", "1280 bytes do not arrive at n2"),
+        ({"ways": (PathProbe("n2", Kind.DIRECT, line_bytes=1320),)}, WARNING, "mtu", "is 1320 bytes"),
         ({"forwards": False}, PROBLEM, "forwarding", "IP forwarding is disabled"),
         ({"closed": ("inet filter forward",), "links": ("br0", "br0-m")}, WARNING, "firewall", "inet filter forward"),
         ({"nftables": "nft is not installed"}, PROBLEM, "nftables", "not installed"),

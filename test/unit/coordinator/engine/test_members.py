@@ -107,7 +107,7 @@ def test_who_joins_such_a_cluster_may_be_killed_before_it_knows_the_members(tmp_
         await engine.close()
         await first.start(bootstrap=True)
         log = Log.open(second.filesystem, second.directory / "wal", segment_bytes=4096, salt=lambda: 1)
-        log.set_hard_state(HardState(first.running.term, ""))
+        log.append((), hard_state=HardState(first.running.term, ""))
         if snapshot:
             Snapshots(second.filesystem, second.directory / "snapshots").save(saved)
             log.reset(saved.index, saved.term)

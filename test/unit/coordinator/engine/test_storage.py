@@ -194,7 +194,7 @@ def test_another_entry_of_a_later_term_below_an_installed_snapshot_was_never_com
         open_storage(disk, installs=True)
     assert {name: disk.read(DIR / "wal" / name) for name in disk.list_names(DIR / "wal")} == before
     log = Log.open(disk, DIR / "wal", segment_bytes=400, salt=lambda: 7)
-    log.set_hard_state(HardState(4, ""))
+    log.append((), hard_state=HardState(4, ""))
     log.close()
     with pytest.raises(Corrupt, match="come from different histories"):
         open_storage(disk)
@@ -209,7 +209,7 @@ def test_another_entry_of_a_later_term_below_an_installed_snapshot_was_never_com
 def test_a_missing_file_is_no_loss_where_a_snapshot_covers_what_was_before(disk, covered):
     storage = open_storage(disk)
     append(storage, entries(1, 40))
-    storage.wal.set_hard_state(HardState(3, "c2"))
+    storage.wal.append((), hard_state=HardState(3, "c2"))
     storage.close()
     names = disk.list_names(DIR / "wal")
     missing = names[2]

@@ -74,7 +74,7 @@ def test_entries_that_do_not_continue_the_log_are_a_bug(disk):
 def test_term_and_vote_survive_truncation_rolling_and_compaction(disk):
     log = open_log(disk, segment_bytes=200)
     log.append(entries(1, 4))
-    log.set_hard_state(HardState(3, "c2"))
+    log.append((), hard_state=HardState(3, "c2"))
     log.truncate_from(2)
     log.append(entries(2, 9, term=3))
     log.append(entries(10, 12, term=3))
@@ -403,7 +403,7 @@ def test_another_write_error_is_as_final(disk, monkeypatch):
         log.append(entries(1, 1))
     monkeypatch.undo()
     with pytest.raises(Unavailable):
-        log.set_hard_state(HardState(1, ""))
+        log.append((), hard_state=HardState(1, ""))
 
 
 # Snapshots

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from cloudless.core.overlay import natpmp, packets, paths, routing, subnets
 from cloudless.core.overlay.embedded import Embedding
-from cloudless.core.overlay.paths import Care, Condition
+from cloudless.core.overlay.paths import Condition, SessionAction
 
 LAN, NEAR, FAR = ("192.168.1.7", 8445), ("192.168.7.9", 8445), ("1.2.3.4", 8445)
 
@@ -33,14 +33,14 @@ NOW = 1000.0
 @pytest.mark.parametrize(
     ("changes", "needs"),
     [
-        ({}, Care.NOTHING),
-        ({"asked_at": NOW - 1}, Care.NOTHING),
-        ({"asked_at": NOW - 3}, Care.REPLACE),
-        ({"asked_at": NOW - 15}, Care.END_LOST),
-        ({"sent_at": NOW - 20}, Care.PING),
-        ({"sent_at": NOW - 20, "begun_by": "b"}, Care.NOTHING),  # that side pings
-        ({"carried_at": NOW - 300, "sent_at": NOW - 20}, Care.END_IDLE),
-        ({"carried_at": NOW - 300, "asked_at": NOW - 15}, Care.END_LOST),
+        ({}, SessionAction.NOTHING),
+        ({"asked_at": NOW - 1}, SessionAction.NOTHING),
+        ({"asked_at": NOW - 3}, SessionAction.REPLACE),
+        ({"asked_at": NOW - 15}, SessionAction.END_LOST),
+        ({"sent_at": NOW - 20}, SessionAction.PING),
+        ({"sent_at": NOW - 20, "begun_by": "b"}, SessionAction.NOTHING),  # that side pings
+        ({"carried_at": NOW - 300, "sent_at": NOW - 20}, SessionAction.END_IDLE),
+        ({"carried_at": NOW - 300, "asked_at": NOW - 15}, SessionAction.END_LOST),
     ],
 )
 def test_what_a_session_needs(changes, needs):
@@ -120,7 +120,7 @@ def test_a_sender_of_ipv6_is_told_that_there_is_no_way(payload):
 def test_what_a_router_says_of_a_port():
     assert natpmp.asks_port(8445, lifetime_s=7200).hex() == "0001000020fd20fd00001c20"
     opened = bytes.fromhex("0081000000000010 20fd c350 00001c20")
-    assert natpmp.read_port(opened, 8445) == natpmp.Opened(50000, 7200)
+    assert natpmp.read_port(opened, 8445) == natpmp.PortMapping(50000, 7200)
     assert natpmp.read_address(bytes.fromhex("0080000000000010 c0000207")) == "192.0.2.7"
     for bad in (opened[:-1], b"\0\x81\0\2" + opened[4:], opened[:8] + bytes(8), b""):
         with pytest.raises(ValueError, match=r"response|refused|port"):
