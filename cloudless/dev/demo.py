@@ -15,10 +15,11 @@ import re
 import shutil
 import sys
 import time
-import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+
+import httpx
 
 from cloudless.dev import containerd
 from cloudless.dev.fabric import AgentPlan, LocalFabric
@@ -196,8 +197,7 @@ def _pages(local: LocalFabric) -> list[tuple[str, str, str, str]]:
             continue
         status = replica["status"]
         url = f"http://{status['address']}:{status['ports'][0]['containerPort']}/"
-        with urllib.request.urlopen(url, timeout=5) as answer:
-            text = answer.read().decode(errors="replace")
+        text = httpx.get(url, timeout=5, trust_env=False).raise_for_status().text
         pages.append((replica["id"], replica["nodeId"], url, _words(text)))
     if len(pages) != REPLICAS:
         raise DeadlineExceeded(f"{len(pages)} of {REPLICAS} replicas answered")
@@ -242,7 +242,7 @@ def main() -> int:
     except KeyboardInterrupt:
         print(f"\ninterrupted: run the same command to resume, or `{DOWN}` to clean up", file=sys.stderr)
         return INTERRUPTED
-    except (CloudlessError, containerd.ContainerdFailed, OSError, json.JSONDecodeError) as error:
+    except (CloudlessError, containerd.ContainerdFailed, OSError, httpx.HTTPError, json.JSONDecodeError) as error:
         print(f"\nerror: {error}", file=sys.stderr)
         print(f"hint: the logs are under {DIRECTORY}/logs; `{DOWN}` cleans up", file=sys.stderr)
         return 1
