@@ -9,7 +9,7 @@ import signal
 from concurrent.futures import ThreadPoolExecutor
 
 from cloudless.builtin_worker.coordinator import Coordinator
-from cloudless.builtin_worker.exchange import Outside
+from cloudless.builtin_worker.exchange import OutboundClient
 from cloudless.builtin_worker.worker import TASKS_AT_ONCE, Worker
 
 
@@ -18,7 +18,7 @@ async def main() -> None:
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop.set)
     loop.set_default_executor(ThreadPoolExecutor(2 * TASKS_AT_ONCE))  # slow mail must not hold up name lookups
-    async with Coordinator(os.environ) as coordinator, Outside() as outside:
+    async with Coordinator(os.environ) as coordinator, OutboundClient() as outside:
         await Worker(coordinator, outside).run(stop)
 
 

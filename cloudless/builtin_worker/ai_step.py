@@ -9,7 +9,7 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
-from cloudless.builtin_worker.exchange import JSON, Answer, Outside, headers_of
+from cloudless.builtin_worker.exchange import JSON, OutboundClient, Response, headers_of
 from cloudless.builtin_worker.task import Failed, Task
 from cloudless.workflow.engine import inference
 from cloudless.workflow.engine.values import json_values
@@ -23,7 +23,7 @@ _ABORTED: Final = frozenset({"abort", "error", "insufficient_system_resource"})
 _REASONING: Final = re.compile(r"\A\s*<think>.*?(</think>|\Z)", re.DOTALL)
 
 
-async def execute(task: Task, outside: Outside) -> Any:
+async def execute(task: Task, outside: OutboundClient) -> Any:
     given = inference.task_of(task.input)
     if given["provider"].get("type") == "mock":
         mocked = inference.mocked(given, attempt=task.attempt)
@@ -61,7 +61,7 @@ def _require_whole(task: Task, ending: str) -> None:
 
 
 async def _ask(
-    task: Task, outside: Outside, given: Mapping[str, Any], talk: inference.Conversation
+    task: Task, outside: OutboundClient, given: Mapping[str, Any], talk: inference.Conversation
 ) -> tuple[str, Mapping[str, Any], str]:
     """The text of the answer, its token counts, and its `finish_reason` or "refusal"."""
     provider = given["provider"]
@@ -87,7 +87,7 @@ async def _ask(
             raise answer.failure(who, code=code, detail=detail)
 
 
-def _adapt(request: dict[str, Any], answer: Answer) -> bool:
+def _adapt(request: dict[str, Any], answer: Response) -> bool:
     """Changes a field that the server refuses by name. The system message has the schema too."""
     if answer.status not in (400, 422):
         return False
@@ -97,7 +97,7 @@ def _adapt(request: dict[str, Any], answer: Answer) -> bool:
     return b"response_format" in answer.body and request.pop("response_format", None) is not None
 
 
-def _completion(task: Task, answer: Answer, who: str) -> tuple[str, Mapping[str, Any], str]:
+def _completion(task: Task, answer: Response, who: str) -> tuple[str, Mapping[str, Any], str]:
     if not answer.complete:
         raise Failed("ValueTooLarge", f"the response of {who} is larger than 1 MiB; set maxTokens", incident=True)
     with contextlib.suppress(ValueError, LookupError, TypeError, AttributeError, RecursionError):
@@ -112,7 +112,7 @@ def _completion(task: Task, answer: Answer, who: str) -> tuple[str, Mapping[str,
     raise Failed("InvalidResponse", f"{who} did not answer with a chat completion; check that its url ends in /v1")
 
 
-def _error_of(answer: Answer) -> str:
+def _error_of(answer: Response) -> str:
     with contextlib.suppress(ValueError, LookupError, TypeError, RecursionError):
         error = json.loads(answer.body)["error"]
         return str(error if isinstance(error, str) else error["message"])

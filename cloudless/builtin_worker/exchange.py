@@ -37,7 +37,7 @@ _CONTROL: Final = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class Response:
     status: int
     headers: httpx.Headers
     body: bytes
@@ -92,7 +92,7 @@ def headers_of(task: Task, settings: Mapping[str, Any]) -> dict[str, str]:
     return {"idempotency-key": task.key} | {name.lower(): value for name, value in given.items()}
 
 
-class Outside:
+class OutboundClient:
     """The connections to servers. It trusts the CAs of certifi, and those of `SSL_CERT_FILE` or the system."""
 
     def __init__(self, tls: ssl.SSLContext | None = None) -> None:
@@ -110,7 +110,7 @@ class Outside:
 
     async def send(
         self, method: str, url: Any, headers: Mapping[str, str], body: bytes | None, *, limit_bytes: int, who: str = ""
-    ) -> Answer:
+    ) -> Response:
         """`who` names the server in errors, instead of its host. The caller bounds the time. Raises Failed."""
         target = parse_url(url)
         headers = {"user-agent": f"cloudless/{__version__}", "accept-encoding": "gzip"} | _checked(headers)
@@ -136,7 +136,7 @@ class Outside:
 
     async def _once(
         self, method: str, url: httpx.URL, headers: Mapping[str, str], body: bytes | None, limit_bytes: int, who: str
-    ) -> Answer:
+    ) -> Response:
         request = httpx.Request(
             method,
             url,
@@ -152,7 +152,10 @@ class Outside:
             raise Failed("ConnectionFailed", f"the request to {who} failed: {cause_of(error)}") from None
         except zlib.error:
             raise Failed("InvalidResponse", f"{who} sent a damaged compressed body") from None
-        return Answer(response.status_code, response.headers, data, complete, response.charset_encoding or "utf-8")
+        return Response(response.status_code, response.headers, data, complete, response.charset_encoding or "utf-8")
+
+
+Answer, Outside = Response, OutboundClient  # their released names
 
 
 def parse_url(text: Any, *, base: httpx.URL | None = None) -> httpx.URL:

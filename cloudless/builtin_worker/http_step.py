@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from typing import Any, Final
 
-from cloudless.builtin_worker.exchange import JSON, Answer, Outside, headers_of, parse_url
+from cloudless.builtin_worker.exchange import JSON, OutboundClient, Response, headers_of, parse_url
 from cloudless.builtin_worker.task import Failed, Task
 from cloudless.errors import InvalidArgument
 from cloudless.workflow.engine.limits import VALUE_BYTES_MAX
@@ -14,7 +14,7 @@ from cloudless.workflow.engine.values import json_values
 _SHOWN_CHARS_MAX: Final = 1000  # of the body of a refusal, in the history
 
 
-async def execute(task: Task, outside: Outside) -> Any:
+async def execute(task: Task, outside: OutboundClient) -> Any:
     given, headers = task.input, headers_of(task, task.input)
     body = None if given.get("body") is None else _encoded(given["body"], headers)
     method = given.get("method") or ("GET" if body is None else "POST")
@@ -40,7 +40,7 @@ def _encoded(body: Any, headers: dict[str, str]) -> bytes:
     return json_values.encode(body).encode()
 
 
-def _decoded(answer: Answer) -> Any:
+def _decoded(answer: Response) -> Any:
     if _is_json(answer.headers.get("content-type", "")):
         with contextlib.suppress(InvalidArgument):
             return json_values.decode(json_values.canonical(answer.text, "the body"))

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from cloudless import __version__
-from cloudless.builtin_worker.exchange import JSON, Outside, headers_of
+from cloudless.builtin_worker.exchange import JSON, OutboundClient, headers_of
 from cloudless.builtin_worker.task import Task
 from cloudless.workflow.engine.values import json_values
 
@@ -25,7 +25,7 @@ _FACET_VERSIONS: Final = {
 }
 
 
-async def execute(task: Task, outside: Outside) -> None:
+async def execute(task: Task, outside: OutboundClient) -> None:
     given = task.input
     event = run_event(given["run"], given["event"], namespace=given.get("namespace") or given["run"]["namespace"])
     headers = headers_of(task, given) | {"content-type": JSON}

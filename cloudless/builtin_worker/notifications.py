@@ -15,7 +15,7 @@ from email.message import EmailMessage
 from email.utils import format_datetime
 from typing import Any, Final
 
-from cloudless.builtin_worker.exchange import JSON, Outside, cause_of, headers_of
+from cloudless.builtin_worker.exchange import JSON, OutboundClient, cause_of, headers_of
 from cloudless.builtin_worker.task import INVALID_REQUEST, Failed, Task
 from cloudless.workflow.engine.inference import as_text
 from cloudless.workflow.engine.values import json_values
@@ -26,7 +26,7 @@ _SMTP_TIMEOUT_S: Final = 30.0
 _ADDRESS: Final = re.compile(r"[A-Za-z0-9.!#$%&'*+/=^_`{|}~-]{1,64}@[A-Za-z0-9-]{1,63}(\.[A-Za-z0-9-]{1,63}){0,8}")
 
 
-async def execute(task: Task, outside: Outside) -> None:
+async def execute(task: Task, outside: OutboundClient) -> None:
     run, event = task.input["run"], task.input["event"]
     subject = f"Step {event['step']} of workflow {run['namespace']}/{run['workflow']} is waiting (run {run['id']})"
     text = as_text(task.input.get("message")) or f"{subject}.\nSee: cloudlessctl task list -n {run['namespace']}"

@@ -38,7 +38,7 @@ def read(manifests: Sequence[Manifests], namespace: str) -> list[Document]:
     """The documents in apply order. Raises InvalidArgument if any has a problem."""
     from cloudless.manifest import Source, parse
     from cloudless.manifest.compose_files import is_compose
-    from cloudless.manifest.loader import load
+    from cloudless.yamlfile.loader import load
 
     sources = [Source(*_content(each, number)) for number, each in enumerate(manifests, 1)]
     for source in sources:

@@ -29,11 +29,11 @@ from cloudless.deployed import compose_projects, compose_updates, kubernetes_kin
 from cloudless.deployed.compose_routes import former_routes
 from cloudless.errors import CloudlessError, NotFound, PermissionDenied, Unauthenticated, from_code
 from cloudless.manifest import Parsed, Source, parse
-from cloudless.manifest.problem import Problem
 from cloudless.manifest.workstation import Workstation
 from cloudless.request_size import check_request_size
 from cloudless.resources import NAMESPACE, WORKLOAD, registered
 from cloudless.transcoding.statuses import words_of
+from cloudless.yamlfile.problem import Problem
 
 BODY_BYTES_MAX: Final = 2**20
 _FILE: Final = "manifest"

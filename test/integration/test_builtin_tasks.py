@@ -16,7 +16,7 @@ import pytest
 from cloudless.api.v1 import auth_pb2, auth_pb2_grpc, task_pb2
 from cloudless.api.v1 import builtin_pb2 as pb
 from cloudless.builtin_worker.coordinator import Coordinator
-from cloudless.builtin_worker.exchange import Outside
+from cloudless.builtin_worker.exchange import OutboundClient
 from cloudless.builtin_worker.worker import Worker
 from cloudless.client import AsyncClient
 from cloudless.coordinator.core.commands import ReportNode
@@ -88,7 +88,7 @@ class Fabric:
     @contextlib.asynccontextmanager
     async def worker(self) -> AsyncIterator[None]:
         stop = asyncio.Event()
-        async with await self.connection() as connection, Outside() as outside:
+        async with await self.connection() as connection, OutboundClient() as outside:
             running = asyncio.create_task(Worker(connection, outside, grace_s=0).run(stop))
             try:
                 yield

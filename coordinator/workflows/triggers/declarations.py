@@ -12,7 +12,7 @@ from cloudless.coordinator.workflows.runs.decoding import graph_of
 from cloudless.workflow.engine import evaluation
 from cloudless.workflow.engine.graph import Graph, Node, StartEvent, Value
 from cloudless.workflow.engine.values import json_values, schemas
-from cloudless.workflow.engine.values.context import ExpressionError
+from cloudless.workflow.expressions.context import ExpressionError
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,7 +16,7 @@ from cloudless.coordinator.workflows.triggers.records import TIMERS, Records, Ti
 from cloudless.errors import FailedPrecondition, InvalidArgument
 from cloudless.workflow.engine import timers
 from cloudless.workflow.engine.graph import StartEvent
-from cloudless.workflow.engine.values.context import ExpressionError
+from cloudless.workflow.expressions.context import ExpressionError
 
 INTERVAL_MIN_MS: Final = 1000  # between two runs of one timer
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from cloudless.builtin_worker.exchange import Outside
+from cloudless.builtin_worker.exchange import OutboundClient
 from cloudless.builtin_worker.task import Failed, Task
 from cloudless.builtin_worker.worker import outcome
 from cloudless.testing.network.web_server import Reply, completion, web_server
@@ -25,7 +25,7 @@ async def ask(*replies: Reply, **fields: Any) -> tuple[Any, dict[str, Any], list
         web.routes["/v1/chat/completions"] = lambda _: left.pop(0)
         provider = {"name": "llm", "type": "openai", "url": f"{web.url}/v1/", "model": "small"}
         task = Task({"provider": provider, "prompt": "count", **fields}, "key", secrets={"apiKey": "sk-123456"})
-        async with Outside(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)) as outside:
+        async with OutboundClient(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)) as outside:
             result = await outcome("ai", task, outside)
     assert not left
     assert {each.headers["authorization"] for each in web.requests} == {"Bearer sk-123456"}

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from cloudless.builtin_worker.exchange import Outside, retry_after_ms
+from cloudless.builtin_worker.exchange import OutboundClient, retry_after_ms
 from cloudless.builtin_worker.task import Failed, Task
 from cloudless.builtin_worker.worker import outcome
 from cloudless.testing.network.web_server import Reply, WebServer, web_server
@@ -28,7 +28,7 @@ def web() -> Iterator[WebServer]:
 
 async def do(url: Any, *, secrets: dict[str, str] | None = None, timeout_s: float = 0, **fields: Any) -> Any:
     task = Task({"url": url, **fields}, "uid/step/1", secrets=secrets or {})
-    async with Outside(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)) as outside:
+    async with OutboundClient(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)) as outside:
         result = await outcome("http", task, outside, timeout_s)
     assert SECRET not in json.dumps(task.info)
     return result if isinstance(result, Failed) else json.loads(result)

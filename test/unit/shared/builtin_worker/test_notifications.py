@@ -16,7 +16,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from cloudless.builtin_worker.exchange import Outside
+from cloudless.builtin_worker.exchange import OutboundClient
 from cloudless.builtin_worker.task import Failed, Task
 from cloudless.builtin_worker.worker import outcome
 from cloudless.testing.network.web_server import Reply, web_server
@@ -92,7 +92,7 @@ async def send(box: Mailbox, mode: str, client: ssl.SSLContext, password: str = 
         "message": "Prüfen\n.\nBcc: x@example.com",
         "mail": mail | {"to": ["a@example.com", ["b@example.com"]]} | changes,
     }
-    async with Outside(client) as outside:
+    async with OutboundClient(client) as outside:
         return await outcome("notify", Task(given, "key", secrets={"password": password} if password else {}), outside)
 
 
@@ -138,7 +138,7 @@ async def test_a_webhook_may_have_a_secret_url() -> None:
     with web_server() as web:
         web.routes["/T0/secret"] = Reply(500, b"cannot POST /T0/secret")
         task = Task(FACTS | {"webhook": {"url": ""}}, "key", secrets={"url": f"{web.url}/T0/secret"})
-        async with Outside() as outside:
+        async with OutboundClient() as outside:
             failure = await outcome("notify", task, outside)
     assert isinstance(failure, Failed)
     assert (failure.message, task.info) == ("the webhook answered 500 Internal Server Error", {"status": 500})
