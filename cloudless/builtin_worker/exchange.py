@@ -155,7 +155,8 @@ class OutboundClient:
         return Response(response.status_code, response.headers, data, complete, response.charset_encoding or "utf-8")
 
 
-Answer, Outside = Response, OutboundClient  # their released names
+Answer = Response  # its released name
+Outside = OutboundClient  # its released name
 
 
 def parse_url(text: Any, *, base: httpx.URL | None = None) -> httpx.URL:

@@ -8,9 +8,7 @@ from pathlib import Path
 from cloudless.core.syntax.labels import COMPOSE_DIRECTORY, COMPOSE_PROJECT, is_label_value
 from cloudless.core.translated.compose_names import digest as digest
 from cloudless.core.translated.compose_names import dns_label as dns_label
-from cloudless.manifest.foreign.compose.files.dotenv import DotenvError, parse_dotenv
-from cloudless.manifest.foreign.compose.files.variables import Lookup
-from cloudless.manifest.foreign.compose.origins import At, Line, Scope, scope_of
+from cloudless.manifest.foreign.compose.origins import At, scope_of
 from cloudless.manifest.foreign.compose.values import document, set_entry
 from cloudless.manifest.foreign.field_table import Table
 from cloudless.manifest.foreign.reading import Reader, Translation, Writer
@@ -97,21 +95,6 @@ class Project:
         except OSError as error:
             self.unreadable(path, error, at)
             return None
-
-    def dotenv(
-        self, path: Path, data: bytes, lookup: Lookup, *, raw: bool = False
-    ) -> dict[str, tuple[str, int]] | None:
-        """The values and lines in the content of an env file. None, and a problem, if it is malformed."""
-        scope, unset = Scope(self.shown(path)), list[str]()
-        try:
-            entries = parse_dotenv(data, lookup, raw=raw, unset=unset.append)
-        except DotenvError as error:
-            self.translation.report((Line(error.line, scope), 1), "", error.message, error.remedy)
-            return None
-        if unset:  # do not name the variable: it may be the end of a password
-            what = "a $ in a value starts a variable that is not set, so that part is empty"
-            self.translation.warn((Line(0, scope), 0), "", what, "put the value in single quotes")
-        return entries
 
     def unreadable(self, path: Path, error: OSError, at: At) -> None:
         if isinstance(error, FileNotFoundError):

@@ -14,9 +14,10 @@ from typing import Final
 from cloudless.compose_settings import ComposeSettings
 from cloudless.manifest.compose_files import load_compose
 from cloudless.manifest.foreign.compose import fields
+from cloudless.manifest.foreign.compose.files.dotenv import DotenvError, parse_dotenv
 from cloudless.manifest.foreign.compose.files.interpolation import Interpolation
 from cloudless.manifest.foreign.compose.files.merging import merged, without_resets
-from cloudless.manifest.foreign.compose.files.variables import InterpolationError, interpolate
+from cloudless.manifest.foreign.compose.files.variables import InterpolationError, Lookup, interpolate
 from cloudless.manifest.foreign.compose.origins import At, Line, Scope, scope_of
 from cloudless.manifest.foreign.compose.project import Project, digest
 from cloudless.manifest.foreign.compose.values import as_list, at_of, is_null, native, strings
@@ -58,6 +59,22 @@ def load_project(
     return project, tree
 
 
+def dotenv_entries(
+    project: Project, path: Path, data: bytes, lookup: Lookup, *, raw: bool = False
+) -> dict[str, tuple[str, int]] | None:
+    """The values and lines in the content of an env file. None, and a problem, if it is malformed."""
+    scope, unset = Scope(project.shown(path)), list[str]()
+    try:
+        entries = parse_dotenv(data, lookup, raw=raw, unset=unset.append)
+    except DotenvError as error:
+        project.translation.report((Line(error.line, scope), 1), "", error.message, error.remedy)
+        return None
+    if unset:  # do not name the variable: it may be the end of a password
+        what = "a $ in a value starts a variable that is not set, so that part is empty"
+        project.translation.warn((Line(0, scope), 0), "", what, "put the value in single quotes")
+    return entries
+
+
 def _listed(text: str) -> tuple[str, ...]:
     return tuple(part.strip() for part in text.split(",") if part.strip())
 
@@ -95,7 +112,7 @@ class _Loader:
         found: dict[str, str] = {}
         for path in paths:
             data = self._project.read(path, at) or b""
-            entries = self._project.dotenv(path, data, ChainMap(dict(environment), found).get) or {}
+            entries = dotenv_entries(self._project, path, data, ChainMap(dict(environment), found).get) or {}
             found |= {name: value for name, (value, _) in entries.items()}
         self._variables.append({**found, **environment})
         return self._variables[-1]
