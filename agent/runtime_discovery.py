@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 import structlog
 
@@ -23,6 +23,7 @@ from cloudless.agent.runtime.router import RouterRuntime
 from cloudless.agent.runtime.service_accounts import ServiceAccounts
 from cloudless.agent.runtime_api import Runtime
 from cloudless.agent.volumes.store import VolumeStore
+from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
 from cloudless.config import AgentConfig
 from cloudless.core.downward import NodeFacts
@@ -36,9 +37,6 @@ if TYPE_CHECKING:
     from cloudless.agent.runtime.secret_source import ReadSecret
 
 log = structlog.get_logger(__name__)
-
-_RETRY_DELAY_S: Final = 1.0
-_RETRY_DELAY_S_MAX: Final = 30.0
 
 
 class Runtimes:
@@ -91,7 +89,7 @@ class Runtimes:
                 )
         used = self._read_used()
         for name in self._config.runtime.names:
-            delay_s = _RETRY_DELAY_S
+            backoff = Backoff(first_s=1.0, max_s=30.0)
             while not await self._try(name) and name in used:
                 log.error(
                     "runtime.awaited",
@@ -99,8 +97,7 @@ class Runtimes:
                     cause=self._missing[name],
                     remedy="start it, or remove it from runtime.names if it is no longer used",
                 )
-                await asyncio.sleep(delay_s)
-                delay_s = min(delay_s * 2, _RETRY_DELAY_S_MAX)
+                await asyncio.sleep(backoff.fail())
         for name, cause in self._missing.items():
             log.warning("runtime.missing", runtime=name, cause=cause)
 

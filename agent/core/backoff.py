@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
+from cloudless.aio.backoff import exponential_delay
 from cloudless.core.spec import Backoff
 
 # Delays vary randomly by up to this fraction, so that simultaneous failures do not retry simultaneously.
@@ -36,6 +37,6 @@ def from_spec(backoff: Backoff) -> Delays:
 def delay_ms(delays: Delays, *, failures: int, jitter: float) -> int:
     """The delay after `failures` consecutive failures (1 or more). `jitter` in [0, 1) varies it uniformly by up to 20
     %, capped at `max_ms`."""
-    doubled = min(delays.max_ms, delays.initial_ms << min(max(failures, 1) - 1, 32))
+    doubled = exponential_delay(failures - 1, first=delays.initial_ms, limit=delays.max_ms)
     least, most = doubled * (1 - JITTER_SHARE), min(doubled * (1 + JITTER_SHARE), delays.max_ms)
     return max(1, round(least + (most - least) * jitter))

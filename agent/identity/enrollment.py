@@ -14,6 +14,7 @@ from typing import Final
 import structlog
 
 from cloudless.agent.state.journal import FACTS
+from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
 from cloudless.config import AgentConfig
 from cloudless.core.syntax.labels import is_dns_label
@@ -34,8 +35,6 @@ log = structlog.get_logger(__name__)
 ADDRESSES_FILE: Final = "coordinators.json"
 ENTRANCES_FILE: Final = "entrances.json"
 _KEY_FILE: Final = "node.key"
-_RETRY_DELAY_S_MIN: Final = 0.5
-_RETRY_DELAY_S_MAX: Final = 30.0
 
 
 def identity_directory(config: AgentConfig) -> Path:
@@ -151,16 +150,16 @@ async def _enroll(
     make_private_directory(directory)
     # Saved before the call, so that a lost answer can be repeated for the same key.
     key = ensure_private_key(directory / _KEY_FILE)
-    delay_s = _RETRY_DELAY_S_MIN
+    backoff = Backoff(first_s=0.5, max_s=30.0)
     while True:
         try:
             done = await enroll(token, name, key=key)
         except (Unavailable, DeadlineExceeded) as error:
             if not patient:
                 raise
+            delay_s = backoff.fail()
             log.warning("enrollment.failed", reason=error.reason, cause=error.message, retry_in_ms=int(delay_s * 1000))
             await asyncio.sleep(delay_s * (0.5 + 0.5 * jitter()))
-            delay_s = min(delay_s * 2, _RETRY_DELAY_S_MAX)
             continue
         except CloudlessError as error:
             log.error("enrollment.refused", reason=error.reason, cause=error.message)

@@ -12,13 +12,13 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
+from cloudless.aio.backoff import Backoff
 from cloudless.errors import CloudlessError, DeadlineExceeded, Unavailable
 
 if TYPE_CHECKING:
     from cloudless.identity.renewal import Renewer
 
 LOOK_INTERVAL_S: Final = 2.0
-RETRY_DELAY_S_MAX: Final = 60.0
 _CALL_TIMEOUT_S: Final = 5.0
 
 log = structlog.get_logger(__name__)
@@ -44,21 +44,21 @@ class TrustFollower:
         jitter: Callable[[], float],
     ) -> None:
         """Runs until cancelled."""
-        delay_s = LOOK_INTERVAL_S
+        backoff = Backoff(first_s=LOOK_INTERVAL_S, max_s=60.0)
         while True:
             try:
-                async with asyncio.timeout(delay_s * (0.5 + jitter())):
+                async with asyncio.timeout(backoff.delay_s * (0.5 + jitter())):
                     await self._announced.wait()
             except TimeoutError:
                 pass
             self._announced.clear()
             step = self._step
             if step != self._followed or not connected():
-                delay_s = min(2 * delay_s, RETRY_DELAY_S_MAX)
+                backoff.fail()
                 if await _follow(renewer, sorted(addresses(), key=lambda _: jitter())):
                     self._followed = step
             else:
-                delay_s = LOOK_INTERVAL_S
+                backoff.reset()
 
 
 async def _follow(renewer: Renewer, addresses: Sequence[str]) -> bool:

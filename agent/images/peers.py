@@ -22,6 +22,7 @@ from cloudless.agent.images.progress import Progress
 from cloudless.agent.images.reference import Reference
 from cloudless.agent.images.registry import FRAME_BYTES, MISMATCH, mismatch
 from cloudless.agent.images.slow_source import Pace
+from cloudless.aio.backoff import Backoff
 from cloudless.aio.flow import Receipts
 from cloudless.aio.streams import MessageStream
 from cloudless.api.v1 import session_pb2 as pb
@@ -39,8 +40,6 @@ ANSWER_TIMEOUT_S: Final = 30.0  # the coordinator asks several nodes meanwhile
 SILENCE_TIMEOUT_S: Final = 30.0
 # The total wait for nodes that have the blob but are busy serving others.
 BUSY_S: Final = 60.0
-_BUSY_PAUSE_S: Final = 1.0
-_BUSY_PAUSE_S_MAX: Final = 8.0
 _AVOIDED_S: Final = 600.0
 _AVOIDED_MAX: Final = 256
 _FAILED_MAX: Final = 32  # nodes that may fail one transfer
@@ -173,7 +172,7 @@ class Transfer:
 
     async def _open(self, offset: int) -> Stream:
         """A stream whose next message is data. Raises FailedPrecondition(NoNeighbour)."""
-        waited_s, pause_s = 0.0, _BUSY_PAUSE_S
+        waited_s, backoff = 0.0, Backoff(first_s=1.0, max_s=8.0)
         while True:
             stream = None
             try:
@@ -202,9 +201,9 @@ class Transfer:
                 if stream is not None:
                     await stream.close()
                 raise
-            delay_s = pause_s * (0.5 + self._neighbours.jitter())
+            delay_s = backoff.fail() * (0.5 + self._neighbours.jitter())
             await asyncio.sleep(delay_s)
-            waited_s, pause_s = waited_s + delay_s, min(2 * pause_s, _BUSY_PAUSE_S_MAX)
+            waited_s += delay_s
 
     def _start(self, offset: int) -> pb.FetchBlobStart:
         return pb.FetchBlobStart(

@@ -20,6 +20,7 @@ from prometheus_client import Counter, Histogram
 from cloudless.agent.images.progress import PULLING, Progress
 from cloudless.agent.images.reference import Reference
 from cloudless.agent.runtime_api import Image
+from cloudless.aio.backoff import exponential_delay
 from cloudless.errors import CloudlessError, Internal
 from cloudless.observe.counters import from_zero
 
@@ -191,7 +192,7 @@ class Pulls:
             times = before.times + 1 if before is not None and lately else 1
             if len(self._failed) >= _FAILURES_KEPT:
                 self._failed.clear()
-            pause_s = min(_PAUSE_S_MAX, _PAUSE_S * 2 ** min(times - 1, 16))
+            pause_s = exponential_delay(times - 1, first=_PAUSE_S, limit=_PAUSE_S_MAX)
             self._failed[reference] = _Failed(error, times, self._now_s() + pause_s)
 
     async def _run(self, reference: Reference, progress: Progress) -> Image:

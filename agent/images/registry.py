@@ -30,6 +30,7 @@ from cloudless.agent.images.reference import PullSecrets, Reference
 from cloudless.agent.images.settings import Host, hosts_of
 from cloudless.agent.images.slow_source import Pace
 from cloudless.agent.images.transport import UNAVAILABLE, Transport, read_all, unreachable
+from cloudless.aio.backoff import exponential_delay
 from cloudless.config import RegistriesConfig
 from cloudless.core.access.signatures import SIGNATURE_INVALID, SIGNATURE_MISSING
 from cloudless.core.rules.image import BUILT_REGISTRY
@@ -259,7 +260,7 @@ class Registry:
 
     async def _wait(self, failures: int, error: CloudlessError) -> None:
         asked_s = getattr(error, "retry_after_s", 0.0)
-        delay_s = min(_DELAY_S_MAX, _DELAY_S * 2 ** (failures - 1)) * (0.75 + 0.5 * self._jitter())
+        delay_s = exponential_delay(failures - 1, first=_DELAY_S, limit=_DELAY_S_MAX) * (0.75 + 0.5 * self._jitter())
         await asyncio.sleep(max(delay_s, min(asked_s, registry_errors.WAIT_S_MAX)))
 
     def _pause(self, host: Host, reference: Reference) -> CloudlessError | None:

@@ -21,6 +21,7 @@ from cloudless.agent.ingress.endpoints import Endpoints, endpoints_of
 from cloudless.agent.ingress.routes import Routing, checked
 from cloudless.agent.network.catalogue import CatalogueCopy
 from cloudless.agent.runtime.process import memory
+from cloudless.aio.backoff import Backoff
 from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressTable
 from cloudless.config.agent import IngressConfig
 from cloudless.core.service import CatalogueService, ServiceEndpoint
@@ -30,7 +31,6 @@ log = structlog.get_logger(__name__)
 
 _LOOK_INTERVAL_S: Final = 0.5
 _RETRY_DELAY_S_MIN: Final = 0.5
-_RETRY_DELAY_S_MAX: Final = 10.0
 _PAUSE_S_MAX: Final = 0.3
 _REJECTIONS_MAX: Final = 1000  # of a report
 _STEERED_FILE: Final = "steered"  # in memory: the catalog revision of the proxy's endpoints
@@ -88,10 +88,10 @@ class IngressNode:
             REGISTRY.unregister(self.proxy.metrics)
 
     async def _follow_table(self) -> None:
-        loaded, delay_s = None, _RETRY_DELAY_S_MIN
+        loaded, backoff = None, Backoff(first_s=_RETRY_DELAY_S_MIN, max_s=10.0)
         while True:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(delay_s if self._failure[0] else None):
+                async with asyncio.timeout(backoff.delay_s if self._failure[0] else None):
                     await self._needs_load.wait()
             self._needs_load.clear()
             if (table := self._table) is None:
@@ -101,10 +101,11 @@ class IngressNode:
             began_s = time.monotonic()
             try:
                 await self._load(table, keep=table is not loaded)
-                loaded, delay_s, self._failure = table, _RETRY_DELAY_S_MIN, ("", "")
+                loaded, self._failure = table, ("", "")
+                backoff.reset()
             except (CloudlessError, OSError) as error:
                 self._failed(error)
-                delay_s = min(2 * delay_s, _RETRY_DELAY_S_MAX)
+                backoff.fail()
             self._report()
             if self._table is not table:  # a burst of changes: let more of them gather
                 await asyncio.sleep(min(time.monotonic() - began_s, _PAUSE_S_MAX))

@@ -17,6 +17,7 @@ import structlog
 from prometheus_client import Gauge
 
 from cloudless.agent.network import conntrack
+from cloudless.aio.backoff import exponential_delay
 from cloudless.core.overlay.embedded import Embedding
 
 Target: TypeAlias = tuple[str, int]  # address and port
@@ -55,7 +56,7 @@ class Silent:
         self._endpoints = endpoints
         self._changed = changed
         self._ipv6 = ipv6
-        self._away: dict[Target, tuple[float, float]] = {}  # the time of the next probe, and the delay after it
+        self._away: dict[Target, tuple[float, int]] = {}  # the time of the next probe, and the failed probes
         self._waiting: Mapping[bytes, Target] = {}
         self._suspects: set[Target] = set()  # targets with a connection unanswered since the last poll
 
@@ -92,8 +93,8 @@ class Silent:
                 continue
             if target not in self._away:
                 log.warning("services.endpoint_silent", endpoint=_written(target))
-            _, wait_s = self._away.get(target, (0.0, _AGAIN_S))
-            self._away[target] = now_s + wait_s, min(2 * wait_s, _AGAIN_S_MAX)
+            _, failures = self._away.get(target, (0.0, 0))
+            self._away[target] = now_s + exponential_delay(failures, first=_AGAIN_S, limit=_AGAIN_S_MAX), failures + 1
         addresses = frozenset(address for address, _ in self._away)
         SILENT.set(len(addresses))
         if addresses != self.addresses:

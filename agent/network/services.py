@@ -33,6 +33,7 @@ from cloudless.agent.network.netlink import Netlink
 from cloudless.agent.network.node_ports import Entrances
 from cloudless.agent.network.outlier_detection import Silent
 from cloudless.agent.state.status import ReportBook
+from cloudless.aio.backoff import Backoff
 from cloudless.api.v1.session_pb2 import EgressDenial
 from cloudless.core.model import ReplicaPhase
 from cloudless.core.overlay.embedded import Embedding
@@ -48,7 +49,6 @@ PROGRAMMED_SECONDS = Histogram(
 )
 
 _GATHER_S: Final = 0.01
-_RETRY_S: Final = 1.0
 _PORTS_INTERVAL_S: Final = 2.0
 _RETRY_S_MAX: Final = 300.0  # a device without nftables reports that in its features, and must not flood its log
 # The time that all nodes need to act on an endpoint's removal, which they receive simultaneously.
@@ -191,7 +191,7 @@ class ServiceNetwork:
     async def _program(self, reports: Callable[[], ReportBook | None]) -> None:
         changed = self.catalogue.changed
         changed.set()  # the kernel's state is unknown
-        retry_s = _RETRY_S
+        backoff = Backoff(first_s=1.0, max_s=_RETRY_S_MAX)
         while True:
             await changed.wait()
             began_s = time.monotonic()
@@ -210,13 +210,12 @@ class ServiceNetwork:
                     await self._silent.lead_anew()
                 finally:
                     self._answer(seen)  # last, so that DNS returns only addresses that are already routed
-                retry_s = _RETRY_S
+                backoff.reset()
             except (CloudlessError, OSError, ValueError) as error:  # ValueError: possibly data from a newer coordinator
                 self._written_as = None
                 self.entrances.report(f"the node cannot program nftables: {error}")
-                log.warning("services.not_programmed", cause=str(error), retry_in_ms=int(retry_s * 1000))
-                await asyncio.sleep(retry_s)
-                retry_s = min(2 * retry_s, _RETRY_S_MAX)
+                log.warning("services.not_programmed", cause=str(error), retry_in_ms=backoff.delay_ms)
+                await asyncio.sleep(backoff.fail())
                 changed.set()
             finally:
                 self._programming = False

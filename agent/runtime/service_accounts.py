@@ -17,6 +17,7 @@ import structlog
 
 from cloudless.agent.runtime.api_relay import HOST, ApiRelay
 from cloudless.agent.runtime_api import Sandbox
+from cloudless.aio.backoff import Backoff
 from cloudless.errors import CloudlessError, DeadlineExceeded, FailedPrecondition, Unavailable
 from cloudless.host.files import write_atomic
 from cloudless.identity.credentials import Credentials
@@ -24,7 +25,6 @@ from cloudless.observe.redaction import SecretValues
 
 CONTAINER_PATH: Final = "/var/run/secrets/cloudless/serviceaccount"
 _RETRY_S: Final = 1.0
-_RETRY_S_MAX: Final = 10.0
 _UNAVAILABLE: Final = "ServiceAccountUnavailable"
 
 log = structlog.get_logger(__name__)
@@ -131,15 +131,16 @@ class ServiceAccounts:
         return max(ttl_ms / 2000, _RETRY_S)
 
     async def _keep(self, replica_id: str, account: _Account, delay_s: float) -> None:
-        retry_s = _RETRY_S
+        backoff = Backoff(first_s=_RETRY_S, max_s=10.0)
         while True:
             await asyncio.sleep(delay_s)
             try:
-                delay_s, retry_s = await self._renew(replica_id, account), _RETRY_S
+                delay_s = await self._renew(replica_id, account)
+                backoff.reset()
             except (CloudlessError, OSError) as error:
-                if retry_s == _RETRY_S:
+                if not backoff.failures:
                     log.warning("replica.token_not_renewed", replica=replica_id, cause=str(error))
-                delay_s, retry_s = retry_s, min(2 * retry_s, _RETRY_S_MAX)
+                delay_s = backoff.fail()
 
 
 def _inode(network_namespace: Path | None) -> int:

@@ -22,6 +22,7 @@ import structlog
 from cloudless.agent import metrics
 from cloudless.agent.session.heartbeats import LEADERLESS
 from cloudless.agent.session.stream import Link, LinkServices, Stream
+from cloudless.aio.backoff import exponential_delay
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.errors import CloudlessError
 
@@ -194,7 +195,7 @@ class Session:
 
     async def _yield_to_other(self, address: str, error: CloudlessError) -> None:
         self._contested += 1
-        delay_s = min(CONTESTED_DELAY_S_MIN * 2.0 ** min(self._contested - 1, 16), CONTESTED_DELAY_S_MAX)
+        delay_s = exponential_delay(self._contested - 1, first=CONTESTED_DELAY_S_MIN, limit=CONTESTED_DELAY_S_MAX)
         delay_s *= 0.5 + 0.5 * self._jitter()
         log.error(
             "session.contested",
@@ -215,7 +216,7 @@ class Session:
         if place:
             return
         longest_s = LEADERLESS_DELAY_S_MAX if self._doubt() == LEADERLESS else RETRY_DELAY_S_MAX
-        delay_s = min(RETRY_DELAY_S_MIN * 2.0 ** min(rounds, 16), longest_s) * (0.5 + 0.5 * self._jitter())
+        delay_s = exponential_delay(rounds, first=RETRY_DELAY_S_MIN, limit=longest_s) * (0.5 + 0.5 * self._jitter())
         if until is None:
             await asyncio.sleep(delay_s)
         else:
@@ -230,7 +231,7 @@ class Session:
         address = self._next_address(addresses, doubt)
         timeout_s = CONNECT_TIMEOUT_S
         if len(addresses) > 1:
-            timeout_s = min(CONNECT_TIMEOUT_S_FIRST * 2.0 ** min(failures // len(addresses), 8), CONNECT_TIMEOUT_S)
+            timeout_s = exponential_delay(failures // len(addresses), first=CONNECT_TIMEOUT_S_FIRST, limit=timeout_s)
         try:
             async with asyncio.timeout(timeout_s):
                 link = await self._greet(address, only_with_leader=doubt == LEADERLESS)

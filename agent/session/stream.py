@@ -20,6 +20,7 @@ from cloudless.agent.state.assignment_patches import ReceivedSets
 from cloudless.agent.state.config_maps import ReceivedConfigMaps
 from cloudless.agent.state.signed_assignments import REFUSED, Granted, Grants, Renewal
 from cloudless.agent.state.status import Observation, ReportBook
+from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
 from cloudless.aio.streams import MessageStream
 from cloudless.api.v1 import session_pb2 as pb
@@ -34,8 +35,6 @@ log = structlog.get_logger(__name__)
 
 Stream: TypeAlias = MessageStream[pb.ConnectRequest, pb.ConnectResponse]
 
-_REPORT_RETRY_S: Final = 2.0
-_REPORT_RETRY_S_MAX: Final = 30.0
 # A report larger than this is sent in parts, far below the transport's limit.
 _OBSERVATIONS_PER_REPORT: Final = 500
 _REPORT_BYTES_MAX: Final = 2**20  # coordinators reject messages over 4 MiB
@@ -248,19 +247,19 @@ class Link:
         """Sends the changes since that version (None: everything) until they are acknowledged. Each retry carries the
         latest status. Returns the acknowledged version."""
         reports = self._services.node.reports
-        retry_s = _REPORT_RETRY_S
+        backoff = Backoff(first_s=2.0, max_s=30.0)
         while True:
             version = reports.version
             observations = reports.everything() if since is None else reports.since(since)
             last = await self._send_report(observations, full=since is None)
             try:
-                async with asyncio.timeout(retry_s):
+                async with asyncio.timeout(backoff.delay_s):
                     while self._acknowledged_sequence < last:
                         self._acknowledged.clear()
                         await self._acknowledged.wait()
             except TimeoutError:
-                log.warning("session.report_repeated", sequence=last, waited_ms=int(retry_s * 1000))
-                retry_s = min(retry_s * 2, _REPORT_RETRY_S_MAX)
+                log.warning("session.report_repeated", sequence=last, waited_ms=backoff.delay_ms)
+                backoff.fail()
             else:
                 reports.acknowledge(version)
                 return version

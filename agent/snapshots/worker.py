@@ -26,6 +26,7 @@ from cloudless.agent.snapshots.progress import Progress
 from cloudless.agent.snapshots.prune import prune
 from cloudless.agent.snapshots.repository import Objects, Reference, Repository
 from cloudless.agent.snapshots.restore import restore
+from cloudless.aio.backoff import Backoff
 from cloudless.errors import CloudlessError, PermissionDenied, Unavailable
 from cloudless.s3.endpoint import S3Directory, S3Location
 
@@ -73,7 +74,7 @@ class PatientObjects:
             self._progress.transferred_bytes += len(data)
 
     def _retried(self, request: Callable[[], T]) -> T:
-        started_s, delay_s = time.monotonic(), 0.25
+        started_s, backoff = time.monotonic(), Backoff(first_s=0.25, max_s=5.0)
         while True:
             try:
                 result = request()
@@ -81,8 +82,7 @@ class PatientObjects:
                 if time.monotonic() - started_s >= (self._patience_s if error.retryable else _DENIED_S):
                     raise
                 self._progress.message = error.message
-                time.sleep(delay_s)
-                delay_s = min(2 * delay_s, 5.0)
+                time.sleep(backoff.fail())
             else:
                 self._progress.message = ""
                 return result

@@ -17,6 +17,7 @@ import structlog
 from cloudless.agent.runtime_api import Runtime, Sandbox
 from cloudless.agent.state.status import ReportBook
 from cloudless.agent.steps import outputs, uploads
+from cloudless.aio.backoff import Backoff
 from cloudless.api.v1 import step_job_pb2 as pb
 from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import to_proto
@@ -31,7 +32,6 @@ from cloudless.workflow import step_jobs
 log = structlog.get_logger(__name__)
 T = TypeVar("T")
 
-RETRY_S: Final = 0.5
 RETRY_S_MAX: Final = 10.0
 UPLOAD_TRIES: Final = 12  # about a minute and a half
 UPLOADS_MAX: Final = 2
@@ -184,7 +184,7 @@ async def _retried(
     work: Callable[[], Awaitable[T]], *, tries: int = 0, final: tuple[type[CloudlessError], ...] | None = None
 ) -> T:
     """Repeats after a retryable error; with `final`, after every error but those. `tries` 0: without end."""
-    delay_s = RETRY_S
+    backoff = Backoff(first_s=0.5, max_s=RETRY_S_MAX)
     while True:
         try:
             return await work()
@@ -193,5 +193,4 @@ async def _retried(
             passing = not isinstance(error, final) if final else error.retryable or isinstance(error, DeadlineExceeded)
             if not passing or tries == 0:
                 raise
-        await asyncio.sleep(delay_s)
-        delay_s = min(2 * delay_s, RETRY_S_MAX)
+        await asyncio.sleep(backoff.fail())

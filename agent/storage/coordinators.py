@@ -14,6 +14,7 @@ import grpc.aio
 from google.protobuf import descriptor_pool
 from google.protobuf.message_factory import GetMessageClass
 
+from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
 from cloudless.errors import CloudlessError, DeadlineExceeded, Unauthenticated, Unavailable
 from cloudless.identity.channel import (
@@ -27,8 +28,6 @@ from cloudless.identity.credentials import Credentials
 
 RETRY_FOR_MS: Final = 30_000
 CALL_TIMEOUT_S: Final = 60.0
-_RETRY_DELAY_S_MIN: Final = 0.05
-_RETRY_DELAY_S_MAX: Final = 1.0
 _CLOSE_GRACE_S: Final = 20.0
 _PACKAGE: Final = "cloudless.api.v1."
 _OPTIONS: Final = (*SESSION_OPTIONS, ("grpc.enable_retries", 0))
@@ -69,7 +68,7 @@ class CoordinatorClient:
 
     async def call(self, method: str, request: Any) -> Any:
         metadata: tuple[tuple[str, str], ...] = ((REQUEST_ID_METADATA, secrets.token_hex(16)),)
-        clock, delay_s = self._clock, _RETRY_DELAY_S_MIN
+        clock, backoff = self._clock, Backoff(first_s=0.05, max_s=1.0)
         sent_ms, sent_at_ms = clock.monotonic_ms(), clock.now_ms()
         while True:
             try:
@@ -80,8 +79,7 @@ class CoordinatorClient:
                     raise
                 if clock.monotonic_ms() - sent_ms >= RETRY_FOR_MS:
                     raise Unavailable(error.message, reason=error.reason, remedy=error.remedy) from None
-            await asyncio.sleep(delay_s)
-            delay_s = min(2 * delay_s, _RETRY_DELAY_S_MAX)
+            await asyncio.sleep(backoff.fail())
             # The monotonic clock stops during suspend. Overestimating the age is safe; underestimating it is not.
             age_ms = max(clock.monotonic_ms() - sent_ms, clock.now_ms() - sent_at_ms, 1)
             metadata = (metadata[0], (REQUEST_AGE_METADATA, str(age_ms)))

@@ -29,6 +29,7 @@ from cloudless.agent.storage.firewall import StorageFirewall
 from cloudless.agent.storage.holder import layout
 from cloudless.agent.storage.listeners import BRIDGE, CHUNKS, HTTPS, LOOPBACK, PLAIN
 from cloudless.agent.storage.orders import Orders, Setup
+from cloudless.aio.backoff import exponential_delay
 from cloudless.config import AgentConfig
 from cloudless.core.model import Feature
 from cloudless.core.storage.storage_node import HOLDER_FEATURE, STORAGE_FEATURE
@@ -42,8 +43,6 @@ RUNNING = Gauge("cloudless_storage_process_running", "1 while this node runs a s
 FAILURES = Counter("cloudless_storage_process_failures_total", "Times that the storage process ended unexpectedly.")
 
 _LOOK_INTERVAL_S: Final = 0.5
-_RETRY_DELAY_S_MIN: Final = 0.5
-_RETRY_DELAY_S_MAX: Final = 60.0
 _HEALTHY_AFTER_S: Final = 60.0
 _FAILURES_REPORTED: Final = 4  # in a row; then the node's features say that it has no storage process
 _DISK_THRESHOLD_BYTES_MAX: Final = 2**30
@@ -140,7 +139,7 @@ class StorageLauncher:
                 failures = 0 if not cause else 1 if loop.time() - began_s >= _HEALTHY_AFTER_S else failures + 1
                 if cause:
                     FAILURES.inc()
-                    delay_s = min(_RETRY_DELAY_S_MIN * 2.0 ** min(failures - 1, 16), _RETRY_DELAY_S_MAX)
+                    delay_s = exponential_delay(failures - 1, first=0.5, limit=60.0)
                     log.error("storage.process_failed", cause=cause, failures=failures, retry_in_ms=int(delay_s * 1000))
                     if failures >= _FAILURES_REPORTED:
                         self._report(f"its process keeps failing: {cause}"[:200])

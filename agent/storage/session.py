@@ -13,6 +13,7 @@ from prometheus_client import Gauge
 
 from cloudless.agent.storage.coordinators import Connection, CoordinatorClient
 from cloudless.agent.storage.view import MapView
+from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
 from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.api.v1 import storage_pb2 as pb
@@ -28,8 +29,6 @@ HEARTBEAT_S: Final = 5.0
 SILENCE_S: Final = 20.0
 _SILENCE_S_IF_AGENT_MOVED: Final = 7.0  # the agent's heartbeats notice a dead coordinator sooner
 _LOOK_INTERVAL_S: Final = 0.5
-_RETRY_DELAY_S_MIN: Final = 0.1
-_RETRY_DELAY_S_MAX: Final = 3.0
 
 
 class StorageSession:
@@ -55,13 +54,12 @@ class StorageSession:
     async def run(self) -> None:
         """Runs until cancelled."""
         failed: list[str] = []  # in this round
-        delay_s, last_cause = _RETRY_DELAY_S_MIN, ""
+        backoff, last_cause = Backoff(first_s=0.1, max_s=3.0), ""
         while True:
             address = next((each for each in self._addresses() if each not in failed), "")
             if not address:
                 failed.clear()
-                await asyncio.sleep(delay_s)
-                delay_s = min(2 * delay_s, _RETRY_DELAY_S_MAX)
+                await asyncio.sleep(backoff.fail())
                 continue
             connection = Connection(address, self._credentials(), self._clock)
             renewed = False
@@ -70,7 +68,8 @@ class StorageSession:
                 renewed = True
             except CloudlessError as error:
                 if self._established:
-                    failed, delay_s, last_cause = [], _RETRY_DELAY_S_MIN, ""
+                    failed, last_cause = [], ""
+                    backoff.reset()
                 failed.append(address)
                 if str(error) != last_cause:
                     log.warning("storage.session_lost", coordinator=address, reason=error.reason, cause=str(error))

@@ -15,6 +15,7 @@ import structlog
 
 from cloudless.agent.core import model as m
 from cloudless.agent.runtime_api import ListedInPart, Runtime, SandboxView
+from cloudless.aio.backoff import Backoff
 from cloudless.errors import CloudlessError
 
 log = structlog.get_logger(__name__)
@@ -79,23 +80,22 @@ class Looking:
             group.create_task(self._resync_now_and_then())
 
     async def _follow_events(self) -> None:
-        delay_s = _RETRY_DELAY_S_MIN
+        backoff = Backoff(first_s=_RETRY_DELAY_S_MIN, max_s=_RETRY_DELAY_S_MAX)
         loop = asyncio.get_running_loop()
         while True:
             late = loop.call_later(_SUBSCRIBED_DELAY_S, self.resync)
             cause = "the stream ended"
             try:
                 async for event in self._runtime.events():
-                    delay_s = _RETRY_DELAY_S_MIN
+                    backoff.reset()
                     if event.kind != "start":  # the agent caused the start, and already has its result
                         self._post(event.replica_id, m.SomethingChanged())
             except CloudlessError as error:
                 cause = str(error)
             finally:
                 late.cancel()
-            log.warning("runtime.events_interrupted", cause=cause, retry_in_ms=int(delay_s * 1000))
-            await asyncio.sleep(delay_s)
-            delay_s = min(delay_s * 2, _RETRY_DELAY_S_MAX)
+            log.warning("runtime.events_interrupted", cause=cause, retry_in_ms=backoff.delay_ms)
+            await asyncio.sleep(backoff.fail())
             self.resync()
 
     async def _resync_now_and_then(self) -> None:
@@ -104,7 +104,7 @@ class Looking:
             self.resync()
 
     async def _look_when_wanted(self) -> None:
-        delay_s = _RETRY_DELAY_S_MIN
+        backoff = Backoff(first_s=_RETRY_DELAY_S_MIN, max_s=_RETRY_DELAY_S_MAX)
         rest: asyncio.TimerHandle | None = None  # retries the replicas that a partial listing did not cover
         while True:
             await self._wanted.wait()
@@ -117,7 +117,7 @@ class Looking:
                 async with asyncio.timeout(LIST_TIMEOUT_S):
                     views = {view.replica_id: view for view in await self._runtime.list()}
             except ListedInPart as error:
-                log.warning("runtime.listed_in_part", cause=str(error), retry_in_ms=int(delay_s * 1000))
+                log.warning("runtime.listed_in_part", cause=str(error), retry_in_ms=backoff.delay_ms)
                 views = {view.replica_id: view for view in error.views}
                 told = {replica_id for replica_id in marked if error.tells_of(replica_id)}
                 self._marked |= marked - told
@@ -126,18 +126,16 @@ class Looking:
                 survey = False
                 if rest is not None:
                     rest.cancel()
-                rest = asyncio.get_running_loop().call_later(delay_s, self._wanted.set)
-                delay_s = min(delay_s * 2, _RETRY_DELAY_S_MAX)
+                rest = asyncio.get_running_loop().call_later(backoff.fail(), self._wanted.set)
             except (CloudlessError, TimeoutError, OSError) as error:
-                log.warning("runtime.list_failed", cause=str(error) or "timed out", retry_in_ms=int(delay_s * 1000))
+                log.warning("runtime.list_failed", cause=str(error) or "timed out", retry_in_ms=backoff.delay_ms)
                 self._marked |= marked
                 self._survey_wanted |= survey
-                await asyncio.sleep(delay_s)
-                delay_s = min(delay_s * 2, _RETRY_DELAY_S_MAX)
+                await asyncio.sleep(backoff.fail())
                 self._wanted.set()
                 continue
             else:
-                delay_s = _RETRY_DELAY_S_MIN
+                backoff.reset()
             for replica_id, before in ended.items():
                 now = self._operations_ended(replica_id)
                 if before is None or now is None:

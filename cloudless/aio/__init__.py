@@ -1,1 +1,1 @@
-"""Building blocks for code that waits: the clock, streams, flow control, datagrams and signals."""
+"""Building blocks for code that waits: backoff, the clock, streams, flow control, datagrams and signals."""

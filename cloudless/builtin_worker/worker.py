@@ -9,6 +9,7 @@ import traceback
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
 
+from cloudless.aio.backoff import Backoff
 from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.api.v1 import builtin_pb2 as pb
 from cloudless.builtin_worker import ai_step, http_step, lineage, notifications
@@ -24,8 +25,6 @@ log = logging.getLogger(__name__)
 TASKS_AT_ONCE: Final = 32
 POLL_S: Final = 20.0
 GRACE_S: Final = 20.0  # for running tasks when it stops; less than the workload's grace period
-RETRY_S: Final = 0.2
-RETRY_S_MAX: Final = 3.0
 INFO_BYTES_MAX: Final = 8192
 _LAST_WORD_S: Final = 5.0
 _ENDED: Final = frozenset({"TaskNotFound", "AttemptEnded"})
@@ -71,17 +70,16 @@ class Worker:
 
     async def _call(self, method: str, request: Any, *, wait_s: float = 0) -> Any:
         """Repeats until a coordinator decides. A token is renewed by the agent, so its refusal may pass too."""
-        delay_s = RETRY_S
+        backoff = Backoff(first_s=0.2, max_s=3.0)
         while True:
             try:
                 return await self._coordinator.call(method, request, wait_s=wait_s)
             except CloudlessError as error:
                 if not error.retryable and not isinstance(error, Unauthenticated):
                     raise
-                if delay_s == RETRY_S:
+                if not backoff.failures:
                     log.warning("%s is delayed: %s", method, error.message)
-            await asyncio.sleep(delay_s)
-            delay_s = min(2 * delay_s, RETRY_S_MAX)
+            await asyncio.sleep(backoff.fail())
 
     async def _serve(self, leased: Any) -> None:
         work, lease = asyncio.create_task(self._attempt(leased)), asyncio.create_task(self._renew(leased))

@@ -9,6 +9,7 @@ from contextlib import suppress
 import structlog
 from prometheus_client import Gauge
 
+from cloudless.aio.backoff import exponential_delay
 from cloudless.aio.clock import Clock
 from cloudless.errors import CloudlessError
 from cloudless.identity.credentials import Credentials
@@ -100,7 +101,7 @@ class Renewer:
                 await self._renew_at_least_here()
                 attempt = 0
             except Exception as error:
-                retry_ms = min(RETRY_DELAY_MS_MIN * 2 ** min(attempt, 16), RETRY_DELAY_MS_MAX)
+                retry_ms = exponential_delay(attempt, first=RETRY_DELAY_MS_MIN, limit=RETRY_DELAY_MS_MAX)
                 # A short-lived certificate leaves no time for long pauses.
                 life_ms = self.credentials.expires_at_ms - self.credentials.not_before_ms
                 retry_ms = max(RETRY_DELAY_MS_MIN // 4, min(retry_ms, life_ms // 20))

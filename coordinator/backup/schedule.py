@@ -15,6 +15,7 @@ from typing import Final
 import structlog
 from prometheus_client import Counter, Gauge
 
+from cloudless.aio.backoff import exponential_delay
 from cloudless.aio.clock import Clock
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.backup import coverage, purge, upload
@@ -234,7 +235,9 @@ class ScheduledBackups:
         CURRENT.set(at_ms / 1000)
 
     def _failed(self, error: Exception) -> None:
-        retry_ms = min(RETRY_DELAY_MS_MIN * 2 ** min(self._failures, 16), RETRY_DELAY_MS_MAX, self._interval_ms)
+        retry_ms = exponential_delay(
+            self._failures, first=RETRY_DELAY_MS_MIN, limit=min(RETRY_DELAY_MS_MAX, self._interval_ms)
+        )
         self._retry_at_ms = self._clock.monotonic_ms() + retry_ms
         self._failures += 1
         cause = error.message if isinstance(error, CloudlessError) else str(error) or type(error).__name__

@@ -17,6 +17,7 @@ from typing import Final
 import structlog
 from prometheus_client import Counter
 
+from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
 from cloudless.backups import remote as remote_backup
 from cloudless.config import BackupConfig
@@ -30,7 +31,6 @@ UPLOADS: Final = from_zero(
     "uploaded", "present", "failed",
 )  # fmt: skip
 RETRY_DELAY_S_MIN: Final = 30.0
-RETRY_DELAY_S_MAX: Final = 30 * 60.0
 
 log = structlog.get_logger(__name__)
 
@@ -65,7 +65,7 @@ class BackupUploads:
 
     async def run(self) -> None:
         """Uploads whenever poked, retrying with backoff. Never returns."""
-        delay_s, announced = RETRY_DELAY_S_MIN, ""
+        backoff, announced = Backoff(first_s=RETRY_DELAY_S_MIN, max_s=30 * 60.0), ""
         while True:
             self._due.clear()
             try:
@@ -80,10 +80,10 @@ class BackupUploads:
                     with contextlib.suppress(CloudlessError):
                         await self._announce(cause)
                         announced = reason
-                await asyncio.sleep(delay_s)
-                delay_s = min(2 * delay_s, RETRY_DELAY_S_MAX)
+                await asyncio.sleep(backoff.fail())
             else:
-                self.failure, delay_s, announced = "", RETRY_DELAY_S_MIN, ""
+                self.failure = announced = ""
+                backoff.reset()
                 await self._due.wait()
 
     def _upload(self) -> None:

@@ -15,6 +15,7 @@ from typing import Final
 import structlog
 
 from cloudless import admin_context, contexts
+from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
 from cloudless.api.v1 import member_pb2
 from cloudless.config import CoordinatorConfig
@@ -33,7 +34,6 @@ from cloudless.identity.keys import load_key_pem
 from cloudless.identity.renewal import Renewer
 
 LOOK_INTERVAL_S: Final = 0.5
-RETRY_DELAY_S_MAX: Final = 10.0
 PROPOSE_TIMEOUT_S: Final = 10.0
 
 log = structlog.get_logger(__name__)
@@ -68,15 +68,15 @@ class RotationFollower:
 
     async def run(self) -> None:
         """Runs until cancelled."""
-        delay_s = LOOK_INTERVAL_S
+        backoff = Backoff(first_s=LOOK_INTERVAL_S, max_s=10.0)
         while True:
             try:
                 await self.look()
-                delay_s = LOOK_INTERVAL_S
+                backoff.reset()
             except (CloudlessError, OSError, TimeoutError) as error:
                 log.warning("authority.rotation_delayed", cause=str(error) or type(error).__name__)
-                delay_s = min(2 * delay_s, RETRY_DELAY_S_MAX)
-            await asyncio.sleep(delay_s)
+                backoff.fail()
+            await asyncio.sleep(backoff.delay_s)
 
     async def look(self) -> None:
         """Runs one round. Raises CloudlessError, OSError or TimeoutError, after which it should be retried."""

@@ -30,6 +30,7 @@ import grpc.aio
 import structlog
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
+from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
 from cloudless.api.v1 import control_pb2, member_pb2, member_pb2_grpc
 from cloudless.build import version
@@ -73,8 +74,6 @@ _LOG_FILE: Final = "log-begun"
 _JOINED: Final = "joined"
 _CALL_TIMEOUT_S: Final = 15.0
 _CENSUS_TIMEOUT_S: Final = 3.0
-_RETRY_DELAY_S_MIN: Final = 0.1
-_RETRY_DELAY_S_MAX: Final = 10.0
 T = TypeVar("T")
 
 log = structlog.get_logger(__name__)
@@ -441,13 +440,13 @@ class _Retries:
 
     async def run(self, event: str, work: Callable[[], Awaitable[T]], *, of: str, also: tuple[str, ...] = ()) -> T:
         """`also`: further error reasons to retry."""
-        delay_s = _RETRY_DELAY_S_MIN
+        backoff = Backoff(first_s=0.1, max_s=10.0)
         while True:
             try:
                 return await work()
             except CloudlessError as error:
                 if not error.retryable and error.reason not in also:
                     raise
+                delay_s = backoff.fail()
                 log.warning(event, of=of, reason=error.reason, cause=error.message, again_in_s=round(delay_s, 1))
             await asyncio.sleep(delay_s * (0.5 + self._jitter()))
-            delay_s = min(delay_s * 2, _RETRY_DELAY_S_MAX)

@@ -14,6 +14,7 @@ from typing import Final
 import structlog
 from prometheus_client import Gauge
 
+from cloudless.aio.backoff import Backoff
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.cluster import key_sources
 from cloudless.coordinator.cluster.key_sources import RootKey
@@ -29,7 +30,6 @@ DERIVED: Final = "derived"
 _NONE: Final = MasterKeys()
 _KEY: Final = (_NONE.metadata.namespace, _NONE.metadata.name)
 _LOOK_INTERVAL_S: Final = 0.2
-_RETRY_DELAY_S_MAX: Final = 15.0
 
 log = structlog.get_logger(__name__)
 
@@ -150,10 +150,10 @@ class Keyring:
 
     async def run(self) -> None:
         """Runs until cancelled. Retries a failed source with backoff."""
-        delay_s = _LOOK_INTERVAL_S
+        backoff = Backoff(first_s=_LOOK_INTERVAL_S, max_s=15.0)
         while True:
-            await asyncio.sleep(delay_s)
-            delay_s = _LOOK_INTERVAL_S if await self.refresh() else min(2 * delay_s, _RETRY_DELAY_S_MAX)
+            await asyncio.sleep(backoff.delay_s)
+            backoff.failures = 0 if await self.refresh() else backoff.failures + 1
 
     async def _read(self, source: str) -> key_sources.Material:
         config = self._config

@@ -20,6 +20,7 @@ import structlog
 from opentelemetry import trace
 from prometheus_client import Counter, Gauge, Histogram
 
+from cloudless.aio.backoff import exponential_delay
 from cloudless.coordinator.store.store import Batch, Snapshot, Store
 from cloudless.coordinator.store.watch import TAKEN_MAX
 from cloudless.errors import CloudlessError, Compacted, Unavailable, WatchLagged
@@ -392,7 +393,7 @@ class _Term(Generic[S, K]):
             self.mark(key)
 
     def _back_off(self, key: K, attempt: int) -> None:
-        ceiling = min(BACKOFF_MS_MAX, BACKOFF_MS_MIN * 2 ** min(attempt - 1, 20))
+        ceiling = exponential_delay(attempt - 1, first=BACKOFF_MS_MIN, limit=BACKOFF_MS_MAX)
         self._mark_later(key, round(ceiling * self._owner._rng.uniform(0.5, 1.0)))
 
     def _wake_at(self, key: K, at_ms: int | None) -> None:

@@ -15,6 +15,7 @@ from typing import Any, Final
 
 import structlog
 
+from cloudless.aio.backoff import Backoff
 from cloudless.coordinator.engine.interface import RunBlocking
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.record import HEADER_BYTES, HardState, LogEntry
@@ -87,7 +88,7 @@ class Writer:
         self._number = 0  # the newest Persist written
         self._reported = 0
         self._full: DiskFull | None = None
-        self._retry_s = RETRY_S
+        self._backoff = Backoff(first_s=RETRY_S, max_s=RETRY_S_MAX)
         self._retry: asyncio.TimerHandle | None = None
         self._pace = Pace(INLINE_SYNC_S)
         self._append_pace = Pace(INLINE_APPEND_S)
@@ -255,7 +256,7 @@ class Writer:
 
     def _done(self) -> None:
         self._busy = False
-        self._retry_s = RETRY_S
+        self._backoff.reset()
         full, self._full = self._full, None
         self._report()  # first, because peers wait for it
         took_s = self._wal.last_sync_s
@@ -274,8 +275,7 @@ class Writer:
         self._busy = False
         self._full = error
         if not self._stopped:
-            self._retry = self._loop.call_later(self._retry_s, self._try_again)
-            self._retry_s = min(self._retry_s * 2, RETRY_S_MAX)
+            self._retry = self._loop.call_later(self._backoff.fail(), self._try_again)
         self._report()
         self._on_full(error)
 

@@ -23,6 +23,7 @@ from typing import Final, Protocol
 import structlog
 from prometheus_client import Counter, Gauge
 
+from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
 from cloudless.aio.streams import MessageStream
 from cloudless.api.v1 import member_pb2, types_pb2
@@ -31,8 +32,6 @@ from cloudless.errors import CloudlessError
 
 log = structlog.get_logger(__name__)
 
-RETRY_DELAY_MS_MIN: Final = 100
-RETRY_DELAY_MS_MAX: Final = 2_000
 CONNECT_TIMEOUT_MS: Final = 5_000
 # Heartbeat intervals without a response after which a coordinator counts as lost.
 SILENT_INTERVALS: Final = 2
@@ -265,14 +264,15 @@ class Observer:
             OBSERVED.set(0)
 
     async def _follow(self, name: str) -> None:
-        failures = 0
+        backoff = Backoff(first_s=0.1, max_s=2.0)
         while True:
             answered, cause = False, "it closed the stream"
             try:
                 async with aclosing(self._peers.observe(name)) as answers:
                     async for answer in _patiently(answers, CONNECT_TIMEOUT_MS / 1000, self._silence_s):
                         if not answered:
-                            answered, failures = True, 0
+                            answered = True
+                            backoff.reset()
                             OBSERVED.inc()
                             log.info("coordinator.observed", coordinator=name, nodes=len(answer.nodes))
                         self._observations.take(name, answer)
@@ -291,9 +291,7 @@ class Observer:
             if answered:
                 OBSERVATIONS_LOST.inc()
                 log.warning("coordinator.observation_lost", coordinator=name, cause=cause)
-            delay_ms = min(RETRY_DELAY_MS_MIN * 2 ** min(failures, 10), RETRY_DELAY_MS_MAX)
-            failures += 1
-            await asyncio.sleep(delay_ms * (0.5 + 0.5 * self._jitter()) / 1000)
+            await asyncio.sleep(backoff.fail() * (0.5 + 0.5 * self._jitter()))
 
 
 async def _patiently(

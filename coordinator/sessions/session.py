@@ -16,6 +16,7 @@ from typing import Any
 import structlog
 from prometheus_client import Counter
 
+from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
 from cloudless.aio.streams import MessageStream
 from cloudless.aio.tasks import cancel_all
@@ -324,15 +325,14 @@ class AgentSession:
         """Waits until the local state is known to be current. A lagging coordinator must not send assignments, or the
         node would stop replicas that another coordinator assigned. Without a leader this keeps waiting, and the node
         keeps running its last assignments."""
-        failures = 0
+        backoff = Backoff(first_s=RETRY_DELAY_MS_MIN / 1000, max_s=LEADERLESS_DELAY_MS_MAX / 1000)
         while not self._current.is_set():
             try:
                 await self._store.read_barrier()
                 self._current.set()
             except CloudlessError as error:
                 log.debug("session.not_current", node=self.node_id, reason=error.reason, cause=error.message)
-                await asyncio.sleep(min(RETRY_DELAY_MS_MIN * 2 ** min(failures, 10), LEADERLESS_DELAY_MS_MAX) / 1000)
-                failures += 1
+                await asyncio.sleep(backoff.fail())
         self._write_due.set()
         self._recorder.state_is_current()
         held, self._held_reports = self._held_reports, []

@@ -15,6 +15,7 @@ from typing import Any, Protocol
 import structlog
 from prometheus_client import Counter
 
+from cloudless.aio.backoff import exponential_delay
 from cloudless.aio.clock import Clock
 from cloudless.api.v1 import service_pb2, session_pb2, types_pb2
 from cloudless.api.v1.convert import from_proto
@@ -233,7 +234,7 @@ class Recorder:
                 raise removed(self._node_id) from None
             except CloudlessError as error:
                 longest_ms = LEADERLESS_DELAY_MS_MAX if error.reason == "NoLeader" else RETRY_DELAY_MS_MAX
-                delay_ms = min(RETRY_DELAY_MS_MIN * 2 ** min(failures, 10), longest_ms)
+                delay_ms = exponential_delay(failures, first=RETRY_DELAY_MS_MIN, limit=longest_ms)
                 failures += 1
                 log.warning(
                     "session.report_not_recorded",

@@ -11,6 +11,7 @@ from typing import Final
 
 from prometheus_client import Counter
 
+from cloudless.aio.backoff import Backoff
 from cloudless.coordinator.engine.interface import Committed, Engine
 from cloudless.errors import CloudlessError, DiskFull, ResourceExhausted, Unavailable
 
@@ -33,7 +34,7 @@ class Proposer:
     async def propose(self, data: bytes, *, term: int | None) -> Committed:
         """Like `Engine.propose`, with the same errors. A proposal with a `term` is not retried."""
         loop = self._loop
-        give_up_at, pause_s = loop.time() + self._timeout_s, _BACKOFF_S
+        give_up_at, backoff = loop.time() + self._timeout_s, Backoff(first_s=_BACKOFF_S, max_s=_BACKOFF_S_MAX)
         unknown = False  # an earlier attempt may have been accepted, so a later refusal is not definite
         while True:
             if self._closed:
@@ -42,7 +43,7 @@ class Proposer:
                 return await self._engine.propose(data, term=term)
             except Unavailable as error:
                 final = term is not None or error.reason == "StoreClosed" or self._engine.failure is not None
-                if final or loop.time() + pause_s > give_up_at:
+                if final or loop.time() + backoff.delay_s > give_up_at:
                     if unknown and error.reason == "NoLeader":
                         raise _repetition_refused(error) from error
                     raise
@@ -52,8 +53,7 @@ class Proposer:
                     raise _repetition_refused(error) from error
                 raise
             PROPOSALS_REPEATED.inc()
-            await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, _BACKOFF_S_MAX)
+            await asyncio.sleep(backoff.fail())
 
     def close(self) -> None:
         """Stops accepting and retrying proposals. Those that the engine already has may still be committed."""

@@ -22,13 +22,13 @@ from cloudless.agent.runtime.containerd.pipes import FifoReader, FifoWriter
 from cloudless.agent.runtime.containerd.secret_env import Process, keep_in_memory
 from cloudless.agent.runtime.containerd.tasks import PROCESS_TYPE, start_failure
 from cloudless.agent.runtime_api import ExecRequest
+from cloudless.aio.backoff import Backoff
 from cloudless.aio.tasks import cancel_all
 from cloudless.aio.waiting import outcome
 from cloudless.errors import CloudlessError, FailedPrecondition, Internal, NotFound, Unavailable
 
 _RECONNECT_S = 0.5
 _ABANDON_S = 2.0
-_LOOK_S, _LOOK_S_MAX = 0.01, 5.0  # the poll interval for a killed program's exit
 _LOST_EXIT_CODE = 255
 _QUEUE = 16  # chunks of at most 64 KiB
 # runc needs a varying number of threads in the container before the command starts, so near the pids limit it sometimes
@@ -264,7 +264,7 @@ class ContainerdExec:
 
     async def _end(self) -> None:
         """Returns once the process has exited, or if it never started. Raises Unavailable."""
-        pause_s = _LOOK_S
+        backoff = Backoff(first_s=0.01, max_s=5.0)
         while True:
             try:
                 await self._delete()
@@ -276,8 +276,7 @@ class ContainerdExec:
             except CloudlessError:  # it is still running
                 with contextlib.suppress(CloudlessError):
                     await self._kill()
-            await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, _LOOK_S_MAX)
+            await asyncio.sleep(backoff.fail())
 
     def _forget_whole(self) -> None:
         if self._whole is not None:

@@ -15,6 +15,7 @@ from cloudless.agent.storage.repair.batches import Batch
 from cloudless.agent.storage.repair.comparison import Comparison
 from cloudless.agent.storage.repair.pacing import Pacer
 from cloudless.agent.storage.repair.scrub import Scrubber
+from cloudless.aio.backoff import Backoff
 from cloudless.api.v1 import repair_pb2 as pb
 from cloudless.errors import CloudlessError
 
@@ -23,7 +24,6 @@ log = structlog.get_logger(__name__)
 COMPARE_INTERVAL_S: Final = 86_400.0
 _LOOK_INTERVAL_S: Final = 60.0
 _TRASH_INTERVAL_S: Final = 3600.0
-_RETRY_S_MIN, _RETRY_S_MAX = 0.5, 30.0
 
 
 class RepairWorker:
@@ -55,16 +55,17 @@ class RepairWorker:
                 group.create_task(self._repeat(step))
 
     async def _repeat(self, step: Callable[[], Awaitable[None]]) -> None:
-        delay_s, cause = _RETRY_S_MIN, ""
+        backoff, cause = Backoff(first_s=0.5, max_s=30.0), ""
         while True:
             try:
                 await step()
-                delay_s, cause = _RETRY_S_MIN, ""
+                backoff.reset()
+                cause = ""
             except (CloudlessError, OSError) as error:
                 if str(error) != cause:
                     log.warning("repair.step_failed", step=step.__name__.lstrip("_"), cause=str(error))
-                await asyncio.sleep(delay_s * self._rng.uniform(0.5, 1.0))
-                delay_s, cause = min(2 * delay_s, _RETRY_S_MAX), str(error)
+                await asyncio.sleep(backoff.fail() * self._rng.uniform(0.5, 1.0))
+                cause = str(error)
 
     async def _repair(self) -> None:
         known = self._orders

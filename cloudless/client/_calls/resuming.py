@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
+from cloudless.aio.backoff import exponential_delay
 from cloudless.errors import CloudlessError, Compacted, DeadlineExceeded, FailedPrecondition, Unavailable, WatchLagged
 
 PAGE_SIZE: Final = 1000
@@ -76,7 +77,7 @@ class Cursor:
 
 
 def reconnect_delay_ms(failures: int) -> int:
-    return min(RECONNECT_MS_FIRST << min(failures, 8), RECONNECT_MS_MAX)
+    return exponential_delay(failures, first=RECONNECT_MS_FIRST, limit=RECONNECT_MS_MAX)
 
 
 def log_may_return(error: CloudlessError) -> bool:

@@ -8,6 +8,7 @@ from typing import Final
 
 import structlog
 
+from cloudless.aio.backoff import Backoff
 from cloudless.coordinator.access.secrets import resealing
 from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.access.secrets.master_keys import BeginRotation, FinishRotation, ReportMasterKey, keys_of
@@ -23,7 +24,6 @@ from cloudless.errors import CloudlessError
 
 LOOK_INTERVAL_S: Final = 0.2
 TAKE_OVER_MS: Final = 5_000  # without progress; the leader may lack a key
-_RETRY_DELAY_S_MAX: Final = 30.0
 
 log = structlog.get_logger(__name__)
 
@@ -89,15 +89,16 @@ class KeyController:
 
 
 async def _repeat(step: Callable[[], Awaitable[None]]) -> None:
-    delay_s, last_cause = LOOK_INTERVAL_S, ""
+    backoff, last_cause = Backoff(first_s=LOOK_INTERVAL_S, max_s=30.0), ""
     while True:
-        await asyncio.sleep(delay_s)
+        await asyncio.sleep(backoff.delay_s)
         try:
             await step()
         except (CloudlessError, OSError) as error:
-            delay_s = min(2 * delay_s, _RETRY_DELAY_S_MAX)
+            backoff.fail()
             if str(error) != last_cause and getattr(error, "reason", "") != DECIDED_BEFORE:
                 log.warning("master_key.step_failed", step=step.__name__.lstrip("_"), cause=str(error))
             last_cause = str(error)
         else:
-            delay_s, last_cause = LOOK_INTERVAL_S, ""
+            backoff.reset()
+            last_cause = ""

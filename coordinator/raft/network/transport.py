@@ -24,6 +24,7 @@ from typing import Any, Final
 import structlog
 from prometheus_client import Counter, Gauge
 
+from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
 from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.coordinator.raft.link import AnyMessage
@@ -365,17 +366,16 @@ class _Peer:
 
     async def _keep(self) -> None:
         transport, timing = self._transport, self._transport.timing
-        pause_s = timing.retry_s_min
+        backoff = Backoff(first_s=timing.retry_s_min, max_s=timing.retry_s_max)
         while True:
             self._awake.clear()
             if self._member not in transport.greeter.removed and await self._dial():
-                pause_s = timing.retry_s_min
+                backoff.reset()
                 await self._broken.wait()
                 self._awake.clear()
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(pause_s * (0.5 + transport.random_float())):
+                async with asyncio.timeout(backoff.fail() * (0.5 + transport.random_float())):
                     await self._awake.wait()
-            pause_s = min(2 * pause_s, timing.retry_s_max)
 
     async def _dial(self) -> bool:
         """Returns whether it connected. `_broken` is set when that connection closes."""

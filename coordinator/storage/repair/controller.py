@@ -13,6 +13,7 @@ from typing import Final
 
 import structlog
 
+from cloudless.aio.backoff import exponential_delay
 from cloudless.config.repair import RepairConfig
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.maintenance import maintenance_of
@@ -105,7 +106,7 @@ class _Term:
         self._surveyed_s = -math.inf
         self._rest_s = 0.0
         self._again_s = math.inf  # when to survey although nothing changed
-        self._retry_s = _RETRY_S_MIN
+        self._idle_surveys = 0  # in a row, with no work or change in between
         self._worked = False  # since the last survey
 
     async def step(self) -> None:
@@ -181,10 +182,11 @@ class _Term:
         if replace(health, revision=before.revision, surveyed_at_ms=before.surveyed_at_ms) != before:
             await self._propose(RecordStorageHealth(health))
         self._queue = {name: self._queue.get(name) or _Queued() for name in survey.queue()}
-        self._retry_s = _RETRY_S_MIN if self._worked or basis != self._basis else min(2 * self._retry_s, _RETRY_S_MAX)
+        self._idle_surveys = 0 if self._worked or basis != self._basis else self._idle_surveys + 1
+        retry_s = exponential_delay(self._idle_surveys, first=_RETRY_S_MIN, limit=_RETRY_S_MAX)
         self._basis, self._worked = basis, False
         self._surveyed_s, self._rest_s = self._now_s(), survey.chunks / _CHUNKS_PER_REST_S
-        self._again_s = self._surveyed_s + self._retry_s + self._rest_s if self._queue or not complete else math.inf
+        self._again_s = self._surveyed_s + retry_s + self._rest_s if self._queue or not complete else math.inf
 
     async def _dispatch(self) -> bool:
         """Plans the first chunks of the queue that wait for nothing. Returns whether there were any."""

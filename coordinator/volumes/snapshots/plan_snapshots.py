@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from cloudless.aio.backoff import exponential_delay
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
@@ -140,7 +141,7 @@ def plan_repository(state: State, key: Key, deadlines: Deadlines) -> Iterator[Co
     if repository.pruner in ready:
         deadlines.passed(deadlines.now_ms + _RETRY_MS)
         return
-    delay_ms = min(_RETRY_MS << repository.failures, _RETRY_MS_MAX)
+    delay_ms = exponential_delay(repository.failures, first=_RETRY_MS, limit=_RETRY_MS_MAX)
     if repository.failures and not deadlines.passed(deadlines.since(repository.failed_at_ms) + delay_ms):
         return
     if ready:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from cloudless.aio.backoff import exponential_delay
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
@@ -113,8 +114,9 @@ def _idle(state: State, volume: PersistentVolume, deadlines: Deadlines) -> Itera
         return
     failures = failures_of(volume, kind)
     if last is not None and failures and last.to_node:
-        delay_ms = _RETRY_MS << min(failures if failures < FAILURES_MAX else failures + 2, 20)
-        if not deadlines.passed(deadlines.since(last.phase_since_ms) + min(delay_ms, _RETRY_MS_MAX)):
+        doublings = failures if failures < FAILURES_MAX else failures + 2
+        delay_ms = exponential_delay(doublings, first=_RETRY_MS, limit=_RETRY_MS_MAX)
+        if not deadlines.passed(deadlines.since(last.phase_since_ms) + delay_ms):
             return
     members = starts.group_of(state, volume)
     copying = sum(_is_copying(state, each) for each in volumes_on(state, volume.status.node_id))

@@ -11,6 +11,7 @@ import threading
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
+from cloudless.aio.backoff import exponential_delay
 from cloudless.aio.clock import Clock
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.client.client import Client
@@ -128,8 +129,8 @@ class _Watch:
 
     def run(self) -> None:
         while not self._feeds.stopped:
-            delay_ms = min(RETRY_MS_FIRST * 2**self._failures, RETRY_MS_MAX)
-            self._failures = min(self._failures + 1, 10)
+            delay_ms = exponential_delay(self._failures, first=RETRY_MS_FIRST, limit=RETRY_MS_MAX)
+            self._failures += 1
             try:
                 self._follow()
             except (Compacted, WatchLagged):

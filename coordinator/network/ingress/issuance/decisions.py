@@ -10,6 +10,7 @@ import enum
 from dataclasses import dataclass
 from typing import Final
 
+from cloudless.aio.backoff import exponential_delay
 from cloudless.coordinator.network.ingress.issuance.names import FabricNames
 from cloudless.core.access.certificate import ACME, FABRIC, SECRET, AcmeBackoff, HostCertificate
 from cloudless.core.replacing import replace
@@ -107,7 +108,8 @@ def failed(
     """The record after a failed attempt. `retry_after_ms` is the delay that the CA asked for."""
     before = record.backoff
     failures = 1 + (before.failures if before is not None and before.directory_url == directory_url else 0)
-    delay_ms = _DAY_MS if failures > HOURLY_FAILURES else min(first_delay_ms << (failures - 1), _HOUR_MS)
+    hourly_ms = exponential_delay(failures - 1, first=first_delay_ms, limit=_HOUR_MS)
+    delay_ms = _DAY_MS if failures > HOURLY_FAILURES else hourly_ms
     allowed_at_ms = now_ms + min(retry_after_ms, RETRY_AFTER_MS_MAX) if retry_after_ms > 0 else 0
     retry_at_ms = max(now_ms + delay_ms, allowed_at_ms)
     backoff = AcmeBackoff(directory_url, failures, now_ms, retry_at_ms, allowed_at_ms, error, remedy)

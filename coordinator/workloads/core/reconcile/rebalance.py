@@ -11,6 +11,7 @@ from __future__ import annotations
 from typing import Final
 from zlib import crc32
 
+from cloudless.aio.backoff import exponential_delay
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.workloads.core.reconcile.plan_builder import Draft
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Census, Deadlines
@@ -95,7 +96,7 @@ def _progress(record: WorkloadRecord) -> RolloutProgress | None:
 def _retry_at_ms(progress: RolloutProgress, deadlines: Deadlines) -> int:
     if not progress.moves_failed:
         return 0
-    pause_ms = min(_PAUSE_MS_MAX, LOOK_EVERY_MS << min(progress.moves_failed, _FAILURES_MAX))
+    pause_ms = exponential_delay(progress.moves_failed, first=LOOK_EVERY_MS, limit=_PAUSE_MS_MAX)
     return deadlines.since(progress.move_failed_at_ms) + pause_ms
 
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import Final
 
+from cloudless.aio.backoff import exponential_delay
 from cloudless.coordinator.core.fabric_time import Steadiness
 from cloudless.coordinator.core.failing import CRASH_LOOP
 from cloudless.coordinator.core.state import State, spec_of_generation
@@ -255,7 +256,7 @@ def retry_at_ms(failed: Replica, record: WorkloadRecord) -> int:
     if attempts <= 0:
         return failed.phase_since_ms
     backoff = _backoff(record)
-    return failed.phase_since_ms + min(backoff.max_ms, backoff.initial_ms << (attempts - 1))
+    return failed.phase_since_ms + exponential_delay(attempts - 1, first=backoff.initial_ms, limit=backoff.max_ms)
 
 
 def may_retry(failed: Replica, record: WorkloadRecord, deadlines: Deadlines) -> bool:
