@@ -34,29 +34,21 @@ from cloudless.coordinator.cluster.keyring import Keyring
 from cloudless.coordinator.cluster.readiness import Presence
 from cloudless.coordinator.cluster.rejected_peers import MemberRefusals
 from cloudless.coordinator.cluster.trust_domain import with_trust_domain
-from cloudless.coordinator.controllers.workloads import workload_loop
+from cloudless.coordinator.core import subsystems
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.engine.members import one_of_several
 from cloudless.coordinator.engine_factory import Prepared, Wiring
 from cloudless.coordinator.metrics import collector, endpoint
 from cloudless.coordinator.network.ingress.feed import Feed
-from cloudless.coordinator.network.ingress.issuance.controller import CertificateController
 from cloudless.coordinator.network.relay import RelayPort
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.interceptors import audit
 from cloudless.coordinator.rpc.peers import GrpcPeers
 from cloudless.coordinator.rpc.server import RpcServer
 from cloudless.coordinator.sessions.hub import SessionHub
-from cloudless.coordinator.storage.holders import api as storage_api
 from cloudless.coordinator.storage.holders import rules as storage_rules
-from cloudless.coordinator.storage.objects.cleanup import Cleanup
-from cloudless.coordinator.storage.objects.expiry import Expiry
-from cloudless.coordinator.storage.repair.controller import RepairController
 from cloudless.coordinator.store.store import Store
-from cloudless.coordinator.volumes.snapshots.controller import volume_loop
 from cloudless.coordinator.wal.machine import FabricMachine
-from cloudless.coordinator.workflows import loops as workflow_loops
-from cloudless.coordinator.workloads.autoscalers.controller import AutoscalerLoop
 from cloudless.errors import CloudlessError, FailedPrecondition, Internal
 from cloudless.host.files import write_private
 from cloudless.identity.signing import Signer
@@ -186,17 +178,6 @@ class Coordinator:
             stack.callback(relay.close)
         await self.hub.start()
         stack.push_async_callback(self.hub.close)
-        reconciler = workload_loop(
-            store,
-            usages=self.hub.usages,
-            scheduler=config.scheduler,
-            rng=random.Random(self._random.getrandbits(256)),  # noqa: S311
-        )
-        stack.push_async_callback(reconciler.stop)
-        reconciler.start()
-        volumes = volume_loop(store, rng=random.Random(self._random.getrandbits(256)))  # noqa: S311
-        stack.push_async_callback(volumes.stop)
-        volumes.start()
         self.presence = Presence(
             store,
             directory,
@@ -224,21 +205,14 @@ class Coordinator:
         )
         self._run(rotation.run(), "ca-rotation")
         self._run(self._fail_with_store(), "store-watchdog")
-        self._run(AutoscalerLoop(backend).run(), "autoscalers")
-        self._run(CertificateController(backend).run(), "certificates")
-        self._run(Cleanup(store).run(), "object-cleanup")
-        self._run(Expiry(store).run(), "object-expiry")
-        self._run(RepairController(store, config.repair).run(), "repair")
-        self._run(storage_api.sessions_of(backend).run(), "storage-nodes")
-        self._run(workflow_loops.run(backend), "workflows")
-        self._run(recorder.run(), "audit-records")
-        self._run(checkpoints.run(), "audit-checkpoints")
+        for loop in subsystems.loops(backend):
+            self._run(loop.run(), type(loop).__name__)
         self._run(lateness.watch(), "event-loop-lateness")
         self._run(self._refusals.record(store), "member-refusals")
         if self._alone():
             # Finish the bootstrap before reporting readiness.
             self.new_admin_context = await bootstrap.first_admin(
-                config, identity, store, coordinators=backend.api_addresses, clock=clock
+                config, identity, store, coordinators=backend.api_addresses
             )
         self._serving = True
         try:
@@ -274,7 +248,7 @@ class Coordinator:
             self._run(self._after_restore(restored), "restore")
         self._run(self._back_up(backups), "scheduled-backups")
         self._run(keyring.run(), "keyring")
-        self._run(KeyController(backend, backups).run(self.presence.wait_ready), "master-key")
+        self._run(KeyController(backend, backups, ready=self.presence.wait_ready).run(), "master-key")
         if self._alone():
             await self._until_ready()
         if config.master_key.source and self.new_admin_context is not None and restored is None:

@@ -212,7 +212,7 @@ def _sign_own(config: CoordinatorConfig, authority: CertificateAuthority, csr_de
 
 
 async def first_admin(
-    config: CoordinatorConfig, identity: Identity, store: Store[State], *, coordinators: Sequence[str], clock: Clock
+    config: CoordinatorConfig, identity: Identity, store: Store[State], *, coordinators: Sequence[str]
 ) -> Path | None:
     """Creates the default policies and the first admin, and writes the admin's context, once per fabric. Returns the
     context's path, or None if this was already done.

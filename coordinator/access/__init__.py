@@ -20,4 +20,5 @@ from cloudless.coordinator.core.subsystems import Subsystem
 SUBSYSTEM: Final = Subsystem(
     state=("api_tokens", "policies", "quotas", "secrets", "service_accounts"),
     api=("policies", "quotas", "secrets", "service_accounts"),
+    loops=lambda backend: [backend.audit_recorder, backend.audit_checkpoints],
 )

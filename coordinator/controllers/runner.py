@@ -21,6 +21,7 @@ from opentelemetry import trace
 from prometheus_client import Counter, Gauge, Histogram
 
 from cloudless.aio.backoff import exponential_delay
+from cloudless.coordinator.store.leader_loop import LEADERSHIP_LOST, LeaderLoop
 from cloudless.coordinator.store.store import Batch, Snapshot, Store
 from cloudless.coordinator.store.watch import TAKEN_MAX
 from cloudless.errors import CloudlessError, Compacted, Unavailable, WatchLagged
@@ -38,14 +39,13 @@ SECONDS = Histogram(
 )
 RUNS = Counter("cloudless_reconcile_total", "Reconciles by result.", ["loop", "result"])
 
-LEADERSHIP_LOST = "LeadershipLost"
 BACKOFF_MS_MIN = 100
 BACKOFF_MS_MAX = 30_000
 # Bounds on the wake-up delay: a wall-clock jump must not cause an endless sleep, nor a past deadline a busy loop.
 WAKE_MS_MIN = 20
 WAKE_MS_MAX = 60_000
 # After this many consecutive plans with changes, a key is considered to be oscillating. Plans are bounded in size
-# (core.reconcile.draft), so a workload on 100 000 nodes legitimately takes several hundred.
+# (core.reconcile.plan_builder), so a workload on 100 000 nodes legitimately takes several hundred.
 UNSETTLED_PLANS = 2000
 CONCURRENCY = 8  # most keys with proposals in flight at once
 _KEYS_PER_TURN = 2000
@@ -87,7 +87,7 @@ Reconcile = Callable[[S, K, int, int], Plan]
 the fabric (`Store.now_ms`)."""
 
 
-class ReconcileLoop(Generic[S, K]):
+class ReconcileLoop(LeaderLoop, Generic[S, K]):
     """A reconcile loop for one kind of key. Event loop only."""
 
     def __init__(
@@ -109,8 +109,8 @@ class ReconcileLoop(Generic[S, K]):
         order. `rng` supplies seeds and jitter. `actor` is written to the log (`system/reconciler`). `name` labels
         metrics and log lines. `seconds` defaults to the store's timer. `describe` returns a plan's span attributes. No
         other plan is made until an `exclusive` one is applied, because they would conflict."""
+        super().__init__(store, name)
         self._store = store
-        self._name = name
         self._dirty_of = dirty
         self._all_keys = all_keys
         self._reconcile = reconcile
@@ -120,45 +120,39 @@ class ReconcileLoop(Generic[S, K]):
         self._seconds = seconds or store.seconds
         self._describe = describe
         self._exclusive = exclusive
-        self._term: _Term[S, K] | None = None
-        self._ended: set[asyncio.Task[None]] = set()
-        self._stopped = False
+        self._queue: _WorkQueue[S, K] | None = None
 
-    def start(self) -> None:
-        """Runs whenever this coordinator leads, from now until `stop`."""
-        self._store.on_leadership(self.set_leading)
+    def begin_term(self) -> None:
+        log.info("reconcile.started", loop=self.name)
+        self._queue = _WorkQueue(self)
+        self.spawn(self._queue.watch())
 
-    def set_leading(self, leading: bool) -> None:
-        """Starts or stops the loop immediately. Proposals made before a stop may still be committed."""
-        if leading and self._term is None and not self._stopped:
-            log.info("reconcile.started", loop=self._name)
-            self._term = _Term(self)
-        elif not leading and self._term is not None:
-            log.info("reconcile.stopped", loop=self._name)
-            self._ended |= self._term.cancel()
-            self._term = None
+    def end_term(self) -> None:
+        assert self._queue is not None
+        log.info("reconcile.stopped", loop=self.name)
+        self._queue.close()
+        self._queue = None
+
+    async def lead(self, term: int) -> None:
+        assert self._queue is not None
+        await self._queue.drain()
+
+    def on_bug(self, error: Exception) -> None:
+        log.error("reconcile.bug", loop=self.name, exc_info=error)
 
     def mark(self, key: K) -> None:
         """Requests a reconcile of this key for a change outside the store, such as an in-memory observation. Does
         nothing on a follower: a new leader reconciles every key anyway."""
-        if self._term is not None:
-            self._term.mark(key)
-
-    async def stop(self) -> None:
-        """Stops permanently, and returns when all tasks of the loop have finished. Idempotent."""
-        self._stopped = True
-        self.set_leading(False)
-        if self._ended:
-            await asyncio.wait(self._ended)
-            self._ended.clear()
+        if self._queue is not None:
+            self._queue.mark(key)
 
 
-class _Term(Generic[S, K]):
-    """The loop during one term of leadership: its queue, its timers, its tasks."""
+class _WorkQueue(Generic[S, K]):
+    """The dirty keys and the timers of one term."""
 
     def __init__(self, owner: ReconcileLoop[S, K]) -> None:
         self._owner = owner
-        self._number = owner._store.term
+        self._term = owner.term
         self._dirty: dict[K, None] = {}  # in the order of marking
         self._busy: set[K] = set()  # keys with proposals in flight, or being throttled
         self._again: set[K] = set()  # busy keys that were marked again
@@ -167,38 +161,15 @@ class _Term(Generic[S, K]):
         self._timers: dict[K, asyncio.TimerHandle] = {}
         self._failures: dict[K, int] = {}
         self._streaks: dict[K, int] = {}
-        self._work = asyncio.Event()
         self._slots = asyncio.Semaphore(owner._concurrency)
-        self._depth = QUEUE_DEPTH.labels(owner._name)
-        self._duration = SECONDS.labels(owner._name)
+        self._depth = QUEUE_DEPTH.labels(owner.name)
+        self._duration = SECONDS.labels(owner.name)
         self._loop = asyncio.get_running_loop()
-        self._tasks: set[asyncio.Task[None]] = set()
-        with tracing.apart():
-            self._spawn(self._follow())
-            self._spawn(self._plan_forever())
 
-    def _spawn(self, work: Any) -> asyncio.Task[None]:
-        task: asyncio.Task[None] = self._loop.create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._ended)
-        return task
-
-    def _ended(self, task: asyncio.Task[None]) -> None:
-        self._tasks.discard(task)
-        if not task.cancelled() and (error := task.exception()) is not None:
-            log.error("reconcile.bug", loop=self._owner._name, exc_info=error)
-
-    def cancel(self) -> set[asyncio.Task[None]]:
-        """Cancels everything; returns the tasks that still have to end."""
+    def close(self) -> None:
         for timer in self._timers.values():
             timer.cancel()
-        self._timers.clear()
-        self._dirty.clear()
         self._depth.set(0)
-        tasks = set(self._tasks)
-        for task in tasks:
-            task.cancel()
-        return tasks
 
     # Marking keys
 
@@ -211,7 +182,7 @@ class _Term(Generic[S, K]):
         elif key not in self._dirty:
             self._dirty[key] = None
             self._depth.set(len(self._dirty))
-            self._work.set()
+            self._owner.wake()
 
     def _mark_later(self, key: K, delay_ms: int) -> None:
         self._cancel_timer(key)
@@ -226,17 +197,17 @@ class _Term(Generic[S, K]):
         if timer is not None:
             timer.cancel()
 
-    async def _follow(self) -> None:
+    async def watch(self) -> None:
         """Watches the store for the whole term, and relists if the watch fails."""
         while True:
             try:
                 await self._list_and_watch()
             except (WatchLagged, Compacted) as error:
-                log.warning("reconcile.relist", loop=self._owner._name, cause=error.message)
+                log.warning("reconcile.relist", loop=self._owner.name, cause=error.message)
             except Unavailable:  # the store closed or failed; its owner also stops this loop
                 return
             except Exception as error:
-                log.error("reconcile.watch_failed", loop=self._owner._name, exc_info=error)
+                log.error("reconcile.watch_failed", loop=self._owner.name, exc_info=error)
                 await asyncio.sleep(BACKOFF_MS_MAX / 1000)
 
     async def _list_and_watch(self) -> None:
@@ -260,16 +231,11 @@ class _Term(Generic[S, K]):
 
     # Planning and proposing
 
-    async def _plan_forever(self) -> None:
+    async def drain(self) -> None:
         """Plans one key at a time, yielding to the event loop in between. After a long plan, pending work such as
         heartbeats runs before the next plan."""
-        while True:
-            await self._work.wait()
+        while self._dirty:
             await self._slots.acquire()
-            if not self._dirty:
-                self._slots.release()
-                self._work.clear()
-                continue
             key = next(iter(self._dirty))
             del self._dirty[key]
             self._depth.set(len(self._dirty))
@@ -279,7 +245,7 @@ class _Term(Generic[S, K]):
             took_s = self._owner._seconds() - began
             if took_s > _LONG_S and key not in self._busy:
                 self._busy.add(key)
-                self._spawn(self._rest(key, _REST_SETTLED * took_s))
+                self._owner.spawn(self._rest(key, _REST_SETTLED * took_s))
             if (proposing := self._exclusive) is not None:
                 self._exclusive = None
                 await asyncio.wait([proposing])
@@ -310,23 +276,23 @@ class _Term(Generic[S, K]):
         try:
             plan = owner._reconcile(snapshot.state, key, owner._store.now_ms(), owner._rng.getrandbits(63))
         except Exception as error:
-            log.error("reconcile.failed", loop=owner._name, key=str(key), index=snapshot.index, exc_info=error)
+            log.error("reconcile.failed", loop=owner.name, key=str(key), index=snapshot.index, exc_info=error)
             self._retry(key, "bug")
             return False
         finally:
             took_s = owner._seconds() - began
             self._duration.observe(took_s)
         if not plan.commands:
-            RUNS.labels(owner._name, "settled").inc()
+            RUNS.labels(owner.name, "settled").inc()
             self._failures.pop(key, None)
             self._streaks.pop(key, None)
             self._wake_at(key, plan.wake_at_ms)
             return False
         self._busy.add(key)
-        with tracing.span(tracer, f"reconcile {owner._name}", parent=cause, took_s=took_s) as span:
+        with tracing.span(tracer, f"reconcile {owner.name}", parent=cause, took_s=took_s) as span:
             if span.is_recording():
                 span.set_attributes({"key": str(key), "index": snapshot.index, **owner._describe(plan)})
-            proposing = self._spawn(self._propose(key, plan, snapshot))  # inherits the span as its parent
+            proposing = self._owner.spawn(self._propose(key, plan, snapshot))  # inherits the span as its parent
         if owner._exclusive(plan):
             self._exclusive = proposing
         return True
@@ -338,7 +304,7 @@ class _Term(Generic[S, K]):
         try:
             for command in plan.commands:
                 result = await owner._store.propose(
-                    _at_index(command, snapshot.index), actor=owner._actor, term=self._number
+                    _at_index(command, snapshot.index), actor=owner._actor, term=self._term
                 )
                 changed = changed or result.changed != "unchanged"
         except Exception as error:
@@ -347,11 +313,11 @@ class _Term(Generic[S, K]):
             self._busy.discard(key)
             self._slots.release()
         if isinstance(refusal, CloudlessError) and refusal.reason == LEADERSHIP_LOST:
-            RUNS.labels(owner._name, "superseded").inc()  # this loop is stopped; the next leader reconciles every key
+            RUNS.labels(owner.name, "superseded").inc()  # this loop is stopped; the next leader reconciles every key
         elif isinstance(refusal, CloudlessError):
             log.info(
                 "reconcile.refused",
-                loop=owner._name,
+                loop=owner.name,
                 key=str(key),
                 index=snapshot.index,
                 reason=refusal.reason,
@@ -359,12 +325,12 @@ class _Term(Generic[S, K]):
             )
             self._retry(key, "refused")
         elif refusal is not None:
-            log.error("reconcile.failed", loop=owner._name, key=str(key), index=snapshot.index, exc_info=refusal)
+            log.error("reconcile.failed", loop=owner.name, key=str(key), index=snapshot.index, exc_info=refusal)
             self._retry(key, "bug")
         elif not changed:
             self._retry(key, "unchanged")
         else:
-            RUNS.labels(owner._name, "changed").inc()
+            RUNS.labels(owner.name, "changed").inc()
             self._failures.pop(key, None)
             self._progress(key, plan.wake_at_ms)
 
@@ -372,7 +338,7 @@ class _Term(Generic[S, K]):
         streak = self._streaks[key] = self._streaks.get(key, 0) + 1
         if streak > UNSETTLED_PLANS:
             if streak == UNSETTLED_PLANS + 1:
-                log.warning("reconcile.unsettled", loop=self._owner._name, key=str(key), plans=streak)
+                log.warning("reconcile.unsettled", loop=self._owner.name, key=str(key), plans=streak)
             self._again.discard(key)
             self._back_off(key, streak - UNSETTLED_PLANS)
             return
@@ -380,7 +346,7 @@ class _Term(Generic[S, K]):
         self._resume(key)
 
     def _retry(self, key: K, result: str) -> None:
-        RUNS.labels(self._owner._name, result).inc()
+        RUNS.labels(self._owner.name, result).inc()
         failures = self._failures[key] = self._failures.get(key, 0) + 1
         self._causes.setdefault(key, tracing.traceparent())  # keep the retry in the same trace
         self._back_off(key, failures)

@@ -1,4 +1,4 @@
-"""Finds the commands, tables, RPCs and routes of the subsystems.
+"""Finds the commands, tables, RPCs, routes and background loops of the subsystems.
 
 A subsystem is a package of the coordinator whose `__init__` declares a `SUBSYSTEM`. It sits above `rpc`, so the
 registries load its modules by name. Its `core` package is pure, and every layer may import it.
@@ -7,29 +7,43 @@ registries load its modules by name. Its `core` package is pure, and every layer
 from __future__ import annotations
 
 import importlib
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from types import ModuleType
-from typing import Final, Literal
+from typing import Any, Final, Literal, Protocol
 
 NAMES: Final = ("workloads", "access", "network", "storage", "volumes", "workflows")
 
 Part = Literal["state", "api", "routes"]
 
 
+class Loop(Protocol):
+    async def run(self) -> None:
+        """Runs until cancelled. If it returns or raises, the coordinator exits."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Subsystem:
-    """Each field lists the packages that have a module of the field's name."""
+    """`state`, `api` and `routes` list the packages that have a module of that name."""
 
     state: tuple[str, ...] = ()  # pure: `COMMANDS`, and any of `TABLE` (a kind's), `TABLES` and `DISK_TABLES`
     api: tuple[str, ...] = ()  # `SERVICERS`
     routes: tuple[str, ...] = ()  # `API`, which serves the HTTP paths below the package's name
+    # Takes the `Backend`. It imports its loops when called, because every layer imports the subsystem for its `core`.
+    loops: Callable[[Any], Iterable[Loop]]
+
+
+def _declared() -> dict[str, Subsystem]:
+    packages = (f"cloudless.coordinator.{name}" for name in NAMES)
+    return {package: importlib.import_module(package).SUBSYSTEM for package in packages}
+
+
+def loops(backend: object) -> list[Loop]:
+    return [loop for subsystem in _declared().values() for loop in subsystem.loops(backend)]
 
 
 def module_names(part: Part) -> tuple[str, ...]:
-    subsystems = (importlib.import_module(f"cloudless.coordinator.{name}") for name in NAMES)
-    return tuple(
-        f"{each.__name__}.{package}.{part}" for each in subsystems for package in getattr(each.SUBSYSTEM, part)
-    )
+    return tuple(f"{name}.{package}.{part}" for name, each in _declared().items() for package in getattr(each, part))
 
 
 def load(part: Part) -> tuple[ModuleType, ...]:

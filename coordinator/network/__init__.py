@@ -11,11 +11,24 @@ Endpoints and policies reach the nodes through the coordinator's `sessions`. On 
 `agent.overlay` and `agent.ingress`.
 """
 
-from typing import Final
+from __future__ import annotations
 
-from cloudless.coordinator.core.subsystems import Subsystem
+from typing import TYPE_CHECKING, Final
+
+from cloudless.coordinator.core.subsystems import Loop, Subsystem
+
+if TYPE_CHECKING:
+    from cloudless.coordinator.rpc.backend import Backend
+
+
+def _loops(backend: Backend) -> list[Loop]:
+    from cloudless.coordinator.network.ingress.issuance.controller import CertificateController
+
+    return [CertificateController(backend)]
+
 
 SUBSYSTEM: Final = Subsystem(
     state=("certificates", "ingress", "policies", "services"),
     api=("ingress", "policies", "services"),
+    loops=_loops,
 )

@@ -9,7 +9,6 @@ so an agent that moves to another coordinator within the grace period never coun
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import functools
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
@@ -34,6 +33,7 @@ from cloudless.coordinator.core.health.liveness import (
 )
 from cloudless.coordinator.core.health.records import with_health
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.store.leader_loop import LEADERSHIP_LOST, LeaderLoop
 from cloudless.coordinator.store.store import Store
 from cloudless.core.model import Node, NodeState
 from cloudless.core.replacing import replace
@@ -48,7 +48,6 @@ _LOOK_REST = 20  # pause after a scan, as a multiple of its duration; matters wi
 _PROPOSALS_AT_ONCE = 128
 _terms_of = functools.lru_cache(maxsize=256)(Terms.adapted)
 HERE = ""  # the holder value for local sessions
-LEADERSHIP_LOST = "LeadershipLost"
 
 TRANSITIONS = from_zero(
     Counter("cloudless_node_transitions_total", "Nodes recorded as unreachable or lost.", ["state"]),
@@ -66,12 +65,12 @@ class _Told(NamedTuple):
     current: bool = True
 
 
-class Leases:
+class Leases(LeaderLoop):
     """Tracks each node's contact with any coordinator. Event loop only.
 
-    While this coordinator is leader, `run` records the nodes that time out. Otherwise it calls `on_silent` for a local
+    While this coordinator is leader, it records the nodes that time out. Otherwise it calls `on_silent` for a local
     session that does. `shared` returns whether there are other coordinators, and `fabric_interval_ms` the current
-    heartbeat interval.
+    heartbeat interval. `connected_nodes` returns each connected node's holder and last contact time.
     """
 
     def __init__(
@@ -81,10 +80,13 @@ class Leases:
         config: SessionConfig,
         *,
         actor: str,
+        connected_nodes: Callable[[], Mapping[str, tuple[str, int]]],
         shared: Callable[[], bool] = lambda: False,
         on_silent: Callable[[str], None] = lambda node_id: None,
         fabric_interval_ms: Callable[[], int] | None = None,
     ) -> None:
+        super().__init__(store, "leases")
+        self._connected_nodes = connected_nodes
         self._store = store
         self._clock = clock
         self._config = config
@@ -104,13 +106,11 @@ class Leases:
         self._told: dict[str, _Told] = {}  # reports from the coordinator that holds each session
         self._said_silent: dict[str, int | None] = {}  # nodes passed to `on_silent`, with their last contact
         self._holders: dict[str, str] = {}  # the coordinator that has, or had last, the session of a node
-        self._term: int | None = None  # the one in which this coordinator leads
-        self._recording: dict[asyncio.Task[None], None] = {}
         self._began_at_ms = clock.monotonic_ms()
         self._to_judge: dict[str, None] = {}
         self._look_again_at_ms = 0  # monotonic; when the earliest deadline of any node comes
         self._rest_until_ms = 0  # monotonic; no full scan before this
-        self._judge_due = asyncio.Event()
+        self._waiting: tuple[int, int] | None = None  # when the current wait began, and its longest duration
 
     # Inputs. Times are monotonic; `holder` is the reporting coordinator.
 
@@ -241,56 +241,59 @@ class Leases:
         for table in tables:
             table.pop(node_id, None)
 
-    def began_to_lead(self, heard: Mapping[str, tuple[str, int]]) -> None:
-        """Resets the leases, which are local to a leader: a new one must first hear of every node. `heard`: each
-        connected node's holder and last contact time."""
-        self._term = self._store.term
-        self._began_at_ms = self._clock.monotonic_ms()
-        self._contacts = {node_id: Contact(heard_at_ms=at_ms) for node_id, (_, at_ms) in heard.items()}
-        self._holders = {node_id: holder for node_id, (holder, _) in heard.items()}
-        self._look_again_at_ms = self._clock.monotonic_ms()
-        self._judge_due.set()
-
-    def ceased_to_lead(self) -> None:
-        """Stops recording transitions at once. Pending proposals are fenced to the term, so the log refuses
-        late ones."""
-        self._term = None
-        self._look_again_at_ms = self._clock.monotonic_ms()
-        self._judge_due.set()
-        for task in self._recording:
-            task.cancel()
-
     # Decisions
 
-    async def run(self) -> None:
-        """Evaluates the nodes until cancelled. Records transitions only while this coordinator is leader."""
-        self._look_again_at_ms = self._clock.monotonic_ms()
-        while True:
-            self._judge_due.clear()
-            term = self._term
-            began_ms = self._clock.monotonic_ms()
-            verdicts = self._look() if term is not None else self._tell_silent()
-            now_ms = self._clock.monotonic_ms()
-            rest_ms = _LOOK_REST * (now_ms - began_ms)
-            self._rest_until_ms = now_ms + rest_ms
-            for start in range(0, len(verdicts), _PROPOSALS_AT_ONCE):
-                if term is None or term != self._term:
-                    break
-                await self._record_all(verdicts[start : start + _PROPOSALS_AT_ONCE], term)
-            now_ms = self._clock.monotonic_ms()
-            if verdicts:
-                # Once more soon: a proposal may have failed.
-                self._look_again_at_ms = min(self._look_again_at_ms, now_ms + self._config.heartbeat_interval_ms)
-            # Wake at least once per interval, to detect a stall of this process.
-            wait_ms = min(self._look_again_at_ms - now_ms, self._config.heartbeat_interval_ms)
-            wait_ms = max(wait_ms, _LOOK_INTERVAL_MS_MIN, rest_ms)
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(wait_ms / 1000):
-                    await self._judge_due.wait()
-            self._look_for_standstill(now_ms, wait_ms)
+    def begin_term(self) -> None:
+        """Resets the leases, which are local to a leader: a new one must first hear of every node."""
+        heard = self._connected_nodes()
+        self._began_at_ms = self._look_again_at_ms = self._clock.monotonic_ms()
+        self._contacts = {node_id: Contact(heard_at_ms=at_ms) for node_id, (_, at_ms) in heard.items()}
+        self._holders = {node_id: holder for node_id, (holder, _) in heard.items()}
 
-    def _look_for_standstill(self, began_ms: int, wait_ms: int) -> None:
-        """Detects a stall during a wait that began at `began_ms` and should have taken at most `wait_ms`."""
+    def end_term(self) -> None:
+        self._look_again_at_ms = self._clock.monotonic_ms()
+
+    async def lead(self, term: int) -> float:
+        verdicts, rest_ms = self._evaluate(self._look)
+        for start in range(0, len(verdicts), _PROPOSALS_AT_ONCE):
+            await self._record_all(verdicts[start : start + _PROPOSALS_AT_ONCE], term)
+        if verdicts:
+            # Once more soon: a proposal may have failed.
+            soon_ms = self._clock.monotonic_ms() + self._config.heartbeat_interval_ms
+            self._look_again_at_ms = min(self._look_again_at_ms, soon_ms)
+        return self._wait_s(rest_ms)
+
+    async def follow(self) -> float:
+        _, rest_ms = self._evaluate(self._tell_silent)
+        return self._wait_s(rest_ms)
+
+    def on_bug(self, error: Exception) -> None:
+        log.error("sessions.loop_failed", exc_info=error)
+        self._look_again_at_ms = self._clock.monotonic_ms()
+
+    def _evaluate(self, scan: Callable[[], list[tuple[Node, Judgement]]]) -> tuple[list[tuple[Node, Judgement]], int]:
+        """Returns the verdicts of `scan`, and the shortest pause before the next."""
+        self._detect_stall()
+        began_ms = self._clock.monotonic_ms()
+        verdicts = scan()
+        now_ms = self._clock.monotonic_ms()
+        rest_ms = _LOOK_REST * (now_ms - began_ms)
+        self._rest_until_ms = now_ms + rest_ms
+        return verdicts, rest_ms
+
+    def _wait_s(self, rest_ms: int) -> float:
+        now_ms = self._clock.monotonic_ms()
+        # Wake at least once per interval, to detect a stall of this process.
+        wait_ms = min(self._look_again_at_ms - now_ms, self._config.heartbeat_interval_ms)
+        wait_ms = max(wait_ms, _LOOK_INTERVAL_MS_MIN, rest_ms)
+        self._waiting = now_ms, wait_ms
+        return wait_ms / 1000
+
+    def _detect_stall(self) -> None:
+        """Checks whether the last wait took much longer than it should have."""
+        if self._waiting is None:
+            return
+        (began_ms, wait_ms), self._waiting = self._waiting, None
         late_ms = self._clock.monotonic_ms() - began_ms - wait_ms
         if late_ms > self._config.heartbeat_interval_ms:
             self._stood_still(late_ms + wait_ms)  # the stall may have begun anywhere in the wait
@@ -319,7 +322,7 @@ class Leases:
 
     def _judge_soon(self, node_id: str) -> None:
         self._to_judge[node_id] = None
-        self._judge_due.set()
+        self.wake()
 
     def _terms(self, node_id: str, *, shared: bool) -> Terms:
         config = self._config
@@ -449,21 +452,11 @@ class Leases:
         return verdicts
 
     async def _record_all(self, verdicts: list[tuple[Node, Judgement]], term: int) -> None:
-        tasks = [asyncio.ensure_future(self._record(node, verdict, term)) for node, verdict in verdicts]
-        self._recording.update(dict.fromkeys(tasks))
-        try:
-            left = set(tasks)
-            while left:  # ceased_to_lead cancels them, and this goes on
-                began_ms, wait_ms = self._clock.monotonic_ms(), self._config.heartbeat_interval_ms
-                _, left = await asyncio.wait(left, timeout=wait_ms / 1000)
-                self._look_for_standstill(began_ms, wait_ms)
-        finally:
-            for task in tasks:
-                self._recording.pop(task, None)
-                task.cancel()
-        for task in tasks:
-            if not task.cancelled():
-                task.result()
+        pending = {self.spawn(self._record(node, verdict, term)) for node, verdict in verdicts}
+        while pending:
+            self._waiting = self._clock.monotonic_ms(), self._config.heartbeat_interval_ms
+            _, pending = await asyncio.wait(pending, timeout=self._config.heartbeat_interval_ms / 1000)
+            self._detect_stall()
 
     async def _record(self, node: Node, verdict: Judgement, term: int) -> None:
         assert verdict.state is not None
@@ -475,7 +468,7 @@ class Leases:
             )
             await self._store.propose(command, actor=self._actor, term=term)
         except CloudlessError as error:
-            if is_leadership_lost(error):
+            if error.reason == LEADERSHIP_LOST:
                 return  # the next leader judges
             log.warning("node.transition_not_recorded", node=node.id, to=verdict.state, cause=error.message)
             return
@@ -487,8 +480,3 @@ class Leases:
             cause=verdict.reason,
         )
         self._judge_soon(node.id)  # its lease begins
-
-
-def is_leadership_lost(error: CloudlessError) -> bool:
-    """Whether a proposal failed because its leader's term ended. The next leader evaluates everything again."""
-    return error.reason == LEADERSHIP_LOST

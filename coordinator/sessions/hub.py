@@ -131,6 +131,7 @@ class SessionHub:
             clock,
             config,
             actor=f"coordinator/{coordinator_id}",
+            connected_nodes=self._connected_nodes,
             shared=lambda: bool(self._peers.ids()),
             on_silent=lambda node_id: self._announcer.connected(node_id),
             fabric_interval_ms=lambda: self.pacer.interval_ms,
@@ -172,12 +173,11 @@ class SessionHub:
 
     async def start(self) -> None:
         """Starts watching the store and detecting failures. The return grace of ready nodes starts now."""
-        self._store.on_leadership(self._on_leadership)
+        self._leases.start()
+        self._health.start()
         self._tasks = [
             asyncio.create_task(self._keep(self._follower.run), name="sessions-follow"),
-            asyncio.create_task(self._keep(self._leases.run), name="sessions-judge"),
             asyncio.create_task(self._keep(self._observer.run), name="sessions-observe"),
-            asyncio.create_task(self._keep(self._health.run), name="sessions-health"),
             asyncio.create_task(self._keep(self._follower.call_in_turns), name="sessions-call"),
             asyncio.create_task(self._keep(self._follower.keep_catalogue), name="sessions-catalogue"),
             asyncio.create_task(self._keep(self.pacer.run), name="sessions-pace"),
@@ -187,6 +187,8 @@ class SessionHub:
         """Ends every session and channel with Unavailable, so that the agents reconnect. Writes nothing to the log."""
         self._closing = True
         self._announcer.close()
+        await self._leases.stop()
+        await self._health.stop()
         for task in self._tasks:
             task.cancel()
         for session in list(self._sessions.values()):
@@ -475,12 +477,9 @@ class SessionHub:
     def coordinator_lost(self, coordinator_id: str) -> None:
         self._leases.holder_lost(coordinator_id)
 
-    def _on_leadership(self, leading: bool) -> None:
-        if leading:
-            self.pacer.update()  # the time that nodes have to return depends on it
-            self._leases.began_to_lead(self._live_nodes.heard())
-        else:
-            self._leases.ceased_to_lead()
+    def _connected_nodes(self) -> Mapping[str, tuple[str, int]]:
+        self.pacer.update()  # a term begins, and the time that nodes have to return depends on the interval
+        return self._live_nodes.heard()
 
     async def _keep(self, job: Callable[[], Awaitable[None]]) -> None:
         """Runs a loop. After an unexpected exception, logs it and restarts the loop from the current state."""

@@ -6,7 +6,6 @@ second, so that thousands of nodes cause no burst.
 
 from __future__ import annotations
 
-import asyncio
 from collections import deque
 
 import structlog
@@ -17,6 +16,7 @@ from cloudless.coordinator.core.commands import ReportNode
 from cloudless.coordinator.core.health import records
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.store.store import Store
 from cloudless.errors import CloudlessError
 
@@ -33,10 +33,9 @@ _ENTRIES_PER_TURN = 3
 _LOOK_MS = 60_000
 
 
-class HealthKeeper:
-    """Event loop only. `run` writes while this coordinator leads."""
-
+class HealthKeeper(LeaderLoop):
     def __init__(self, store: Store[State], clock: Clock, *, actor: str) -> None:
+        super().__init__(store, "reliability", period_s=_TURN_S, first_s=_TURN_S)
         self._store = store
         self._clock = clock
         self._actor = actor
@@ -47,26 +46,23 @@ class HealthKeeper:
     def replica_changed(self, change: Change, before: State, after: State) -> None:
         """Counts a failed start, or observes the start latency, from a committed replica change."""
         was, replica = before.replicas.get(change.key), after.replicas.get(change.key)
-        if was is None or replica is None or not self._store.leading:
+        if was is None or replica is None or not self.leading:
             return
         if records.failed_to_start(was.status, replica.status):
             self._failed_starts[replica.node_id] = self._failed_starts.get(replica.node_id, 0) + 1
         elif records.started(was.status, replica.status):
             START_SECONDS.observe(max(0, replica.phase_since_ms - replica.assigned_at_ms) / 1000)
 
-    async def run(self) -> None:
-        """Runs until cancelled."""
-        while True:
-            await asyncio.sleep(_TURN_S)
-            if self._store.leading:
-                await self._turn()
-            else:
-                self._failed_starts.clear()
-                self._old.clear()
-                self._look_at_ms = 0
+    async def follow(self) -> None:
+        self._failed_starts.clear()
+        self._old.clear()
+        self._look_at_ms = 0
 
-    async def _turn(self) -> None:
-        state, term = self._store.snapshot.state, self._store.term
+    def on_bug(self, error: Exception) -> None:
+        log.error("sessions.loop_failed", exc_info=error)
+
+    async def lead(self, term: int) -> None:
+        state = self._store.snapshot.state
         if not records.is_understood(state):
             self._failed_starts.clear()
             return

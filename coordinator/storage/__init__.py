@@ -11,11 +11,28 @@ repair   the leader's loop that restores missing copies, recodes chunks and coll
 docs/architecture.md follows one object from a PUT to its deletion.
 """
 
-from typing import Final
+from __future__ import annotations
 
-from cloudless.coordinator.core.subsystems import Subsystem
+from typing import TYPE_CHECKING, Final
+
+from cloudless.coordinator.core.subsystems import Loop, Subsystem
+
+if TYPE_CHECKING:
+    from cloudless.coordinator.rpc.backend import Backend
+
+
+def _loops(backend: Backend) -> list[Loop]:
+    from cloudless.coordinator.storage.holders.api import sessions_of
+    from cloudless.coordinator.storage.objects.cleanup import Cleanup
+    from cloudless.coordinator.storage.objects.expiry import Expiry
+    from cloudless.coordinator.storage.repair.controller import RepairController
+
+    store = backend.store
+    return [Cleanup(store), Expiry(store), RepairController(store, backend.config.repair), sessions_of(backend)]
+
 
 SUBSYSTEM: Final = Subsystem(
     state=("buckets", "holders", "objects", "repair"),
     api=("buckets", "holders", "objects", "repair"),
+    loops=_loops,
 )

@@ -9,11 +9,25 @@ prevents a second writer. `at_stake` decides which data a change would destroy, 
 restores that a node must run. On a node, see `agent.volumes` and `agent.snapshots`.
 """
 
-from typing import Final
+from __future__ import annotations
 
-from cloudless.coordinator.core.subsystems import Subsystem
+import random
+from typing import TYPE_CHECKING, Final
+
+from cloudless.coordinator.core.subsystems import Loop, Subsystem
+
+if TYPE_CHECKING:
+    from cloudless.coordinator.rpc.backend import Backend
+
+
+def _loops(backend: Backend) -> list[Loop]:
+    from cloudless.coordinator.volumes.snapshots.controller import volume_loop
+
+    return [volume_loop(backend.store, rng=random.Random())]  # noqa: S311
+
 
 SUBSYSTEM: Final = Subsystem(
     state=("persistent", "snapshots"),
     api=("persistent", "snapshots"),
+    loops=_loops,
 )

@@ -10,16 +10,42 @@ builtin      keeps the built-in worker, which does the `http` and `ai` steps, in
 api          the RPCs of runs, human tasks and workers; retention and metrics
 compat       Airflow's and Camunda's REST APIs, as translations to those RPCs
 
-`loops` starts the background loops of these packages, and `core` has the records of the in-memory state.
+`core` has the records of the in-memory state.
 docs/architecture.md follows one step from its start to its result.
 """
 
-from typing import Final
+from __future__ import annotations
 
-from cloudless.coordinator.core.subsystems import Subsystem
+from typing import TYPE_CHECKING, Final
+
+from cloudless.coordinator.core.subsystems import Loop, Subsystem
+
+if TYPE_CHECKING:
+    from cloudless.coordinator.rpc.backend import Backend
+    from cloudless.coordinator.workflows.runs.engine import Engine
+
+
+def loops_of(engine: Engine) -> list[Loop]:
+    from cloudless.coordinator.workflows.api.retention import Retention
+    from cloudless.coordinator.workflows.api.telemetry import Telemetry
+    from cloudless.coordinator.workflows.builtin.controller import WorkerController
+    from cloudless.coordinator.workflows.jobs.controller import StepJobController
+    from cloudless.coordinator.workflows.runs.scheduler import RunScheduler
+    from cloudless.coordinator.workflows.triggers.loop import TriggerLoop
+
+    loops = (RunScheduler, TriggerLoop, StepJobController, WorkerController, Retention, Telemetry)
+    return [engine, *(loop(engine) for loop in loops)]
+
+
+def _loops(backend: Backend) -> list[Loop]:
+    from cloudless.coordinator.workflows.runs.engine import engine_of
+
+    return loops_of(engine_of(backend))
+
 
 SUBSYSTEM: Final = Subsystem(
     state=("api", "definitions", "jobs", "runs"),
     api=("api", "builtin", "compat.airflow", "definitions", "jobs", "triggers"),
     routes=("compat.airflow", "compat.camunda"),
+    loops=_loops,
 )

@@ -12,11 +12,28 @@ Workloads and replicas are built into the state, so their other parts are in the
 `rpc.services` has the RPCs, `controllers.workloads` the reconcile loop, and `fsm.apply` the apply functions.
 """
 
-from typing import Final
+from __future__ import annotations
 
-from cloudless.coordinator.core.subsystems import Subsystem
+import random
+from typing import TYPE_CHECKING, Final
+
+from cloudless.coordinator.core.subsystems import Loop, Subsystem
+
+if TYPE_CHECKING:
+    from cloudless.coordinator.rpc.backend import Backend
+
+
+def _loops(backend: Backend) -> list[Loop]:
+    from cloudless.coordinator.controllers.workloads import workload_loop
+    from cloudless.coordinator.workloads.autoscalers.controller import AutoscalerLoop
+
+    rng, scheduler = random.Random(), backend.config.scheduler  # noqa: S311
+    reconciler = workload_loop(backend.store, usages=backend.hub.usages, scheduler=scheduler, rng=rng)
+    return [reconciler, AutoscalerLoop(backend)]
+
 
 SUBSYSTEM: Final = Subsystem(
     state=("autoscalers", "budgets", "config_maps"),
     api=("autoscalers", "budgets", "config_maps"),
+    loops=_loops,
 )

@@ -108,13 +108,13 @@ def _found(seeds, profile=None):
 
 
 def test_plans_that_do_not_name_their_term_are_found(monkeypatch):
-    begin = runner._Term.__init__
+    begin = runner._WorkQueue.__init__
 
-    def forgetful(term, owner):
-        begin(term, owner)
-        term._number = None
+    def forgetful(queue, owner):
+        begin(queue, owner)
+        queue._term = None
 
-    monkeypatch.setattr(runner._Term, "__init__", forgetful)
+    monkeypatch.setattr(runner._WorkQueue, "__init__", forgetful)
     assert "without a term" in _found(range(3))
 
 

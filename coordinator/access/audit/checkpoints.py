@@ -13,6 +13,7 @@ from cloudless.config import AuditConfig
 from cloudless.coordinator.access.audit import queries
 from cloudless.coordinator.access.core.audit import CheckpointAudit
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.store.store import Store
 from cloudless.core.access.audit import CHECKPOINT_CONTEXT, AuditCheckpoint, chain_hash
 from cloudless.core.quick import replace
@@ -28,26 +29,30 @@ log = structlog.get_logger(__name__)
 PRUNE_MAX: Final = 50_000  # most records that one checkpoint deletes
 
 
-class Checkpoints:
+class Checkpoints(LeaderLoop):
     """The leader signs periodically. Any coordinator signs for an export. Event loop only."""
 
     def __init__(self, store: Store[State], signer: Signer, config: AuditConfig, *, coordinator_id: str) -> None:
+        period_s = config.checkpoint_interval_ms / 1000
+        super().__init__(store, "audit-checkpoints", period_s=period_s, first_s=period_s)
         self._store = store
         self._signer = signer
         self._config = config
         self._actor = f"coordinator/{coordinator_id}"
         self._signing = asyncio.Lock()
 
-    async def run(self) -> None:
-        while True:
-            await asyncio.sleep(self._config.checkpoint_interval_ms / 1000)
-            try:
-                while self._store.leading and await self.sign(prune=True) == PRUNE_MAX:
-                    pass
-            except CloudlessError as error:
-                log.warning("audit.checkpoint_failed", reason=error.reason, cause=error.message)
-            state = self._store.snapshot.state
-            RECORDS.value = state.audit_sequence - state.audit_checkpoint.first_sequence + 1
+    async def lead(self, term: int) -> float | None:
+        try:
+            return 0 if await self.sign(prune=True) == PRUNE_MAX else None
+        finally:
+            await self.follow()
+
+    async def follow(self) -> None:
+        state = self._store.snapshot.state
+        RECORDS.value = state.audit_sequence - state.audit_checkpoint.first_sequence + 1
+
+    def on_error(self, error: CloudlessError) -> None:
+        log.warning("audit.checkpoint_failed", reason=error.reason, cause=error.message)
 
     async def sign(self, *, prune: bool = False) -> int:
         """Commits a checkpoint of all records so far, unless the newest one is the same and has this signer. Returns

@@ -18,30 +18,80 @@ from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.core.access.master_key import CoordinatorReport, SealedKey
 from cloudless.core.secret import SecretRecord
 from cloudless.errors import CloudlessError
 
 LOOK_INTERVAL_S: Final = 0.2
+_RETRY_S_MAX: Final = 30.0
 TAKE_OVER_MS: Final = 5_000  # without progress; the leader may lack a key
 
 log = structlog.get_logger(__name__)
 
 
-class KeyController:
-    def __init__(self, backend: Backend, backups: ScheduledBackups) -> None:
+class KeyController(LeaderLoop):
+    """The leader rotates. Every coordinator answers for its own keys and purges its own files."""
+
+    def __init__(self, backend: Backend, backups: ScheduledBackups, *, ready: Callable[[], Awaitable[None]]) -> None:
+        backoff = Backoff(first_s=2 * LOOK_INTERVAL_S, max_s=_RETRY_S_MAX)
+        super().__init__(backend.store, "master-key", period_s=LOOK_INTERVAL_S, backoff=backoff)
+        self._ready = ready
+        self._causes: dict[str, str] = {}  # of the last failure, by step
         self._backend = backend
         self._backups = backups
         self._envelope = Envelope.of(backend.keyring)
         self._id = backend.config.id
         self._seen = (0, 0)  # the record's revision, and since when (monotonic)
 
-    async def run(self, ready: Callable[[], Awaitable[None]]) -> None:
-        """Never returns. Starts after `ready`, because a replayed log passes through migrations that are over."""
-        await ready()
-        async with asyncio.TaskGroup() as group:
-            for step in (self._answer, self._rotate, self._purge):
-                group.create_task(_repeat(step))
+    async def run(self) -> None:
+        """Starts after `ready`, because a replayed log passes through migrations that are over."""
+        await self._ready()
+        for name, step in (("answer", self._answer), ("purge", self._purge)):
+            self.spawn(self._repeat(name, step), ends_with_term=False)
+        await super().run()
+
+    async def lead(self, term: int) -> None:
+        if keys_of(self._backend.state).rotating:
+            await self._rotate()
+        elif self._due():
+            await self._backend.store.propose(BeginRotation(), actor="system/master-key", term=term)
+        self._causes.pop("rotate", None)
+
+    async def follow(self) -> None:
+        """Takes over a rotation that makes no progress."""
+        keys, now_ms = keys_of(self._backend.state), self._backend.clock.monotonic_ms()
+        if keys.revision != self._seen[0]:
+            self._seen = (keys.revision, now_ms)
+        if keys.rotating and now_ms - self._seen[1] >= TAKE_OVER_MS:
+            await self._rotate()
+        self._causes.pop("rotate", None)
+
+    def on_error(self, error: CloudlessError) -> None:
+        self._report("rotate", error)
+
+    def on_bug(self, error: Exception) -> None:
+        if not isinstance(error, OSError):
+            raise error
+        self._report("rotate", error)
+
+    async def _repeat(self, name: str, step: Callable[[], Awaitable[None]]) -> None:
+        backoff = Backoff(first_s=LOOK_INTERVAL_S, max_s=_RETRY_S_MAX)
+        while True:
+            await asyncio.sleep(backoff.delay_s)
+            try:
+                await step()
+            except (CloudlessError, OSError) as error:
+                backoff.fail()
+                self._report(name, error)
+            else:
+                backoff.reset()
+                self._causes.pop(name, None)
+
+    def _report(self, step: str, error: Exception) -> None:
+        if str(error) != self._causes.get(step) and getattr(error, "reason", "") != DECIDED_BEFORE:
+            log.warning("master_key.step_failed", step=step, cause=str(error))
+        self._causes[step] = str(error)
 
     async def _answer(self) -> None:
         keys = keys_of(self._backend.state)
@@ -50,21 +100,14 @@ class KeyController:
             await self._propose(ReportMasterKey(CoordinatorReport(self._id, problem), check=keys.candidate.check))
 
     async def _rotate(self) -> None:
-        backend = self._backend
-        state, now_ms = backend.state, backend.clock.monotonic_ms()
-        keys, number = keys_of(state), master_key_of(state)
-        if keys.revision != self._seen[0]:
-            self._seen = (keys.revision, now_ms)
-        if not keys.rotating:
-            if backend.store.leading and self._due():
-                await backend.store.propose(BeginRotation(), actor="system/master-key", term=backend.store.term)
-        elif backend.store.leading or now_ms - self._seen[1] >= TAKE_OVER_MS:
-            for batch in resealing.batches(state, self._envelope):
-                await self._propose(batch)
-                if not keys_of(backend.state).rotating:  # another coordinator finished the rotation
-                    return
-            await self._propose(FinishRotation(number))
-            log.warning("security.master_key_rotated", master_key=number, secrets=len(state.table(SecretRecord)))
+        state = self._backend.state
+        number = master_key_of(state)
+        for batch in resealing.batches(state, self._envelope):
+            await self._propose(batch)
+            if not keys_of(self._backend.state).rotating:  # another coordinator finished the rotation
+                return
+        await self._propose(FinishRotation(number))
+        log.warning("security.master_key_rotated", master_key=number, secrets=len(state.table(SecretRecord)))
 
     def _due(self) -> bool:
         backend = self._backend
@@ -86,19 +129,3 @@ class KeyController:
 
     async def _propose(self, command: Command) -> None:
         await self._backend.store.propose(command, actor="system/master-key")
-
-
-async def _repeat(step: Callable[[], Awaitable[None]]) -> None:
-    backoff, last_cause = Backoff(first_s=LOOK_INTERVAL_S, max_s=30.0), ""
-    while True:
-        await asyncio.sleep(backoff.delay_s)
-        try:
-            await step()
-        except (CloudlessError, OSError) as error:
-            backoff.fail()
-            if str(error) != last_cause and getattr(error, "reason", "") != DECIDED_BEFORE:
-                log.warning("master_key.step_failed", step=step.__name__.lstrip("_"), cause=str(error))
-            last_cause = str(error)
-        else:
-            backoff.reset()
-            last_cause = ""

@@ -8,20 +8,22 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable
-from typing import Any, Final
+from collections.abc import Callable, Iterable
+from typing import Final
 
 import structlog
 
 from cloudless.aio.streams import MessageStream
 from cloudless.aio.tasks import cancel_all
 from cloudless.api.v1 import storage_pb2 as pb
+from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.storage.core.object_store import horizon_of, inline_max_bytes
 from cloudless.coordinator.storage.core.storage_nodes import storage_node
 from cloudless.coordinator.storage.holders import rules
 from cloudless.coordinator.storage.holders.maps import StorageMaps
 from cloudless.coordinator.storage.holders.state import MarkStorageNode, ReportStorageNode
+from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.store.store import Store
 from cloudless.core.storage.storage_node import StorageNode
 from cloudless.errors import CloudlessError, Conflict, FailedPrecondition, Unavailable
@@ -49,8 +51,11 @@ class _Session:
         self.certificate_pem = ""
 
 
-class StorageSessions:
+class StorageSessions(LeaderLoop):
+    """Every coordinator records the end of its own sessions. The leader also corrects the other records."""
+
     def __init__(self, store: Store[State], coordinator_id: str) -> None:
+        super().__init__(store, "storage-nodes", period_s=_CORRECT_INTERVAL_S, first_s=_CORRECT_INTERVAL_S)
         self._store, self._id = store, coordinator_id
         self._maps = StorageMaps()
         self._sessions: dict[str, _Session] = {}
@@ -59,10 +64,8 @@ class StorageSessions:
         self._active = asyncio.Event()
 
     async def run(self) -> None:
-        """Ends by cancellation."""
-        async with asyncio.TaskGroup() as group:
-            group.create_task(self._publish())
-            group.create_task(self._correct())
+        self.spawn(self._publish(), ends_with_term=False)
+        await super().run()
 
     async def serve(self, node_id: str, stream: StorageStream, certify: Certify = lambda request: "") -> None:
         """Returns or raises when the session ends."""
@@ -148,22 +151,21 @@ class StorageSessions:
             self._follow()
             await asyncio.sleep(max(_PUBLISH_INTERVAL_S, _PUBLISH_S_PER_SESSION * len(self._sessions)))
 
-    async def _correct(self) -> None:
-        store = self._store
-        while True:
-            await asyncio.sleep(_CORRECT_INTERVAL_S)
-            state = store.snapshot.state
-            if not state.table(StorageNode):
-                continue
-            commands: list[Any] = self._ended(state)
-            if store.leading:
-                commands += rules.corrections(state, store.now_ms())
-            try:
-                for command in commands:
-                    with contextlib.suppress(Conflict):  # the next round sees what changed
-                        await store.propose(command, actor="system/storage-nodes")
-            except CloudlessError as error:
-                log.warning("storage.nodes_not_recorded", reason=error.reason, cause=error.message)
+    async def lead(self, term: int) -> None:
+        state = self._store.snapshot.state
+        if state.table(StorageNode):
+            await self._record([*self._ended(state), *rules.corrections(state, self._store.now_ms())])
+
+    async def follow(self) -> None:
+        await self._record(self._ended(self._store.snapshot.state))
+
+    def on_error(self, error: CloudlessError) -> None:
+        log.warning("storage.nodes_not_recorded", reason=error.reason, cause=error.message)
+
+    async def _record(self, commands: Iterable[Command]) -> None:
+        for command in commands:
+            with contextlib.suppress(Conflict):  # the next round sees what changed
+                await self._store.propose(command, actor="system/storage-nodes")
 
     def _ended(self, state: State) -> list[MarkStorageNode]:
         """For the sessions that the records place at this coordinator, and that it does not have."""

@@ -6,7 +6,6 @@ leader knows it too; a restart only delays the removal.
 
 from __future__ import annotations
 
-import asyncio
 from collections import deque
 from typing import Final
 
@@ -17,6 +16,7 @@ from cloudless.coordinator.storage.core.object_store import ledger_of
 from cloudless.coordinator.storage.objects import tables
 from cloudless.coordinator.storage.objects.commands import EmptyObjectTrash, PurgeBucketRows, StoredTrash, TrashRelease
 from cloudless.coordinator.storage.objects.committer import ACTOR, RETRY_WITHIN_S
+from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.tables.view import View
 from cloudless.errors import CloudlessError
@@ -33,22 +33,24 @@ _RELEASES_PER_ENTRY: Final = 500
 _PAUSE_S: Final = 0.05  # between two entries
 
 
-class Cleanup:
+class Cleanup(LeaderLoop):
     def __init__(self, store: Store[State], *, trash_s: float = TRASH_S, period_s: float = PERIOD_S) -> None:
-        self._store, self._trash_s, self._period_s = store, trash_s, period_s
+        super().__init__(store, "object-cleanup", period_s=period_s)
+        self._store, self._trash_s, self._mark_every_s = store, trash_s, period_s / 2
         self._marks: deque[tuple[float, int]] = deque()  # the entries up to this index were applied at that time
 
-    async def run(self) -> None:
-        """Until cancelled."""
-        while True:
-            busy = False
-            try:
-                busy = await self.step()
-            except CloudlessError as error:
-                log.info("objects.cleanup_postponed", reason=error.reason, cause=error.message)
-            except Exception as error:  # a bug must not stop the coordinator
-                log.error("objects.cleanup_bug", exc_info=error)
-            await asyncio.sleep(_PAUSE_S if busy else self._period_s)
+    async def lead(self, term: int) -> float | None:
+        return _PAUSE_S if await self.step() else None
+
+    async def follow(self) -> None:
+        if ledger_of(self._store.snapshot.state).window:
+            self._mark()
+
+    def on_error(self, error: CloudlessError) -> None:
+        log.info("objects.cleanup_postponed", reason=error.reason, cause=error.message)
+
+    def on_bug(self, error: Exception) -> None:
+        log.error("objects.cleanup_bug", exc_info=error)
 
     async def step(self) -> bool:
         """Proposes a bounded amount of work. Returns whether there was any."""
@@ -56,8 +58,6 @@ class Cleanup:
         if not ledger_of(state).window:
             return False
         self._mark()
-        if not store.leading:
-            return False
         trash_through, receipts_through = self._index_before(self._trash_s), self._index_before(RECEIPTS_S)
         deleted = {usage.bucket_uid for usage in state.table(BucketUsage).values()}
         deleted -= {bucket.uid for bucket in state.table(Bucket).values()}
@@ -74,7 +74,7 @@ class Cleanup:
 
     def _mark(self) -> None:
         now_s, index, marks = self._store.seconds(), self._store.applied_index, self._marks
-        if not marks or (index > marks[-1][1] and now_s - marks[-1][0] >= self._period_s / 2):
+        if not marks or (index > marks[-1][1] and now_s - marks[-1][0] >= self._mark_every_s):
             marks.append((now_s, index))
         while len(marks) > 1 and now_s - marks[1][0] >= max(self._trash_s, RECEIPTS_S):
             marks.popleft()

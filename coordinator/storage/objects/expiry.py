@@ -18,6 +18,7 @@ from cloudless.coordinator.storage.objects import tables
 from cloudless.coordinator.storage.objects.commands import SetExpiryTime, StoredUpload, StoredVersion
 from cloudless.coordinator.storage.objects.committer import ACTOR, Committer, Write
 from cloudless.coordinator.storage.objects.listing import END
+from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.tables.view import View
 from cloudless.errors import CloudlessError, NotFound
@@ -42,26 +43,30 @@ _IDLE_FACTOR: Final = 10  # a long scan is followed by a pause that is so many t
 _STORE_EVERY_MS: Final = 600_000
 
 
-class Expiry:
-    def __init__(self, store: Store[State], *, period_s: float = PERIOD_S) -> None:
-        self._store, self._period_s = store, period_s
+class Expiry(LeaderLoop):
+    def __init__(self, store: Store[State]) -> None:
+        super().__init__(store, "object-expiry", period_s=PERIOD_S, first_s=PERIOD_S)
+        self._store = store
         self._committer = Committer(store)  # its own, so that no request waits behind a page of deletions
         self._trusted_ms = 0
         self._trusted_at_s = store.seconds()
 
-    async def run(self) -> None:
-        """Until cancelled."""
-        pause_s = self._period_s
-        while True:
-            await asyncio.sleep(pause_s)
-            began_s = self._store.seconds()
-            try:
-                await self.scan()
-            except CloudlessError as error:
-                log.info("objects.expiry_postponed", reason=error.reason, cause=error.message)
-            except Exception as error:  # a bug must not stop the coordinator
-                log.error("objects.expiry_bug", exc_info=error)
-            pause_s = max(self._period_s, _IDLE_FACTOR * (self._store.seconds() - began_s))
+    async def lead(self, term: int) -> None:
+        began_s = self._store.seconds()
+        try:
+            await self.scan()
+        finally:
+            self.period_s = max(PERIOD_S, _IDLE_FACTOR * (self._store.seconds() - began_s))
+
+    async def follow(self) -> float:
+        self._trusted_ms, self._trusted_at_s, LAG.value = 0, self._store.seconds(), 0
+        return PERIOD_S
+
+    def on_error(self, error: CloudlessError) -> None:
+        log.info("objects.expiry_postponed", reason=error.reason, cause=error.message)
+
+    def on_bug(self, error: Exception) -> None:
+        log.error("objects.expiry_bug", exc_info=error)
 
     async def scan(self) -> None:
         """One pass over all buckets."""
@@ -77,9 +82,9 @@ class Expiry:
         store, state = self._store, self._store.snapshot.state
         stored_ms, now_ms, now_s = ledger_of(state).expiry_time_ms, store.now_ms(), store.seconds()
         elapsed_ms, self._trusted_at_s = int(1000 * (now_s - self._trusted_at_s)), now_s
-        if not store.leading or not wanted:
+        if not wanted:
             self._trusted_ms, LAG.value = 0, 0
-            if store.leading and stored_ms:
+            if stored_ms:
                 await store.propose(SetExpiryTime(0), actor=ACTOR)
             return 0
         trusted_ms = max(self._trusted_ms, stored_ms)
@@ -101,7 +106,7 @@ class Expiry:
 
         expire = rules.expire_upload if table is tables.UPLOADS else rules.expire_version
         after: RowKey | None = ()
-        while after is not None and self._store.leading:
+        while after is not None:
             due, after = await self._store.tables.read(partial(_due, bucket, table, prefix, after, time_ms))
             writes = [Write(current, [key], partial(expire, key, each, time_ms)) for key, each in due]
             for outcome in await asyncio.gather(*map(self._committer.commit, writes), return_exceptions=True):

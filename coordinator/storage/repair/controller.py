@@ -26,6 +26,7 @@ from cloudless.coordinator.storage.repair.records import ChunkCopy, RepairBatch,
 from cloudless.coordinator.storage.repair.state import AssignRepair, BeginSweep, DropCopies, RecordStorageHealth
 from cloudless.coordinator.storage.repair.survey import Survey
 from cloudless.coordinator.storage.repair.waiting import until
+from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.tables.view import View
 from cloudless.core.quick import replace
@@ -58,48 +59,51 @@ class _Queued:
     blocked_by: str = ""  # a node that has a batch already
 
 
-class RepairController:
-    """One on each coordinator. Only the leader's acts."""
-
+class RepairController(LeaderLoop):
     def __init__(self, store: Store[State], config: RepairConfig) -> None:
+        super().__init__(store, "repair", period_s=TICK_S)
         self._store, self._config = store, config
+        self._repair: _Repair | None = None
+        self._last_cause = ""
 
-    async def run(self) -> None:
-        """Never returns."""
-        store = self._store
-        term: _Term | None = None
-        cause = ""
-        while True:
-            state = store.snapshot.state
-            used = bool(state.table(StorageNode) or state.table(Bucket) or health_of(state).revision)
-            if used:
-                metrics.publish(state, store.snapshot.index)
-            if not (used and store.leading):
-                term = None
-                await asyncio.sleep(TICK_S)
-                continue
-            if term is None or term.number != store.term:
-                term = _Term(store, self._config)
-            try:
-                await term.step()
-                cause = ""
-            except CloudlessError as error:
-                if error.message != cause and not isinstance(error, Conflict):
-                    log.warning("repair.step_failed", reason=error.reason, cause=error.message)
-                cause = error.message
-                await asyncio.sleep(TICK_S)
-            except Exception:  # a bug here must not stop the coordinator
-                log.exception("repair.failed")
-                term = None
-                await asyncio.sleep(_RETRY_S_MIN * 6)
+    async def lead(self, term: int) -> float | None:
+        if not self._publish_metrics():
+            self._repair = None
+            return None
+        self._repair = self._repair or _Repair(self._store, self._config, term)
+        await self._repair.step()
+        self._last_cause = ""
+        return 0
+
+    async def follow(self) -> None:
+        self._publish_metrics()
+
+    def end_term(self) -> None:
+        self._repair = None
+
+    def on_error(self, error: CloudlessError) -> None:
+        if error.message != self._last_cause and not isinstance(error, Conflict):
+            log.warning("repair.step_failed", reason=error.reason, cause=error.message)
+        self._last_cause = error.message
+
+    def on_bug(self, error: Exception) -> float:
+        log.error("repair.failed", exc_info=error)
+        self._repair = None
+        return _RETRY_S_MIN * 6
+
+    def _publish_metrics(self) -> bool:
+        """Returns False, and publishes nothing, if the fabric has never used the object store."""
+        state = self._store.snapshot.state
+        if used := bool(state.table(StorageNode) or state.table(Bucket) or health_of(state).revision):
+            metrics.publish(state, self._store.snapshot.index)
+        return used
 
 
-class _Term:
-    """The loop during one term of leadership."""
+class _Repair:
+    """The queue and the surveys of one term."""
 
-    def __init__(self, store: Store[State], config: RepairConfig) -> None:
-        self._store, self._config = store, config
-        self.number = store.term
+    def __init__(self, store: Store[State], config: RepairConfig, term: int) -> None:
+        self._store, self._config, self._term = store, config, term
         self._now_s = asyncio.get_running_loop().time
         self._queue: dict[bytes, _Queued] = {}
         self._basis = b""  # of the last survey
@@ -251,7 +255,7 @@ class _Term:
         return True
 
     async def _propose(self, command: Command) -> None:
-        await self._store.propose(command, actor="system/repair", term=self.number)
+        await self._store.propose(command, actor="system/repair", term=self._term)
 
 
 class _NewBatches:

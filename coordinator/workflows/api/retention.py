@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, Final
 
 import structlog
 
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.tables.view import View
 from cloudless.coordinator.workflows.api import reading
 from cloudless.coordinator.workflows.api.state import DeletedRun, DeletedVersion, DeleteRuns
@@ -75,22 +75,20 @@ def unused_versions(view: View, state: State, now_ms: int, after: int) -> tuple[
     return tuple(unused), rows[-1][2] if len(rows) == VERSIONS_MAX else 0
 
 
-class Retention:
+class Retention(LeaderLoop):
     """The leader's loop. It is safe on a former leader too."""
 
     def __init__(self, engine: Engine) -> None:
+        super().__init__(engine.store, "run-retention", period_s=INTERVAL_S, first_s=INTERVAL_S)
         self._store = engine.store
         self._now_ms = engine.store.now_ms
         self._after_version = 0
 
-    async def run(self) -> None:
-        while True:
-            await asyncio.sleep(INTERVAL_S)
-            try:
-                while self._store.leading and await self.sweep():  # noqa: ASYNC110  a pause between entries
-                    await asyncio.sleep(PAUSE_S)
-            except CloudlessError as error:
-                log.warning("workflows.retention_delayed", reason=error.reason, cause=error.message)
+    async def lead(self, term: int) -> float | None:
+        return PAUSE_S if await self.sweep() else None
+
+    def on_error(self, error: CloudlessError) -> None:
+        log.warning("workflows.retention_delayed", reason=error.reason, cause=error.message)
 
     async def sweep(self) -> bool:
         """Proposes at most one entry. Returns whether there may be more to delete."""

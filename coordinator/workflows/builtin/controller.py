@@ -6,8 +6,6 @@ workload of its name that a user applied is neither changed nor removed.
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Final
@@ -17,6 +15,7 @@ import structlog
 from cloudless.coordinator.access.core.policy.admission import admitted
 from cloudless.coordinator.core.commands import DeleteWorkload, PutWorkload
 from cloudless.coordinator.core.state import State
+from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.workflows.runs.engine import Engine
 from cloudless.coordinator.workflows.runs.index import BUILTIN, LEASED, Entry, bucket_of
 from cloudless.coordinator.workflows.runs.transaction import Transaction
@@ -73,49 +72,40 @@ class _Namespace:
     served_ms: int  # when it last had a leased task, or no queued one
 
 
-class WorkerController:
+class WorkerController(LeaderLoop):
     def __init__(self, engine: Engine) -> None:
+        super().__init__(engine.store, "builtin-workers", prepare=engine.index.settle)
         self._engine, self._store = engine, engine.store
-        self._wake = asyncio.Event()
         self._namespaces: dict[str, _Namespace] = {}  # with tasks or a worker; only on the leader
         self._survey = True
         engine.index.on_run.append(self._on_run)
 
-    def _on_leadership(self, _leading: bool) -> None:
+    def end_term(self) -> None:
         self._survey = True
-        self._wake.set()
 
     def _on_run(self, namespace: str, _run_id: int, added: Collection[Entry]) -> None:
         for bucket, _ in added:
-            if bucket in (_queued(namespace), _leased(namespace)) and self._store.leading:
+            if bucket in (_queued(namespace), _leased(namespace)) and self.leading:
                 now_ms = self._store.now_ms()
                 if namespace not in self._namespaces:
                     self._namespaces[namespace] = _Namespace(now_ms, now_ms)
-                    self._wake.set()
+                    self.wake()
                 self._namespaces[namespace].busy_ms = now_ms
                 if bucket[0] == LEASED:
                     self._namespaces[namespace].served_ms = now_ms
 
-    async def run(self) -> None:
-        self._store.on_leadership(self._on_leadership)
-        while True:
-            await self._engine.index.settle()
-            self._wake.clear()
-            if self._survey:
-                self._survey, now_ms = False, self._store.now_ms()
-                self._namespaces = {name: _Namespace(now_ms, now_ms) for name in self._concerned()}
-            for namespace, known in list(self._namespaces.items()):
-                try:
-                    await self._reconcile(namespace, known)
-                except CloudlessError as error:  # the next period decides again
-                    log.warning("workflows.worker_delayed", namespace=namespace, cause=error.message)
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(PERIOD_S if self._namespaces else None):
-                    await self._wake.wait()
+    async def lead(self, term: int) -> float | None:
+        if self._survey:
+            self._survey, now_ms = False, self._store.now_ms()
+            self._namespaces = {name: _Namespace(now_ms, now_ms) for name in self._concerned()}
+        for namespace, known in list(self._namespaces.items()):
+            try:
+                await self._reconcile(namespace, known)
+            except CloudlessError as error:  # the next period decides again
+                log.warning("workflows.worker_delayed", namespace=namespace, cause=error.message)
+        return PERIOD_S if self._namespaces else None
 
     def _concerned(self) -> list[str]:
-        if not self._store.leading:
-            return []
         workloads = self._store.snapshot.state.workloads
         workers = (key[0] for key in workloads if key[1] == builtin.NAME and _is_managed(workloads[key]))
         return sorted({*workers, *(bucket[1] for bucket in self._engine.index.buckets(BUILTIN))})
@@ -139,13 +129,13 @@ class WorkerController:
         elif record is None or not _is_managed(record):
             del self._namespaces[namespace]
         elif now_ms - known.busy_ms >= IDLE_MS and not record.deleting:
-            await self._store.propose(DeleteWorkload(namespace, builtin.NAME), actor=ACTOR, term=self._store.term)
+            await self._store.propose(DeleteWorkload(namespace, builtin.NAME), actor=ACTOR, term=self.term)
 
     async def _create(self, state: State, namespace: str, known: _Namespace) -> None:
         metadata = s.Metadata(builtin.NAME, namespace, labels={"app": builtin.NAME, MANAGED: "workflows"})
         try:
             put = admitted(state, PutWorkload(metadata, SPEC, 0), ACTOR, lambda: Role.OPERATOR, self._store.now_ms)
-            await self._store.propose(put, actor=ACTOR, term=self._store.term)
+            await self._store.propose(put, actor=ACTOR, term=self.term)
         except CloudlessError as error:
             if not isinstance(error, PermissionDenied) and self._store.now_ms() - known.served_ms < OBSTACLE_MS:
                 raise
@@ -188,7 +178,7 @@ def _status(state: State, record: WorkloadRecord) -> str:
     namespace = record.metadata.namespace
     if not builtin.is_worker(builtin.NAME, record.spec):
         return f"workload {builtin.NAME} lacks the image {builtin.IMAGE} or the serviceAccount {builtin.NAME}"
-    said = (
+    causes = (
         text
         for replica in state.replicas_of(namespace, builtin.NAME)
         for text in (
@@ -196,5 +186,5 @@ def _status(state: State, record: WorkloadRecord) -> str:
             replica.status.message if replica.node_id else replica.placement.summary,
         )
     )
-    cause = next(filter(None, said), "it takes no tasks")
+    cause = next(filter(None, causes), "it takes no tasks")
     return f"{cause}; see `cloudlessctl describe workload {builtin.NAME} -n {namespace}`"

@@ -19,6 +19,7 @@ from cloudless.coordinator.access.core.quotas import limits, writes
 from cloudless.coordinator.core.commands import DeleteWorkload
 from cloudless.coordinator.core.preconditions import DECIDED_BEFORE
 from cloudless.coordinator.core.state import State, WorkloadKey
+from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.store.watch import Watch
 from cloudless.coordinator.workflows.jobs import jobs, plan
 from cloudless.coordinator.workflows.jobs.reports import end_attempt
@@ -41,52 +42,50 @@ _REFUSED: Final = ("QuotaNeedsLimit", "HostPortInUse")  # by the log, for as lon
 RunKey = tuple[str, int]
 
 
-class StepJobController:
+class StepJobController(LeaderLoop):
     def __init__(self, engine: Engine) -> None:
+        super().__init__(engine.store, "step-jobs", prepare=engine.index.settle)
         self._engine, self._store = engine, engine.store
-        self._wake = asyncio.Event()
-        self._term: int | None = None  # in which the following were read from the state
+        self._listed = False  # whether the following were read from the state in this term
         self._jobs: dict[RunKey, dict[str, None]] = {}  # names
         self._runs: dict[WorkloadKey, RunKey] = {}
         self._dirty = shares.FairQueue[RunKey]()
         self._over_quota: dict[str, OrderedDict[RunKey, None]] = {}  # by namespace: runs that wait to create a job
         self._busy: dict[WorkloadKey, plan.Action] = {}
         self._watch: Watch[State] | None = None  # open only while there is work, so that other fabrics pay nothing
+        self._watching: asyncio.Task[None] | None = None
         self._in_doubt = False  # a failed proposal may still create a job, so the watch stays open
         engine.index.on_run.append(self._on_run)
 
     def _on_run(self, namespace: str, run_id: int, added: Collection[Entry]) -> None:
         key = (namespace, run_id)
-        if self._term is not None and (key in self._jobs or any(bucket == (JOB,) for bucket, _ in added)):
+        if self._listed and (key in self._jobs or any(bucket == (JOB,) for bucket, _ in added)):
             self._dirty.add(namespace, key)
-            self._wake.set()
+            self.wake()
 
-    async def run(self) -> None:
-        self._store.on_leadership(lambda _: self._wake.set())
-        try:
-            async with asyncio.TaskGroup() as tasks:
-                while True:
-                    await self._engine.index.settle()
-                    self._wake.clear()
-                    self._catch_up()
-                    self._start(tasks)
-                    await self._wait()
-        finally:
-            self._close_watch()
-
-    async def _wait(self) -> None:
+    async def lead(self, term: int) -> None:
+        if self._watching is not None:
+            self._watching.cancel()
+        self._catch_up()
+        self._start(term)
         if not (self._jobs or self._busy or self._over_quota or self._in_doubt):
             self._close_watch()
-        if self._watch is None:
-            await self._wake.wait()
-            return
-        changed = asyncio.ensure_future(self._watch.wait())
-        changed.add_done_callback(lambda done: None if done.cancelled() else self._wake.set())
-        try:
-            await self._wake.wait()
-        finally:
-            if not changed.cancel():
-                changed.exception()  # `_catch_up` gets it again
+        if self._watch is not None:
+            self._watching = self.spawn(self._wake_on_change(self._watch))
+
+    def end_term(self) -> None:
+        self._forget()
+
+    async def _wake_on_change(self, watch: Watch[State]) -> None:
+        with contextlib.suppress(CloudlessError):  # `_catch_up` gets it again
+            await watch.wait()
+        self.wake()
+
+    def _forget(self) -> None:
+        self._close_watch()
+        self._listed = False
+        for each in (self._jobs, self._runs, self._dirty, self._over_quota):
+            each.clear()
 
     def _close_watch(self) -> None:
         if self._watch is not None:
@@ -96,23 +95,19 @@ class StepJobController:
     def _catch_up(self) -> None:
         """Brings `_jobs` up to the current state."""
         state = self._store.snapshot.state
-        if self._store.leading and self._term == self._store.term:
+        if self._listed:
             self._watch = self._watch or self._store.watch()
             with contextlib.suppress(Compacted, WatchLagged):
                 while (batch := self._watch.ready()) is not None:
                     for change in (each for each in batch.changes if each.kind == "workload"):
                         self._note_workload(state, (change.namespace, change.key))
                 return
-        self._close_watch()
-        for each in (self._jobs, self._runs, self._dirty, self._over_quota):
-            each.clear()
-        self._term = self._store.term if self._store.leading else None
-        if self._term is not None:
-            self._watch = self._store.watch()
-            for key in sorted(key for key, record in state.workloads.items() if record.spec.step is not None):
-                self._note_workload(state, key)
-            for namespace, run_id, _ in self._engine.index.members((JOB,)):
-                self._dirty.add(namespace, (namespace, run_id))
+        self._forget()
+        self._listed, self._watch = True, self._store.watch()
+        for key in sorted(key for key, record in state.workloads.items() if record.spec.step is not None):
+            self._note_workload(state, key)
+        for namespace, run_id, _ in self._engine.index.members((JOB,)):
+            self._dirty.add(namespace, (namespace, run_id))
 
     def _note_workload(self, state: State, key: WorkloadKey) -> None:
         if (run := self._runs.pop(key, None)) is not None:
@@ -125,7 +120,7 @@ class StepJobController:
             self._dirty.add(key[0], run)
             self._jobs.setdefault(run, {})[key[1]] = None
 
-    def _start(self, tasks: asyncio.TaskGroup) -> None:
+    def _start(self, term: int) -> None:
         """Begins actions within each namespace's share of the slots. Runs that have waited for a quota come first."""
         state = self._store.snapshot.state
         creating = Counter(key[0] for key, action in self._busy.items() if isinstance(action, plan.Create))
@@ -134,7 +129,7 @@ class StepJobController:
         busy = Counter(key[0] for key in self._busy)
         has_slot = functools.partial(shares.has_room, IN_FLIGHT_MAX, busy)
 
-        def has_room(namespace: str) -> bool:
+        def has_quota(namespace: str) -> bool:
             return (allowed := left(namespace)) is None or creating[namespace] < allowed
 
         def begin(key: RunKey) -> None:
@@ -146,16 +141,16 @@ class StepJobController:
                     return
                 if (namespace, action.name) in self._busy:
                     continue
-                if isinstance(action, plan.Create) and not has_room(namespace):
+                if isinstance(action, plan.Create) and not has_quota(namespace):
                     self._over_quota.setdefault(namespace, OrderedDict())[key] = None
                     continue
                 creating[namespace] += isinstance(action, plan.Create)
                 self._busy[namespace, action.name] = action
                 busy[namespace] += 1
-                tasks.create_task(self._work(key, action, self._store.term))
+                self.spawn(self._work(key, action, term), ends_with_term=False)
 
         for namespace, waiting in list(self._over_quota.items()):
-            while waiting and has_room(namespace) and has_slot(namespace):
+            while waiting and has_quota(namespace) and has_slot(namespace):
                 begin(waiting.popitem(last=False)[0])
             if not waiting:
                 del self._over_quota[namespace]
@@ -180,7 +175,7 @@ class StepJobController:
         finally:
             del self._busy[key[0], action.name]
             self._dirty.add(key[0], key)
-            self._wake.set()
+            self.wake()
 
     async def _create(self, key: RunKey, action: plan.Create, term: int) -> None:
         store, token, found = self._store, action.token, self._engine.live(*key)

@@ -39,7 +39,7 @@ class Engine:
         self.store = store
         self.index = RunIndex(store)
         self.polls = Polls(self.index, partial(self.transact, linearizable=False))
-        # The package `trigger` adds to the one and sets the other, before the first transaction.
+        # The package `triggers` adds to the one and sets the other, before the first transaction.
         self.observers = list(OBSERVERS)
         self.publish: Publisher = _no_publisher
         self.committer = Committer(
@@ -118,7 +118,7 @@ _ENGINES: weakref.WeakKeyDictionary[object, Engine] = weakref.WeakKeyDictionary(
 
 
 def engine_of(backend: Backend) -> Engine:
-    """The one of this coordinator. `workflow_loops.run` runs it."""
+    """The one of this coordinator. It runs as one of the subsystem's loops."""
     if backend.hub not in _ENGINES:
         _ENGINES[backend.hub] = Engine(backend.store, member=backend.config.id, rng=random.SystemRandom())
     return _ENGINES[backend.hub]

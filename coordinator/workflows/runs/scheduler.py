@@ -14,6 +14,7 @@ from typing import Final
 
 import structlog
 
+from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.workflows.runs import effects
 from cloudless.coordinator.workflows.runs.engine import Engine
 from cloudless.coordinator.workflows.runs.index import OUTBOX, PAUSED, Entry
@@ -38,10 +39,14 @@ REST_MAX_S: Final = 2.0
 RunKey = tuple[str, int]
 
 
-class RunScheduler:
+def sleep_s(due_ms: int | None, *, now_ms: int) -> float | None:
+    return None if due_ms is None else min(max(due_ms - now_ms, 1) / 1000, SLEEP_MAX_S)
+
+
+class RunScheduler(LeaderLoop):
     def __init__(self, engine: Engine) -> None:
+        super().__init__(engine.store, "workflow-runs", prepare=engine.index.settle)
         self._engine = engine
-        self._wake = asyncio.Event()
         self._busy: set[RunKey] = set()
         self._sending: set[RunKey] = set()  # the busy runs that were taken for their effects
         self._due = FairQueue[RunKey]()
@@ -56,7 +61,7 @@ class RunScheduler:
 
     def _on_run(self, namespace: str, run_id: int, _added: Collection[Entry]) -> None:
         self._note_outbox((namespace, run_id))
-        self._wake.set()
+        self.wake()
 
     def _note_outbox(self, key: RunKey) -> None:
         if (*key, 0) in self._engine.index.members((OUTBOX,)):
@@ -65,24 +70,16 @@ class RunScheduler:
             self._outboxes.discard(key[0], key)
 
     async def run(self) -> None:
-        store, index = self._engine.store, self._engine.index
-        store.on_leadership(lambda _: self._wake.set())
-        await index.settle()
-        for namespace, run_id, _ in index.members((OUTBOX,)):
+        await self._engine.index.settle()
+        for namespace, run_id, _ in self._engine.index.members((OUTBOX,)):
             self._note_outbox((namespace, run_id))
-        async with asyncio.TaskGroup() as tasks:
-            while True:
-                await index.settle()
-                self._wake.clear()
-                sleep_s = None
-                if store.leading:
-                    for key in self._take_work(store.now_ms()):
-                        tasks.create_task(self._work(key))
-                    if (due_ms := index.next_timer_ms()) is not None:
-                        sleep_s = min(max(due_ms - store.now_ms(), 1) / 1000, SLEEP_MAX_S)
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(sleep_s):
-                        await self._wake.wait()
+        await super().run()
+
+    async def lead(self, term: int) -> float | None:
+        store = self._engine.store
+        for key in self._take_work(store.now_ms()):
+            self.spawn(self._work(key), ends_with_term=False)
+        return sleep_s(self._engine.index.next_timer_ms(), now_ms=store.now_ms())
 
     def _take_work(self, now_ms: int) -> list[RunKey]:
         """A run that is busy is passed over: `_work` puts it back when it ends."""
@@ -131,7 +128,7 @@ class RunScheduler:
 
     def _end_rest(self) -> None:
         self._rest = None
-        self._wake.set()
+        self.wake()
 
     async def _work(self, key: RunKey) -> None:
         loop = asyncio.get_running_loop()
@@ -156,7 +153,7 @@ class RunScheduler:
             self._long_turns.discard(key)
             self._engine.index.restore_timer(*key)
             self._note_outbox(key)
-            self._wake.set()
+            self.wake()
 
     def _decide(self, transaction: Transaction, key: RunKey) -> None:
         effects.deliver(transaction, *key, self._engine.publish)

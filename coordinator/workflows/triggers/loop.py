@@ -6,16 +6,15 @@ only lose.
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import Final
 
 import structlog
 
+from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.workflows.runs.engine import Engine
-from cloudless.coordinator.workflows.runs.scheduler import DUE_PER_PASS
+from cloudless.coordinator.workflows.runs.scheduler import DUE_PER_PASS, sleep_s
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.coordinator.workflows.triggers import (
     agenda,
@@ -40,7 +39,6 @@ log = structlog.get_logger(__name__)
 
 IN_FLIGHT_MAX: Final = 64
 RETRY_MS: Final = 1000
-SLEEP_MAX_S: Final = 1.0  # fabric time can jump
 
 
 def catalog_of(engine: Engine) -> Catalog:
@@ -73,33 +71,23 @@ async def publish(engine: Engine, message: messages.Message) -> tuple[records.Re
     )
 
 
-class TriggerLoop:
+class TriggerLoop(LeaderLoop):
     def __init__(self, engine: Engine) -> None:
         self._engine, self._catalog = engine, catalog_of(engine)
+        super().__init__(engine.store, "triggers", prepare=engine.index.settle, woken=self._catalog.agenda.changed)
+        self._steadiness = engine.store.steadiness
         self._busy: dict[Subject, bool] = {}  # whether it has come up again since its work began
         self._due = shares.FairQueue[Subject]()
 
-    async def run(self) -> None:
-        store, due = self._engine.store, self._catalog.agenda
-        store.on_leadership(lambda _: due.changed.set())
-        steadiness = store.steadiness
-        async with asyncio.TaskGroup() as tasks:
-            while True:
-                await self._engine.index.settle()
-                sleep_s = None
-                if store.leading:
-                    now_ms = store.now_ms()
-                    if store.steadiness != steadiness:
-                        steadiness = store.steadiness
-                        self._catalog.recheck_times()
-                    for subject in self._take_work(now_ms):
-                        tasks.create_task(self._work(subject))
-                    if (next_ms := due.next_ms()) is not None:
-                        sleep_s = min(max(next_ms - now_ms, 1) / 1000, SLEEP_MAX_S)
-                due.changed.clear()
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(sleep_s):
-                        await due.changed.wait()
+    async def lead(self, term: int) -> float | None:
+        store = self._engine.store
+        now_ms = store.now_ms()
+        if store.steadiness != self._steadiness:
+            self._steadiness = store.steadiness
+            self._catalog.recheck_times()
+        for subject in self._take_work(now_ms):
+            self.spawn(self._work(subject), ends_with_term=False)
+        return sleep_s(self._catalog.agenda.next_ms(), now_ms=now_ms)
 
     def _take_work(self, now_ms: int) -> Iterator[Subject]:
         """Namespaces take turns, and each gets only its share of the work in flight."""
@@ -135,7 +123,7 @@ class TriggerLoop:
                 due.add(subject)
             elif next_ms is not None:
                 due.add(subject, next_ms)
-        due.changed.set()
+        self.wake()
 
     async def _look_at(self, subject: Subject) -> int | None:
         """Does the subject's work, and returns the time of its next; None: only a change can bring more."""

@@ -14,6 +14,7 @@ from cloudless.coordinator.core.commands import ScaleWorkload
 from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.services.usage import usage_by_node
+from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.workloads.autoscalers.state import ReportAutoscaler
 from cloudless.coordinator.workloads.core.autoscaling.behavior import History
 from cloudless.coordinator.workloads.core.autoscaling.decision import MEASURED, Sample, decide, is_news
@@ -29,40 +30,31 @@ ACTOR: Final = "system/autoscaler"
 _SAMPLE_MS_MAX: Final = 5_000  # the longest that an agent measures
 
 
-class AutoscalerLoop:
+class AutoscalerLoop(LeaderLoop):
     """Evaluates all autoscalers once per `scheduler.autoscaler_period_ms`."""
 
     def __init__(self, backend: Backend) -> None:
+        super().__init__(backend.store, "autoscalers")
         self._backend = backend
         self._store = backend.store
-        self._leading = asyncio.Event()
+        self._period_ms = backend.config.scheduler.autoscaler_period_ms
         self._histories: dict[tuple[Key, int, str], History] = {}  # by key, creation time and workload
 
-    async def run(self) -> None:
-        """Until cancelled."""
-        self._store.on_leadership(self._set_leading)
-        period_ms = self._backend.config.scheduler.autoscaler_period_ms
-        while True:
-            await self._leading.wait()
-            pause = asyncio.create_task(asyncio.sleep(period_ms / 1000))
-            try:
-                await self._evaluate_all(sample_ms=min(_SAMPLE_MS_MAX, period_ms // 2))
-                await pause
-            except Exception as error:  # a bug must not end autoscaling until the next restart
-                log.error("autoscaler.bug", exc_info=error)
-                await pause
-            finally:
-                pause.cancel()
-
-    def _set_leading(self, leading: bool) -> None:
+    def begin_term(self) -> None:
         self._histories = {}
-        if leading:
-            self._leading.set()
-        else:
-            self._leading.clear()
 
-    async def _evaluate_all(self, *, sample_ms: int) -> None:
-        term, state = self._store.term, self._backend.state
+    async def lead(self, term: int) -> float:
+        now_s = asyncio.get_running_loop().time
+        next_s = now_s() + self._period_ms / 1000
+        await self._evaluate_all(term, sample_ms=min(_SAMPLE_MS_MAX, self._period_ms // 2))
+        return next_s - now_s()
+
+    def on_bug(self, error: Exception) -> float:
+        log.error("autoscaler.bug", exc_info=error)
+        return self._period_ms / 1000
+
+    async def _evaluate_all(self, term: int, *, sample_ms: int) -> None:
+        state = self._backend.state
         autoscalers = {key: each for key, each in state.table(Autoscaler).items() if not why_inactive(state, each)}
         present = set(map(_identity, autoscalers.values()))
         self._histories = {key: history for key, history in self._histories.items() if key in present}
@@ -71,7 +63,7 @@ class AutoscalerLoop:
         sample = await self._sample(autoscalers.values(), sample_ms)
         for key in sorted(autoscalers):
             autoscaler = self._backend.state.table(Autoscaler).get(key)
-            if autoscaler is None or why_inactive(self._backend.state, autoscaler) or not self._leading.is_set():
+            if autoscaler is None or why_inactive(self._backend.state, autoscaler):
                 continue
             try:
                 await self._evaluate(autoscaler, sample, term)

@@ -7,7 +7,7 @@ import random
 from collections.abc import Sequence
 from typing import Final
 
-from cloudless.coordinator.workflows import loops as workflow_loops
+from cloudless.coordinator.workflows import loops_of
 from cloudless.coordinator.workflows.runs.engine import Engine
 from cloudless.errors import CloudlessError
 from cloudless.testing.sim_storage.coordinators import StoreHost
@@ -40,7 +40,7 @@ class SimCoordinator(StoreHost):
         store = await self.open_store(machine, snapshot_entries=self._snapshot_entries, segment_bytes=_SEGMENT_BYTES)
         self.engine = Engine(store, member=self.name, rng=random.Random(self.rng.getrandbits(64)))
         async with asyncio.TaskGroup() as group:
-            for loop in workflow_loops.loops_of(self.engine):
-                group.create_task(loop)
+            for loop in loops_of(self.engine):
+                group.create_task(loop.run())
             self.world.stores[self], self.serving = store, True
             raise await store.wait_failed()

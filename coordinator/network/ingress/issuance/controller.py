@@ -31,6 +31,7 @@ from cloudless.coordinator.network.ingress.issuance.names import FabricNames
 from cloudless.coordinator.network.ingress.issuance.pacing import OrderPacer
 from cloudless.coordinator.network.ingress.wanted import ingress_nodes, tls_hosts
 from cloudless.coordinator.rpc.backend import Backend
+from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.core.access.certificate import NAMESPACE, SECRET, AcmeOrder, HostCertificate, StoredCertificate
 from cloudless.core.replacing import replace
 from cloudless.core.secret import OPAQUE, TLS, SecretRecord
@@ -66,29 +67,32 @@ _Work = tuple[Step, HostCertificate, Wanted | None]  # the step, the stored reco
 log = structlog.get_logger(__name__)
 
 
-class CertificateController:
+class CertificateController(LeaderLoop):
     def __init__(self, backend: Backend) -> None:
+        super().__init__(backend.store, "certificates", period_s=LOOK_INTERVAL_S, first_s=LOOK_INTERVAL_S)
         self._backend = backend
+        self._issuance: _Issuance | None = None
 
-    async def run(self) -> None:
-        """Never returns."""
-        store = self._backend.store
-        while True:
-            await asyncio.sleep(LOOK_INTERVAL_S)
-            state = self._backend.state
-            if store.leading and len(state.table(Ingress)) + len(state.table(HostCertificate)):
-                await _Term(self._backend).run()
+    async def lead(self, term: int) -> None:
+        state = self._backend.state
+        if self._issuance is None and len(state.table(Ingress)) + len(state.table(HostCertificate)):
+            self._issuance = _Issuance(self._backend, self, term)
+        if self._issuance is not None:
+            await self._issuance.step()
+
+    def end_term(self) -> None:
+        if self._issuance is not None:
+            self._issuance.close()
+        self._issuance = None
 
 
-class _Term:
-    """The controller during one term of leadership. The log rejects its proposals after the term."""
+class _Issuance:
+    """The work of one term. The log rejects its proposals after the term."""
 
-    def __init__(self, backend: Backend) -> None:
-        self._backend = backend
-        self._store = backend.store
-        self._term = backend.store.term
+    def __init__(self, backend: Backend, loop: LeaderLoop, term: int) -> None:
+        self._backend, self._store, self._loop, self._term = backend, backend.store, loop, term
         self._envelope = Envelope.of(backend.keyring)
-        self._tasks: dict[str, asyncio.Task[None]] = {}
+        self._busy: set[str] = set()  # hosts that have a task
         self._held: dict[str, tuple[Step, int]] = {}  # the step that failed or is being polled, and until when
         self._polls: dict[str, int] = {}
         self._pacer: OrderPacer | None = None
@@ -102,23 +106,17 @@ class _Term:
         self._looked_at_ms = 0
         self._wake_at_ms: float = 0
 
-    async def run(self) -> None:
-        try:
-            while self._store.leading and self._store.term == self._term:
-                if self._is_due():
-                    try:
-                        await self._store.read_barrier()  # a new leader may not have applied its predecessor's orders
-                        await self._look()
-                    except CloudlessError as error:
-                        self._wake_at_ms = 0
-                        log.info("certificate.postponed", cause=error.message)
-                await asyncio.sleep(LOOK_INTERVAL_S)
-        finally:
-            tasks = list(self._tasks.values())
-            for task in tasks:
-                task.cancel()
-            self._threads.shutdown(wait=False, cancel_futures=True)
-            await asyncio.gather(*tasks, return_exceptions=True)
+    async def step(self) -> None:
+        if self._is_due():
+            try:
+                await self._store.read_barrier()  # a new leader may not have applied its predecessor's orders
+                await self._start_work()
+            except CloudlessError as error:
+                self._wake_at_ms = 0
+                log.info("certificate.postponed", cause=error.message)
+
+    def close(self) -> None:
+        self._threads.shutdown(wait=False, cancel_futures=True)
 
     def _inputs(self) -> tuple[object, ...]:
         state = self._backend.state
@@ -131,19 +129,20 @@ class _Term:
             return True
         return self._backend.state.nodes is not self._nodes and now_ms >= self._looked_at_ms + _NODES_INTERVAL_MS
 
-    async def _look(self) -> None:
+    async def _start_work(self) -> None:
         state, now_ms = self._backend.state, self._store.now_ms()
         self._seen, self._nodes, self._looked_at_ms = self._inputs(), state.nodes, now_ms
         self._wake_at_ms = now_ms + _RETRY_MS  # for the names of S3 gateways; a task that ends meanwhile lowers it
         held = dict(self._held)
         hosts, work, wake_at_ms = await work_pool.run(
-            ACTOR, self._plan, state, self._issuers(state), set(self._tasks), held, now_ms
+            ACTOR, self._plan, state, self._issuers(state), set(self._busy), held, now_ms
         )
         self._wake_at_ms = min(self._wake_at_ms, wake_at_ms)
         for host in held.keys() - hosts:
             self._held.pop(host, None)
         for number, (step, before, wanted) in enumerate(work, 1):
-            self._tasks[step.record.host] = asyncio.create_task(self._work(step, before, wanted))
+            self._busy.add(step.record.host)
+            self._loop.spawn(self._work(step, before, wanted))
             if number % _STARTS_AT_ONCE == 0:
                 await asyncio.sleep(0)
 
@@ -209,7 +208,7 @@ class _Term:
             log.error("certificate.bug", host=host, exc_info=error)
             self._hold(step, _RETRY_MS)
         finally:
-            del self._tasks[host]
+            self._busy.remove(host)
             self._wake_at_ms = 0
 
     def _turn(self, step: Step) -> asyncio.Semaphore:

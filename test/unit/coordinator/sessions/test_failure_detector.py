@@ -32,9 +32,15 @@ class Rig:
         for command in (c.CreateToken(token), c.EnrollNode(token_id="t1", node_id="n1", public_key_sha256="k")):
             await self.store.propose(command, actor="user/test")
         await self.ready()
-        self.leases = Leases(self.store, self.clock, SessionConfig(), actor="coordinator/c1", shared=lambda: True)
-        self.leases.began_to_lead({"n1": (holder, self.now())})
-        self.judging = asyncio.create_task(self.leases.run())
+        self.leases = Leases(
+            self.store,
+            self.clock,
+            SessionConfig(),
+            actor="coordinator/c1",
+            connected_nodes=lambda: {"n1": (holder, self.now())},
+            shared=lambda: True,
+        )
+        self.leases.start()
 
     def now(self):
         return self.clock.monotonic_ms()
@@ -56,7 +62,7 @@ def scenario(holder=HERE):
                 rig = Rig(loop)
                 await rig.open(holder)
                 await story(rig)
-                rig.judging.cancel()
+                await rig.leases.stop()
                 await rig.store.close()
 
             run(main)

@@ -229,7 +229,7 @@ def test_slow_mass_reconnect_marks_only_the_absent_node_unreachable():
         for number in range(30):
             await fabric.store.propose(c.ReportNode(f"n{number}", NodeState.READY), actor="coordinator/c1")
         await asyncio.sleep(1)
-        fabric.hubs["c1"]._on_leadership(True)
+        fabric.hubs["c1"]._leases.set_leading(True)
         first = fabric.add()
         await asyncio.sleep(1)
         first.task.cancel()

@@ -54,7 +54,7 @@ def test_triggers(monkeypatch):
     agenda = Agenda()
     monkeypatch.setattr(loop, "IN_FLIGHT_MAX", 8)
     monkeypatch.setattr(loop, "catalog_of", lambda engine: SimpleNamespace(agenda=agenda))
-    triggers = loop.TriggerLoop(None)
+    triggers = loop.TriggerLoop(SimpleNamespace(store=SimpleNamespace(steadiness=None), index=EmptyIndex()))
     for number in range(20):
         agenda.add(Subject("schedule", "busy", f"w{number}"))
     assert len(list(triggers._take_work(1))) == 6
@@ -67,9 +67,10 @@ def test_step_jobs(monkeypatch):
     monkeypatch.setattr(controller, "IN_FLIGHT_MAX", 8)
     monkeypatch.setattr(plan, "plan", lambda *_: [SimpleNamespace(name=f"job-{number}") for number in range(20)])
     monkeypatch.setattr(controller.StepJobController, "_work", lambda self, key, action, term: key[0])
-    store = SimpleNamespace(snapshot=SimpleNamespace(state=None), term=1)
+    store = SimpleNamespace(snapshot=SimpleNamespace(state=None))
     jobs = controller.StepJobController(SimpleNamespace(store=store, index=EmptyIndex(), live=lambda *_: None))
+    monkeypatch.setattr(jobs, "spawn", lambda work, ends_with_term: begun.append(work))
     for namespace in ("busy", "other"):
         jobs._dirty.add(namespace, (namespace, 1))
-        jobs._start(SimpleNamespace(create_task=begun.append))
+        jobs._start(term=1)
     assert Counter(begun) == {"busy": 6, "other": 2}

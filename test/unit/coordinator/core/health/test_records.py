@@ -327,6 +327,9 @@ def test_refresh_of_many_old_records_is_rate_limited():
 
         leading, term = True, 7
 
+        def on_leadership(self, listener):
+            listener(True)
+
         def __init__(self, loop):
             self.fabric, self.loop, self.at_s = Fabric(), loop, []
             for i in range(40):

@@ -1,0 +1,188 @@
+"""The base class of every loop that acts as the leader.
+
+It owns the term, the wait between two steps, the delay after a failure, and shutdown. A subclass implements `lead`,
+and never asks the store about leadership; `test_leader_loop.py` enforces that.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any, Final
+
+from prometheus_client import Counter
+
+from cloudless.aio.backoff import Backoff
+from cloudless.coordinator.store.store import Store
+from cloudless.errors import CloudlessError
+
+STEPS = Counter(
+    "cloudless_leader_loop_steps_total", "Steps of the leader's loops, by result (ok or failed).", ["loop", "result"]
+)
+
+LEADERSHIP_LOST: Final = "LeadershipLost"  # the reason for which the log refuses a proposal of an earlier term
+_RETRY_S: Final = 1.0
+
+
+class LeaderLoop(ABC):
+    """Repeats `lead` on the leader and `follow` on a follower. A change of role cancels the step in progress, so a
+    step must be level-triggered. Event loop only."""
+
+    def __init__(
+        self,
+        store: Store[Any],
+        name: str,
+        *,
+        period_s: float | None = None,
+        first_s: float = 0.0,
+        backoff: Backoff | None = None,
+        prepare: Callable[[], Awaitable[None]] | None = None,
+        woken: asyncio.Event | None = None,
+    ) -> None:
+        """`name` labels metrics. `period_s` is the default delay between steps, and `first_s` the delay before the
+        first. A loop with a period keeps its schedule across terms, so that frequent elections cannot starve it; one
+        without steps when its role changes. `backoff` sets the delay after a failure, by default the period.
+        `prepare` runs before `lead`, and absorbs the wake-ups that it causes. Setting `woken` is the same as `wake`."""
+        self.name = name
+        self.term: int | None = None  # None on a follower
+        self.period_s = period_s
+        self.__store, self.__first_s, self.__backoff, self.__prepare = store, first_s, backoff, prepare
+        self.__woken = woken or asyncio.Event()
+        self.__due_s: float | None = 0.0  # by the event loop's clock; None: only when woken
+        self.__tasks: dict[asyncio.Task[None], bool] = {}  # whether the task ends with the term
+        self.__context = contextvars.copy_context()  # a change of role may be reported within a user's call
+        self.__stopped = False
+        self.__fatal: asyncio.Queue[Exception] = asyncio.Queue()
+
+    # What a subclass implements
+
+    @abstractmethod
+    async def lead(self, term: int) -> float | None:
+        """One step on the leader. Returns the seconds until the next; None: the period, or until `wake`."""
+
+    async def follow(self) -> float | None:
+        """One step on a follower. Returns as `lead` does."""
+        return None
+
+    def begin_term(self) -> None:  # noqa: B027
+        """Called by the engine before anything else happens in the new term. It must be fast."""
+
+    def end_term(self) -> None:  # noqa: B027
+        """Called when leadership is lost or the loop stops. Earlier proposals may still be committed."""
+
+    def on_error(self, error: CloudlessError) -> float | None:
+        """Reports a failed step. Returns as `on_bug` does."""
+        return self.on_bug(error)
+
+    def on_bug(self, error: Exception) -> float | None:
+        """Reports any other exception of a step, and that of a task. Returns the seconds until the next step; None:
+        the backoff. By default it raises, which ends `run` and with it the coordinator."""
+        raise error
+
+    # What a subclass calls
+
+    @property
+    def leading(self) -> bool:
+        return self.term is not None
+
+    def wake(self) -> None:
+        """Requests a step without delay, after the one in progress."""
+        self.__woken.set()
+
+    def spawn(self, work: Coroutine[Any, Any, None], *, ends_with_term: bool = True) -> asyncio.Task[None]:
+        """Runs `work` beside the steps. It is cancelled when the loop stops, at the latest."""
+        task = asyncio.create_task(work, name=self.name)
+        self.__tasks[task] = ends_with_term
+        task.add_done_callback(self.__task_done)
+        return task
+
+    # Lifecycle
+
+    async def run(self) -> None:
+        """Runs until cancelled. Raises what `on_bug` raised."""
+        self.start()
+        try:
+            raise await self.__fatal.get()
+        finally:
+            await self.stop()
+
+    def start(self) -> None:
+        """Runs in the background until `stop`. For a loop whose `on_bug` does not raise."""
+        self.__due_s = asyncio.get_running_loop().time() + self.__first_s
+        self.__store.on_leadership(self.set_leading)
+
+    async def stop(self) -> None:
+        """Stops permanently, and returns when all tasks have finished. Idempotent."""
+        self.__stopped = True
+        self.__leave_role()
+        if self.__tasks:
+            await asyncio.wait(self.__tasks)
+
+    def set_leading(self, leading: bool) -> None:
+        """The store's listener."""
+        if not self.__stopped:
+            self.__context.copy().run(self.__enter_role, leading)
+
+    def __enter_role(self, leading: bool) -> None:
+        self.__leave_role()
+        if leading:
+            self.term = self.__store.term
+            self.begin_term()
+        if self.period_s is None:
+            self.wake()
+        self.spawn(self.__repeat(self.term))
+
+    def __leave_role(self) -> None:
+        for task, ends_with_term in self.__tasks.items():
+            if ends_with_term or self.__stopped:
+                task.cancel()
+        if self.leading:
+            self.term = None
+            self.end_term()
+
+    def __task_done(self, task: asyncio.Task[None]) -> None:
+        del self.__tasks[task]
+        if not task.cancelled() and isinstance(error := task.exception(), Exception):
+            try:
+                self.on_bug(error)
+            except Exception as fatal:
+                self.__fatal.put_nowait(fatal)
+
+    async def __repeat(self, term: int | None) -> None:
+        now_s = asyncio.get_running_loop().time
+        while True:
+            if not self.__woken.is_set():
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout_at(self.__due_s):
+                        await self.__woken.wait()
+            try:
+                delay_s = await self.__step(term)
+            except Exception as error:
+                delay_s = self.__failed(error, term)
+            delay_s = self.period_s if delay_s is None else delay_s
+            self.__due_s = None if delay_s is None else now_s() + delay_s
+
+    async def __step(self, term: int | None) -> float | None:
+        if term is not None and self.__prepare is not None:
+            await self.__prepare()
+        self.__woken.clear()
+        # A store whose lease has expired stops leading before it can call its listeners.
+        if term is not None and self.__store.leading:
+            delay_s = await self.lead(term)
+            STEPS.labels(self.name, "ok").inc()
+        else:
+            delay_s = await self.follow()
+        if self.__backoff is not None:
+            self.__backoff.reset()
+        return delay_s
+
+    def __failed(self, error: Exception, term: int | None) -> float:
+        if term is not None:
+            STEPS.labels(self.name, "failed").inc()
+        delay_s = self.on_error(error) if isinstance(error, CloudlessError) else self.on_bug(error)
+        if delay_s is not None:
+            return delay_s
+        return (self.period_s or _RETRY_S) if self.__backoff is None else self.__backoff.fail()
