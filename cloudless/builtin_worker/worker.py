@@ -14,7 +14,7 @@ from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.api.v1 import builtin_pb2 as pb
 from cloudless.builtin_worker import ai_step, http_step, lineage, notifications
 from cloudless.builtin_worker.coordinator import Coordinator
-from cloudless.builtin_worker.exchange import Outside
+from cloudless.builtin_worker.exchange import OutboundClient
 from cloudless.builtin_worker.task import Failed, Task
 from cloudless.errors import CloudlessError, InvalidArgument, Unauthenticated
 from cloudless.workflow.engine.limits import MESSAGE_CHARS_MAX
@@ -26,11 +26,11 @@ TASKS_AT_ONCE: Final = 32
 POLL_S: Final = 20.0
 GRACE_S: Final = 20.0  # for running tasks when it stops; less than the workload's grace period
 INFO_BYTES_MAX: Final = 8192
-_LAST_WORD_S: Final = 5.0
+_ABANDON_TIMEOUT_S: Final = 5.0
 _ENDED: Final = frozenset({"TaskNotFound", "AttemptEnded"})
 
 # Each with the seconds that an attempt may take if its step has no timeout.
-EXECUTORS: Final[Mapping[str, tuple[Callable[[Task, Outside], Awaitable[Any]], float]]] = {
+EXECUTORS: Final[Mapping[str, tuple[Callable[[Task, OutboundClient], Awaitable[Any]], float]]] = {
     "http": (http_step.execute, 60),
     "ai": (ai_step.execute, 600),
     "notify": (notifications.execute, 60),
@@ -39,7 +39,7 @@ EXECUTORS: Final[Mapping[str, tuple[Callable[[Task, Outside], Awaitable[Any]], f
 
 
 class Worker:
-    def __init__(self, coordinator: Coordinator, outside: Outside, *, grace_s: float = GRACE_S) -> None:
+    def __init__(self, coordinator: Coordinator, outside: OutboundClient, *, grace_s: float = GRACE_S) -> None:
         self._coordinator, self._outside, self._grace_s = coordinator, outside, grace_s
         self._running = TaskSet()
 
@@ -95,7 +95,7 @@ class Worker:
             if not work.done():
                 work.cancel()
                 with contextlib.suppress(CloudlessError, TimeoutError):  # else its lease ends
-                    async with asyncio.timeout(_LAST_WORD_S):
+                    async with asyncio.timeout(_ABANDON_TIMEOUT_S):
                         await self._call(
                             "SettleBuiltinTask", pb.SettleBuiltinTaskRequest(task=leased.task, abandoned=True)
                         )
@@ -130,7 +130,7 @@ class Worker:
             raise Failed(error.reason, "; ".join(filter(None, (error.message, error.remedy))), incident=True) from None
 
 
-async def outcome(task_type: str, task: Task, outside: Outside, timeout_s: float = 0) -> str | Failed:
+async def outcome(task_type: str, task: Task, outside: OutboundClient, timeout_s: float = 0) -> str | Failed:
     """Does the task. Returns its output as JSON, or its failure; neither has a secret, and nor has `task.info`."""
     if task_type not in EXECUTORS:
         return Failed("WorkerOutdated", f"the agent of the built-in worker is too old for {task_type}", incident=True)
@@ -149,7 +149,7 @@ async def outcome(task_type: str, task: Task, outside: Outside, timeout_s: float
         log.error(
             "%s in a %s task\n%s", type(error).__name__, task_type, "".join(traceback.format_tb(error.__traceback__))
         )
-        return Failed("WorkerError", f"the built-in worker met a {type(error).__name__}; see its log", incident=True)
+        return Failed("WorkerError", f"the built-in worker raised {type(error).__name__}; see its log", incident=True)
     finally:
         task.info = {name: task.redacted(value) for name, value in task.info.items()}
 

@@ -44,18 +44,18 @@ class Cursor:
         self.revision = revision
         self._left_ms = left_ms
         self._failures = 0
-        self._heard = False  # whether a coordinator answered: where none does from the beginning, that is said at once
+        self._connected = False  # whether a coordinator has responded; until then, failures are raised at once
 
     @property
     def starts_over(self) -> bool:
         """Whether the next stream lists the current state again, because there is no revision to resume from."""
-        return self._heard and not self.revision
+        return self._connected and not self.revision
 
     def timeout_ms(self) -> int | None:
         return self._left_ms() if self._left_ms is not None else None
 
     def received(self, revision: int) -> None:
-        self._failures, self._heard = 0, True
+        self._failures, self._connected = 0, True
         self.revision = max(self.revision, revision)
 
     def ended(self, error: CloudlessError | None, *, coordinators: int) -> int:
@@ -63,9 +63,9 @@ class Cursor:
         coordinator stopped gracefully. Raises it if the watch cannot continue."""
         self._failures += 1
         if isinstance(error, Compacted | WatchLagged):
-            self.revision, self._heard = 0, True
+            self.revision, self._connected = 0, True
         elif isinstance(error, Unavailable):
-            if self._failures > RECONNECT_ATTEMPTS_MAX or not (self.revision or self._heard):
+            if self._failures > RECONNECT_ATTEMPTS_MAX or not (self.revision or self._connected):
                 raise error
         elif isinstance(error, DeadlineExceeded):
             self.timeout_ms()
