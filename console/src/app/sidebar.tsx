@@ -40,7 +40,7 @@ import {
   useSession,
 } from "@/api/session";
 import { useStore } from "@/api/store";
-import { Button, LinkButton } from "@/ui/button";
+import { IconButton, LinkButton } from "@/ui/button";
 import { Select } from "@/ui/form";
 import { Link, setParams } from "@/ui/navigation";
 import { setTheme, type Theme, theme } from "@/ui/theme";
@@ -160,14 +160,12 @@ export function Sidebar() {
           aria-label="API reference"
           title="API reference"
         />
-        <Button
-          variant="ghost"
-          small
+        <IconButton
           icon={themeIcon}
-          aria-label={`Theme: ${current}. Switch to ${nextTheme}`}
+          label={`Theme: ${current}. Switch to ${nextTheme}`}
           onClick={() => setTheme(nextTheme)}
         />
-        <Button variant="ghost" small icon={LogOut} aria-label="Log out" onClick={logOut} />
+        <IconButton icon={LogOut} label="Log out" onClick={logOut} />
       </div>
     </div>
   );

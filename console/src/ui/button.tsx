@@ -2,19 +2,19 @@ import { LoaderCircle, type LucideIcon } from "lucide-react";
 import type { ComponentProps } from "react";
 import { Link } from "./navigation";
 
-interface Look {
+interface Appearance {
   /** At most one button of a view is primary. */
   variant?: "default" | "primary" | "danger" | "ghost";
   small?: boolean;
   icon?: LucideIcon;
 }
 
-function classes({ variant = "default", small }: Look, iconOnly: boolean): string {
+function classes({ variant = "default", small }: Appearance, iconOnly: boolean): string {
   return `button button-${variant}${small ? " button-small" : ""}${iconOnly ? " button-icon" : ""}`;
 }
 
 /** A button without children needs an `aria-label`, which is also its tooltip. */
-export function Button(props: Look & ComponentProps<"button"> & { busy?: boolean }) {
+export function Button(props: Appearance & ComponentProps<"button"> & { busy?: boolean }) {
   const { variant, small, icon: Icon, busy, children, disabled, className = "", ...rest } = props;
   return (
     <button
@@ -30,7 +30,12 @@ export function Button(props: Look & ComponentProps<"button"> & { busy?: boolean
   );
 }
 
-export function LinkButton(props: Look & ComponentProps<typeof Link>) {
+/** A small, borderless button that shows only an icon. */
+export function IconButton({ icon, label, onClick }: { icon: LucideIcon; label: string; onClick(): void }) {
+  return <Button variant="ghost" small icon={icon} aria-label={label} onClick={onClick} />;
+}
+
+export function LinkButton(props: Appearance & ComponentProps<typeof Link>) {
   const { variant, small, icon: Icon, children, ...rest } = props;
   return (
     <Link className={classes(props, !children)} {...rest}>

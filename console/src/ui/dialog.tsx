@@ -3,7 +3,7 @@ import { X } from "lucide-react";
 import { type ReactNode, useId, useLayoutEffect, useRef, useState } from "react";
 import { ApiError } from "@/api/client";
 import { refresh } from "@/api/queries";
-import { Button } from "./button";
+import { Button, IconButton } from "./button";
 import { Checkbox } from "./form";
 import { ErrorNotice } from "./states";
 import { toast } from "./toast";
@@ -44,7 +44,7 @@ export function Dialog({ title, onClose, wide, footer, onSubmit, children }: Dia
       >
         <div className="dialog-header">
           <h2 id={id}>{title}</h2>
-          <Button variant="ghost" small icon={X} aria-label="Close" onClick={onClose} />
+          <IconButton icon={X} label="Close" onClick={onClose} />
         </div>
         <div className="dialog-body">{children}</div>
         {footer && <div className="dialog-footer">{footer}</div>}

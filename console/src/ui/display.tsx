@@ -1,7 +1,7 @@
 // Small read-only elements.
 import { Check, Copy } from "lucide-react";
 import { type ReactNode, useState } from "react";
-import { Button } from "./button";
+import { IconButton } from "./button";
 import { formatPercent, NONE } from "./format";
 import { toastError } from "./toast";
 
@@ -94,9 +94,7 @@ export function CopyButton({ text, label = "Copy" }: { text: string; label?: str
       setCopied(true);
       setTimeout(() => setCopied(false), 1500);
     }, toastError);
-  return (
-    <Button variant="ghost" small icon={copied ? Check : Copy} aria-label={copied ? "Copied" : label} onClick={copy} />
-  );
+  return <IconButton icon={copied ? Check : Copy} label={copied ? "Copied" : label} onClick={copy} />;
 }
 
 export function CodeBlock({ text, label, wrap }: { text: string; label: string; wrap?: boolean }) {

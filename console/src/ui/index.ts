@@ -1,5 +1,5 @@
 // The components that all pages share.
-export { Button, LinkButton } from "./button";
+export { Button, IconButton, LinkButton } from "./button";
 export { Confirm, Dialog } from "./dialog";
 export * from "./display";
 export * from "./form";

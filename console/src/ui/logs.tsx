@@ -5,7 +5,7 @@ import { type ReactNode, type UIEvent, useEffect, useLayoutEffect, useMemo, useR
 import { type ApiError, backoffMs, isRetryable } from "@/api/client";
 import { openStream } from "@/api/streams";
 import type { Input } from "@/api/types";
-import { Button } from "./button";
+import { Button, IconButton } from "./button";
 import { Badge, type Tone } from "./display";
 import { Checkbox, SearchInput } from "./form";
 import { formatBytes, plural } from "./format";
@@ -197,13 +197,7 @@ export function LogView<Name extends LogRpc>({ rpc, input, name, toolbar }: LogV
               {held ? "Follow" : "Pause"}
             </Button>
           )}
-          <Button
-            variant="ghost"
-            small
-            icon={Download}
-            aria-label="Save these lines"
-            onClick={() => save(name, shown.lines)}
-          />
+          <IconButton icon={Download} label="Save these lines" onClick={() => save(name, shown.lines)} />
         </div>
         {renderContent()}
       </div>

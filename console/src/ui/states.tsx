@@ -34,18 +34,25 @@ export function Prose({ text }: { text: string }) {
   return text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? <code key={index}>{part}</code> : part));
 }
 
+/** A message of the API as a paragraph. */
+export function Message({ text, className }: { text: string; className?: string }) {
+  return (
+    <p className={className}>
+      <Prose text={capitalize(text)} />
+    </p>
+  );
+}
+
+export function Remedy({ text }: { text: string | undefined }) {
+  return text ? <Message className="muted" text={text} /> : null;
+}
+
 /** The cause of an error, and its remedy. */
 export function ErrorText({ error }: { error: unknown }) {
   return (
     <>
-      <p>
-        <Prose text={capitalize(error instanceof Error ? error.message : String(error))} />
-      </p>
-      {error instanceof ApiError && error.remedy && (
-        <p className="muted">
-          <Prose text={capitalize(error.remedy)} />
-        </p>
-      )}
+      <Message text={error instanceof Error ? error.message : String(error)} />
+      {error instanceof ApiError && <Remedy text={error.remedy} />}
     </>
   );
 }

@@ -1,6 +1,6 @@
 import { CircleAlert, CircleCheck, X } from "lucide-react";
 import { Store, useStore } from "@/api/store";
-import { Button } from "./button";
+import { IconButton } from "./button";
 import { ErrorText } from "./states";
 
 interface Toast {
@@ -38,7 +38,7 @@ export function Toasts() {
         <div key={id} className={`toast ${text ? "tone-ok" : "tone-danger"}`}>
           {text ? <CircleCheck /> : <CircleAlert />}
           <div className="grow">{text ?? <ErrorText error={error} />}</div>
-          <Button variant="ghost" small icon={X} aria-label="Dismiss" onClick={() => dismiss(id)} />
+          <IconButton icon={X} label="Dismiss" onClick={() => dismiss(id)} />
         </div>
       ))}
     </div>

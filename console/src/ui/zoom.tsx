@@ -1,16 +1,16 @@
 // Parts of a diagram that can be zoomed.
 import { Maximize, Minus, Plus } from "lucide-react";
 import { useLayoutEffect, useRef, useState } from "react";
-import { Button } from "./button";
+import { IconButton } from "./button";
 import "./zoom.css";
 
 /** In the top right corner of the nearest positioned element. */
 export function ZoomButtons(props: { onIn(): void; onOut(): void; onFit(): void }) {
   return (
     <div className="zoom">
-      <Button variant="ghost" small icon={Plus} aria-label="Zoom in" onClick={props.onIn} />
-      <Button variant="ghost" small icon={Minus} aria-label="Zoom out" onClick={props.onOut} />
-      <Button variant="ghost" small icon={Maximize} aria-label="Fit to view" onClick={props.onFit} />
+      <IconButton icon={Plus} label="Zoom in" onClick={props.onIn} />
+      <IconButton icon={Minus} label="Zoom out" onClick={props.onOut} />
+      <IconButton icon={Maximize} label="Fit to view" onClick={props.onFit} />
     </div>
   );
 }

@@ -9,6 +9,7 @@ import {
   Dialog,
   Empty,
   formatTime,
+  IconButton,
   KeyValue,
   Page,
   SelectField,
@@ -39,13 +40,7 @@ function Details({ record }: { record: AuditRecord }) {
   const [open, setOpen] = useState(false);
   return (
     <>
-      <Button
-        variant="ghost"
-        small
-        icon={Info}
-        aria-label={`Details of record ${record.sequence}`}
-        onClick={() => setOpen(true)}
-      />
+      <IconButton icon={Info} label={`Details of record ${record.sequence}`} onClick={() => setOpen(true)} />
       {open && (
         <Dialog title={`Record ${record.sequence}`} onClose={() => setOpen(false)}>
           <KeyValue

@@ -44,7 +44,7 @@ function condition({ health, holders, replicationFactor }: Health): Status {
 }
 
 /** What is wrong, and what to do. Empty if nothing is. */
-function trouble({ health, holders, replicationFactor }: Health): string {
+function healthWarning({ health, holders, replicationFactor }: Health): string {
   if (Number(health?.lost))
     return `No node has ${formatCount(health?.lost)} of its ${plural(health?.chunks, "chunk")}.`;
   if (Number(health?.unavailable))
@@ -124,7 +124,7 @@ export function BucketsPage() {
   );
 }
 
-function Figures({ bucket: { spec, status }, answer }: { bucket: Bucket; answer: Health | undefined }) {
+function Stats({ bucket: { spec, status }, answer }: { bucket: Bucket; answer: Health | undefined }) {
   const { chunks, survives = 0, survivesWithAbsent = 0 } = answer?.health ?? {};
   const stored = Number(chunks) > 0;
   const sole = useSoleCoordinator();
@@ -225,8 +225,8 @@ export function BucketPage({ namespace, name }: ResourceName) {
       <Async of={{ data: data?.bucket, error }}>
         {(bucket) => (
           <>
-            <Figures bucket={bucket} answer={answer} />
-            {answer && trouble(answer) && <Notice tone={condition(answer)[0]}>{trouble(answer)}</Notice>}
+            <Stats bucket={bucket} answer={answer} />
+            {answer && healthWarning(answer) && <Notice tone={condition(answer)[0]}>{healthWarning(answer)}</Notice>}
             <Tabs
               tabs={[
                 { id: "objects", label: "Objects", content: <Objects namespace={namespace} name={name} /> },

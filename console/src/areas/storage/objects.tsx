@@ -20,6 +20,7 @@ import {
   Dialog,
   Empty,
   formatBytes,
+  IconButton,
   Link,
   navigate,
   SearchInput,
@@ -125,20 +126,12 @@ function columnsOf(place: Place, prefix: string, onDelete: (key: string) => void
   const actions = (entry: Entry) =>
     entry.size !== undefined && (
       <>
-        <Button
-          variant="ghost"
-          small
+        <IconButton
           icon={Download}
-          aria-label={`Download ${nameOf(entry)}`}
+          label={`Download ${nameOf(entry)}`}
           onClick={() => download({ ...place, key: entry.key }).catch(toastError)}
         />
-        <Button
-          variant="ghost"
-          small
-          icon={Trash2}
-          aria-label={`Delete ${nameOf(entry)}`}
-          onClick={() => onDelete(entry.key)}
-        />
+        <IconButton icon={Trash2} label={`Delete ${nameOf(entry)}`} onClick={() => onDelete(entry.key)} />
       </>
     );
   return [

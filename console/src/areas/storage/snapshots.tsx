@@ -2,7 +2,6 @@ import { Camera, Trash2 } from "lucide-react";
 import { useMemo, useState } from "react";
 import { Can, call, type Schema, useLive, useNamespace } from "@/api";
 import {
-  Button,
   type Column,
   Confirm,
   capitalize,
@@ -10,6 +9,7 @@ import {
   enumLabel,
   formatBytes,
   formatCount,
+  IconButton,
   Link,
   type Loadable,
   Page,
@@ -97,11 +97,9 @@ export function SnapshotTable({ of, ofOneVolume }: { of: Loadable<Snapshot[]>; o
         cell: (row) =>
           !row.deleting && (
             <Can rpc="DeleteVolumeSnapshot" namespace={row.metadata?.namespace}>
-              <Button
-                variant="ghost"
-                small
+              <IconButton
                 icon={Trash2}
-                aria-label={`Delete ${row.metadata?.name}`}
+                label={`Delete ${row.metadata?.name}`}
                 onClick={() => setDeleting(nameOf(row))}
               />
             </Can>

@@ -2,7 +2,7 @@
 import { X } from "lucide-react";
 import { csrfToken, refresh } from "@/api";
 import { Store, useStore } from "@/api/store";
-import { Badge, Button, Card, ErrorText, formatBytes, Meter, plural, toastError } from "@/ui";
+import { Badge, Button, Card, ErrorText, formatBytes, IconButton, Meter, plural, toastError } from "@/ui";
 import { exists, type ObjectName, type Place, putObject } from "./object-api";
 
 interface Upload {
@@ -115,11 +115,9 @@ function UploadRow({ upload }: { upload: Upload }) {
           {state === "exists" ? "Replace" : "Retry"}
         </Button>
       )}
-      <Button
-        variant="ghost"
-        small
+      <IconButton
         icon={X}
-        aria-label={`${isActive(upload) ? "Cancel" : "Dismiss"} the upload of ${name.key}`}
+        label={`${isActive(upload) ? "Cancel" : "Dismiss"} the upload of ${name.key}`}
         onClick={() => remove((each) => each.id === id)}
       />
     </li>

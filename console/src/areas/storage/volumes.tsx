@@ -6,7 +6,6 @@ import {
   Button,
   Card,
   type Column,
-  capitalize,
   Empty,
   enumLabel,
   formatBytes,
@@ -14,10 +13,10 @@ import {
   formatTime,
   KeyValue,
   Labels,
+  Message,
   Meter,
   Notice,
   Page,
-  Prose,
   Table,
   type Tone,
 } from "@/ui";
@@ -124,9 +123,7 @@ function TransferNotice({ transfer }: { transfer: Schema<"VolumeTransfer"> }) {
       tone={phase === "failed" ? "warn" : "info"}
       title={`${enumLabel(transfer.kind, "TRANSFER_KIND_")}${to}: ${phase}`}
     >
-      <p>
-        <Prose text={capitalize(transfer.message || progressOf(transfer.progress))} />
-      </p>
+      <Message text={transfer.message || progressOf(transfer.progress)} />
     </Notice>
   );
 }
@@ -146,9 +143,7 @@ function VolumeView({ volume }: { volume: Volume }) {
     <>
       {status?.message && (
         <Notice tone={volumeStatus(volume)[0] === "danger" ? "danger" : "warn"}>
-          <p>
-            <Prose text={capitalize(status.message)} />
-          </p>
+          <Message text={status.message} />
         </Notice>
       )}
       {status?.transfer && <TransferNotice transfer={status.transfer} />}

@@ -5,13 +5,13 @@ import "bpmn-js/dist/assets/bpmn-js.css";
 import type Canvas from "diagram-js/lib/core/Canvas";
 import type ElementRegistry from "diagram-js/lib/core/ElementRegistry";
 import type Overlays from "diagram-js/lib/features/overlays/Overlays";
-import { type KeyboardEvent, type ReactNode, useEffect, useRef, useState } from "react";
+import { type KeyboardEvent, type PointerEvent, type ReactNode, useEffect, useRef, useState } from "react";
 import { Loading, plural } from "@/ui";
 import { useWidth, ZoomButtons } from "@/ui/zoom";
 import "./bpmn.css";
 import { withDiagram, withoutColours } from "./bpmn-source";
 import { selectStep } from "./panel";
-import { lookOf, nameOf, type Run, type Step, stateOfStep } from "./states";
+import { nameOf, type Run, type Step, stateOfStep, styleOfState } from "./states";
 
 interface BpmnProps {
   xml: string;
@@ -80,14 +80,14 @@ function decorate(viewer: NavigatedViewer, { steps, run, selected }: Omit<BpmnPr
     if (!element) continue;
     const state = run ? stateOfStep(run, step) : "";
     const { token = 0, incident = 0 } = counts.get(step.id) ?? {};
-    const facts = [nameOf(step), state && lookOf(state).label, token && plural(token, "token")];
+    const facts = [nameOf(step), state && styleOfState(state).label, token && plural(token, "token")];
     const attributes = {
       role: "button",
       tabindex: "0",
       "aria-label": facts.filter(Boolean).join(", "),
       "aria-pressed": String(step.id === selected),
       // An armed boundary event waits, but no token is at it.
-      "data-tone": step.host && !token && !incident && state === "waiting" ? "neutral" : lookOf(state).tone,
+      "data-tone": step.host && !token && !incident && state === "waiting" ? "neutral" : styleOfState(state).tone,
     };
     for (const [name, value] of Object.entries(attributes)) registry.getGraphics(element).setAttribute(name, value);
     if (token) overlays.add(step.id, "count", { position: { bottom: 12, left: -10 }, html: counter("token", token) });
@@ -177,15 +177,7 @@ export default function Bpmn({ xml, steps, run, selected, fallback }: BpmnProps)
 /** The viewer follows only a mouse. */
 function dragByTouch(canvas: Canvas | undefined) {
   return {
-    onPointerMove({
-      pointerType,
-      movementX,
-      movementY,
-    }: {
-      pointerType: string;
-      movementX: number;
-      movementY: number;
-    }) {
+    onPointerMove({ pointerType, movementX, movementY }: PointerEvent) {
       if (pointerType === "touch") canvas?.scroll({ dx: movementX, dy: movementY });
     },
   };

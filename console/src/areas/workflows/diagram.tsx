@@ -20,7 +20,7 @@ import { type Schema, useApi } from "@/api";
 import { Card, formatCount, type Loadable, Loading, useParam } from "@/ui";
 import type { GraphNode } from "@/ui/graph";
 import { selectStep } from "./panel";
-import { lookOf, nameOf, type Run, type Step, stateOfStep } from "./states";
+import { nameOf, type Run, type Step, stateOfStep, styleOfState } from "./states";
 
 const Graph = lazy(() => import("@/ui/graph"));
 const Bpmn = lazy(() => import("./bpmn"));
@@ -61,7 +61,7 @@ export function progressOf(step: Step): string {
 function nodeOf(step: Step, run: Run | undefined): GraphNode {
   const shape = { id: step.id, parent: step.scope, title: nameOf(step) };
   if (!run) return { ...shape, detail: step.type, icon: ICONS[step.type] ?? Clock };
-  const { label, tone, icon } = lookOf(stateOfStep(run, step));
+  const { label, tone, icon } = styleOfState(stateOfStep(run, step));
   return { ...shape, detail: [label, progressOf(step)].filter(Boolean).join(" · "), tone, icon };
 }
 

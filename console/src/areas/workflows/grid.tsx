@@ -7,7 +7,6 @@ import { Async, Button, Card, Empty, formatDuration, formatTime, Link, useParam 
 import { Pager } from "./runs";
 import {
   isLive,
-  lookOf,
   nameOf,
   type Run,
   runPath,
@@ -16,6 +15,7 @@ import {
   stateOfRun,
   stateOfStep,
   stepPath,
+  styleOfState,
   tookMs,
 } from "./states";
 
@@ -81,7 +81,7 @@ function Cells({ steps, runs }: { steps: Step[]; runs: Run[] }) {
                 Duration, up to {formatDuration(longest)}
               </th>
               {runs.map((run, column) => {
-                const { label, tone } = lookOf(stateOfRun(run));
+                const { label, tone } = styleOfState(stateOfRun(run));
                 const text = `Run ${run.id}, ${formatTime(run.dateMs)}: ${label}${isLive(run) ? "" : ` in ${formatDuration(took[column])}`}`;
                 return (
                   <th key={run.id} scope="col">
@@ -109,7 +109,7 @@ function Cells({ steps, runs }: { steps: Step[]; runs: Run[] }) {
                 </th>
                 {runs.map((run, column) => {
                   const state = states[column]?.get(step.id);
-                  const text = state && `${nameOf(step)} in run ${run.id}: ${lookOf(state).label}`;
+                  const text = state && `${nameOf(step)} in run ${run.id}: ${styleOfState(state).label}`;
                   return (
                     <td key={run.id}>
                       {state && (
@@ -140,7 +140,7 @@ function Cells({ steps, runs }: { steps: Step[]; runs: Run[] }) {
         {LEGEND.map((state) => (
           <span key={state}>
             <StateMark state={state} />
-            {lookOf(state).label}
+            {styleOfState(state).label}
           </span>
         ))}
       </div>

@@ -1,7 +1,7 @@
 // The details of a selected step: beside the view if there is room, or else below it.
 import { X } from "lucide-react";
 import { type ReactNode, useEffect, useRef } from "react";
-import { Button, setParams } from "@/ui";
+import { IconButton, setParams } from "@/ui";
 
 export function selectStep(step: string, token = ""): void {
   setParams({ step, token, attempt: "" });
@@ -22,7 +22,7 @@ export function Panel({ title, badge, children }: { title: string; badge: ReactN
       <header ref={header} className="card-header">
         <h2 className="grow">{title}</h2>
         {badge}
-        <Button variant="ghost" small icon={X} aria-label="Close the step" onClick={() => selectStep("")} />
+        <IconButton icon={X} label="Close the step" onClick={() => selectStep("")} />
       </header>
       <div className="card-body">{children}</div>
     </section>

@@ -18,13 +18,13 @@ import { Badge, formatDuration, NONE, type Numeric, path, type Tone, useNow } fr
 export type Run = Schema<"WorkflowRun">;
 export type Step = Schema<"WorkflowRunStep">;
 
-export interface Look {
+export interface StateStyle {
   label: string;
   tone: Tone;
   icon: LucideIcon;
 }
 
-const LOOKS: Record<string, Look> = {
+const STATE_STYLES: Record<string, StateStyle> = {
   pending: { label: "Pending", tone: "neutral", icon: Circle },
   queued: { label: "Queued", tone: "info", icon: Hourglass },
   running: { label: "Running", tone: "info", icon: Play },
@@ -41,8 +41,8 @@ const LOOKS: Record<string, Look> = {
 };
 
 /** For the state of a step or the phase of a run. */
-export function lookOf(state: string): Look {
-  return LOOKS[state.toLowerCase()] ?? { label: state, tone: "neutral", icon: Circle };
+export function styleOfState(state: string): StateStyle {
+  return STATE_STYLES[state.toLowerCase()] ?? { label: state, tone: "neutral", icon: Circle };
 }
 
 export const isLive = (run: Run) => run.phase === "Queued" || run.phase === "Running";
@@ -55,13 +55,13 @@ export const stepPath = (namespace: string, id: string, step: string) => path`/r
 export const workflowPath = (namespace: string, name: string) => path`/workflows/${namespace}/${name}`;
 
 export function StateBadge({ state }: { state: string }) {
-  const { label, tone } = lookOf(state);
+  const { label, tone } = styleOfState(state);
   return <Badge tone={tone}>{label}</Badge>;
 }
 
 /** A small square, for rows of many states. The caller names it. */
 export function StateMark({ state }: { state: string }) {
-  const { tone, icon: Icon } = lookOf(state);
+  const { tone, icon: Icon } = styleOfState(state);
   return <span className={`mark tone-${tone}`}>{Icon !== Circle && <Icon />}</span>;
 }
 

@@ -7,7 +7,7 @@ import { Definition, specOf } from "./definition";
 import { progressOf } from "./diagram";
 import { useHistory, type Visit } from "./history";
 import { Panel } from "./panel";
-import { lookOf, nameOf, type Run, runPath, StateBadge, type Step, stateOfStep, Took } from "./states";
+import { nameOf, type Run, runPath, StateBadge, type Step, stateOfStep, styleOfState, Took } from "./states";
 import { StepLog } from "./step-log";
 import { MoreHistory } from "./timeline";
 
@@ -67,7 +67,7 @@ function Attempts({ run, version, step, visit }: StepProps & { visit: Visit }) {
           value={attempt?.number ?? ""}
           options={visit.attempts
             .slice(-CHOICES_MAX)
-            .map((each) => [each.number, `Attempt ${each.number}: ${lookOf(each.state).label}`])}
+            .map((each) => [each.number, `Attempt ${each.number}: ${styleOfState(each.state).label}`])}
           onChange={setNumber}
         />
       )}
@@ -121,14 +121,14 @@ function Attempts({ run, version, step, visit }: StepProps & { visit: Visit }) {
 
 /** Of a large fan-out, those that did not succeed come first. */
 function choicesOf(visits: Visit[], chosen: Visit): [string, string][] {
-  const troubled = visits.filter(({ state }) => lookOf(state).tone === "danger").slice(0, CHOICES_MAX);
-  const shown = new Set([chosen, ...troubled, ...visits.slice(0, CHOICES_MAX - troubled.length)]);
+  const failed = visits.filter(({ state }) => styleOfState(state).tone === "danger").slice(0, CHOICES_MAX);
+  const shown = new Set([chosen, ...failed, ...visits.slice(0, CHOICES_MAX - failed.length)]);
   const whole = new Map(visits.filter(({ item }) => item === undefined).map((visit, at) => [visit, at + 1]));
   const label = (visit: Visit) =>
     visit.item !== undefined ? `Item ${visit.item}` : whole.size > 1 ? `Visit ${whole.get(visit)}` : "The whole step";
   return visits
     .filter((visit) => shown.has(visit))
-    .map((visit) => [visit.token, `${label(visit)}: ${lookOf(visit.state).label}`]);
+    .map((visit) => [visit.token, `${label(visit)}: ${styleOfState(visit.state).label}`]);
 }
 
 export function StepPanel(props: StepProps) {

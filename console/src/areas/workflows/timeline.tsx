@@ -15,7 +15,7 @@ import {
 } from "@/ui";
 import { type Entry, type Span, useHistory, type Visit } from "./history";
 import { selectStep } from "./panel";
-import { formatTook, isLive, lookOf, nameOf, type Run, StateMark, tookMs } from "./states";
+import { formatTook, isLive, nameOf, type Run, StateMark, styleOfState, tookMs } from "./states";
 
 const ROWS_PER_PAGE = 100;
 const ATTEMPTS_MAX = 20;
@@ -47,7 +47,7 @@ function Bars({ run, visits }: { run: Run; visits: Visit[] }) {
       left: `${left}%`,
       width: `${Math.min((tookMs(span, startMs + totalMs) / totalMs) * 100, 100 - left)}%`,
     };
-    return <span key={key} className={`timeline-bar tone-${lookOf(span.state).tone}`} style={style} />;
+    return <span key={key} className={`timeline-bar tone-${styleOfState(span.state).tone}`} style={style} />;
   };
   return (
     <div className="timeline">
@@ -74,7 +74,7 @@ function Bars({ run, visits }: { run: Run; visits: Visit[] }) {
               {names.get(visit.step) ?? visit.step}
               {visit.item !== undefined && <span className="muted"> [{visit.item}]</span>}
             </span>
-            <span className="visually-hidden">{lookOf(visit.state).label}</span>
+            <span className="visually-hidden">{styleOfState(visit.state).label}</span>
           </span>
           <span className="timeline-track">
             {(visit.attempts.length > 1 ? visit.attempts.slice(-ATTEMPTS_MAX) : [visit]).map(bar)}

@@ -2,7 +2,7 @@ import { Workflow as WorkflowIcon } from "lucide-react";
 import { type Schema, useApi, useLive, useNamespace } from "@/api";
 import { type Column, Empty, Link, Page, Table } from "@/ui";
 import { hasSchedule, NextRun } from "./schedule";
-import { lookOf, runPath, StateMark, stateOfRun, workflowPath } from "./states";
+import { runPath, StateMark, stateOfRun, styleOfState, workflowPath } from "./states";
 
 type Workflow = Schema<"Workflow">;
 
@@ -14,7 +14,7 @@ function RecentRuns({ workflow }: { workflow: Workflow }) {
   return (
     <span className="marks">
       {runs?.toReversed().map((run) => {
-        const label = `Run ${run.id}: ${lookOf(stateOfRun(run)).label}`;
+        const label = `Run ${run.id}: ${styleOfState(stateOfRun(run)).label}`;
         return (
           <Link key={run.id} href={runPath(run.namespace, run.id)} aria-label={label} title={label} tabIndex={-1}>
             <StateMark state={stateOfRun(run)} />

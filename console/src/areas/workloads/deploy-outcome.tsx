@@ -2,7 +2,20 @@
 import type { ReactNode } from "react";
 import { ApiError, type Schema, useLive } from "@/api";
 import type { ErrorBody } from "@/api/client";
-import { Card, type Column, capitalize, ErrorText, Link, Notice, Prose, path, plural, Table, type Tone } from "@/ui";
+import {
+  Card,
+  type Column,
+  capitalize,
+  ErrorText,
+  Link,
+  Notice,
+  Prose,
+  path,
+  plural,
+  Remedy,
+  Table,
+  type Tone,
+} from "@/ui";
 import { hrefIn, keyOf, NAME, type Status, statusColumn } from "@/ui/resource";
 import { type Workload, workloadStatus } from "./status";
 import { READY } from "./workload-list";
@@ -60,11 +73,7 @@ function ProblemList({
               )}
               <Prose text={message} />
             </p>
-            {remedy && (
-              <p className="muted">
-                <Prose text={capitalize(remedy)} />
-              </p>
-            )}
+            <Remedy text={remedy} />
           </li>
         ))}
       </ul>

@@ -4,18 +4,18 @@ import {
   Async,
   Card,
   type Column,
-  capitalize,
   Empty,
   formatBytes,
   formatTime,
   KeyValue,
   Labels,
   Link,
+  Message,
   NONE,
   Notice,
   Page,
-  Prose,
   path,
+  Remedy,
   Table,
   Time,
 } from "@/ui";
@@ -167,14 +167,8 @@ function IngressView({ ingress }: { ingress: Ingress }) {
     <>
       {status?.problems.map(({ reason, host, message, remedy, warning }) => (
         <Notice key={reason + host + message} tone={warning ? "info" : "warn"}>
-          <p>
-            <Prose text={capitalize(message)} />
-          </p>
-          {remedy && (
-            <p className="muted">
-              <Prose text={capitalize(remedy)} />
-            </p>
-          )}
+          <Message text={message} />
+          <Remedy text={remedy} />
         </Notice>
       ))}
       <div className="columns">

@@ -1,6 +1,6 @@
 // Why a replica is on its node, or what would make a pending one fit.
 import { type Schema, useApi } from "@/api";
-import { Async, Card, type Column, capitalize, formatBytes, Notice, Prose, plural, Table, Time } from "@/ui";
+import { Async, Card, type Column, capitalize, formatBytes, Message, Notice, Prose, plural, Table, Time } from "@/ui";
 import { ScoreChart } from "./score-chart";
 import { isPending, type Replica } from "./status";
 
@@ -35,9 +35,7 @@ export function WhyPending({ replica }: { replica: Replica }) {
   if (!summary) return null;
   return (
     <Notice tone="warn" title={`${replica.id} is pending`}>
-      <p>
-        <Prose text={capitalize(summary)} />
-      </p>
+      <Message text={summary} />
       {data && !data.decision?.nodeId && <Remedies answer={data} />}
     </Notice>
   );

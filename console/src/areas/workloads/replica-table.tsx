@@ -6,7 +6,7 @@ import { CREATED, nodeColumn, statusColumn } from "@/ui/resource";
 import { type Replica, replicaStatus, restartsOf } from "./status";
 
 /** The unreachable nodes, if the user may see nodes. */
-export function useAwayNodes(wanted: boolean): ReadonlySet<string> {
+export function useUnreachableNodes(wanted: boolean): ReadonlySet<string> {
   const { data } = useLive("WatchNodes", useCan("WatchNodes", "*") && wanted ? {} : null);
   const away = data?.flatMap(({ node }) => (node && node.state !== "NODE_STATE_READY" ? node.id : [])).join("\n");
   return useMemo(() => new Set(away ? away.split("\n") : []), [away]);
@@ -46,7 +46,7 @@ function columnsOf(without: string | undefined, away: ReadonlySet<string>): Colu
 /** `without` names the column whose value all rows share. */
 export function ReplicaTable({ of, without }: { of: Loadable<Replica[]>; without?: "Node" | "Workload" }) {
   // The nodes are loaded afterwards, so that they do not delay the replicas.
-  const away = useAwayNodes(!!of.data?.length);
+  const away = useUnreachableNodes(!!of.data?.length);
   const columns = useMemo(() => columnsOf(without, away), [without, away]);
   return (
     <Table

@@ -8,15 +8,14 @@ import {
   Card,
   type Column,
   Confirm,
-  capitalize,
   Empty,
   formatBytes,
   formatCpu,
   KeyValue,
+  Message,
   Notice,
   navigate,
   Page,
-  Prose,
   path,
   Table,
   Tabs,
@@ -27,7 +26,7 @@ import { EventList } from "@/ui/events";
 import { linksTo, NodeLink, type Status, StatusBadge, statusColumn } from "@/ui/resource";
 import { Placement, WhyPending } from "./placement";
 import { ReplicaLogs, ReplicaTerminal } from "./replica-access";
-import { ReplicaTable, useAwayNodes } from "./replica-table";
+import { ReplicaTable, useUnreachableNodes } from "./replica-table";
 import { amounts } from "./spec";
 import { hasEnded, isPending, type Replica, replicaStatus } from "./status";
 
@@ -127,9 +126,7 @@ function ReplicaView({ replica, status, gone }: { replica: Replica; status: Stat
       {!gone && isPending(replica) && tab !== "placement" && <WhyPending replica={replica} />}
       {status[0] === "danger" && message && (
         <Notice tone="danger">
-          <p>
-            <Prose text={capitalize(message)} />
-          </p>
+          <Message text={message} />
         </Notice>
       )}
       <Tabs
@@ -163,7 +160,7 @@ export function ReplicaPage({ namespace, id }: { namespace: string; id: string }
   if (current && current !== last) setLast(current);
   const replica = last ?? first;
   const gone = !!live && !current;
-  const away = useAwayNodes(!!replica?.nodeId);
+  const away = useUnreachableNodes(!!replica?.nodeId);
   const status: Status = replica && !gone ? replicaStatus(replica, away) : ["neutral", "Gone"];
   const [deleting, setDeleting] = useState(false);
   const workloadHref = path`/workloads/${namespace}/${replica?.workload}`;

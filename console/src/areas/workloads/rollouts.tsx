@@ -6,12 +6,12 @@ import {
   Button,
   type Column,
   Confirm,
-  capitalize,
   Empty,
   enumLabel,
   formatDuration,
+  IconButton,
+  Message,
   Notice,
-  Prose,
   Table,
   Tag,
   Time,
@@ -48,9 +48,7 @@ export function RolloutNotice({ workload }: { workload: Workload }) {
             {notice[1]}
             {promotes && steps > 0 && ` at step ${Math.min(rollout.step + 1, steps)} of ${steps}`}
           </p>
-          <p>
-            <Prose text={capitalize(rollout.message)} />
-          </p>
+          <Message text={rollout.message} />
         </div>
         {(rollout.paused || promotes) && (
           <Can rpc="ControlRollout" namespace={target.namespace}>
@@ -120,11 +118,9 @@ export function Revisions({ workload }: { workload: Workload }) {
         cell: (revision) =>
           mayUndo &&
           revision.generation !== generation && (
-            <Button
-              variant="ghost"
-              small
+            <IconButton
               icon={Undo2}
-              aria-label={`Return to revision ${revision.generation}`}
+              label={`Return to revision ${revision.generation}`}
               onClick={() => setUndoTo(revision)}
             />
           ),

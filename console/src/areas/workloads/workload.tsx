@@ -3,14 +3,13 @@ import { useMemo } from "react";
 import { useCan, useLive } from "@/api";
 import {
   Async,
-  capitalize,
   Empty,
   enumLabel,
   type Loadable,
+  Message,
   NONE,
   Notice,
   Page,
-  Prose,
   plural,
   Stat,
   Tabs,
@@ -47,7 +46,7 @@ function WorkloadEvents({ namespace, name }: ResourceName) {
   return <EventTable of={{ data, error: own.error ?? others.error }} />;
 }
 
-function Figures({ workload, replicas }: { workload: Workload; replicas: Replica[] | undefined }) {
+function Stats({ workload, replicas }: { workload: Workload; replicas: Replica[] | undefined }) {
   const [have, want] = readiness(workload) ?? [];
   const nodes = new Set(replicas?.flatMap(({ nodeId }) => nodeId || []));
   const { rollout, status, spec } = workload;
@@ -103,9 +102,7 @@ function WorkloadView({ workload, replicas }: { workload: Workload; replicas: Lo
     <>
       {message && !pending && (tone === "warn" || tone === "danger") && (
         <Notice tone={tone}>
-          <p>
-            <Prose text={capitalize(message)} />
-          </p>
+          <Message text={message} />
         </Notice>
       )}
       <RolloutNotice workload={workload} />
@@ -118,7 +115,7 @@ function WorkloadView({ workload, replicas }: { workload: Workload; replicas: Lo
             count: replicas.data?.length,
             content: (
               <>
-                <Figures workload={workload} replicas={replicas.data} />
+                <Stats workload={workload} replicas={replicas.data} />
                 <ReplicaTable of={replicas} without="Workload" />
               </>
             ),
