@@ -5,14 +5,14 @@ from __future__ import annotations
 import os
 import sys
 import uuid
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TextIO
 
 from cloudless.aio.clock import Clock, SystemClock
-from cloudless.ctl.terminal.terminal import harmless
-from cloudless.errors import InvalidArgument
+from cloudless.ctl.terminal.terminal import sanitize
+from cloudless.errors import CloudlessError, InvalidArgument
 
 if TYPE_CHECKING:
     import grpc
@@ -85,9 +85,13 @@ class App:
     def print(self, text: str = "", *, end: str = "\n") -> None:
         """Writes to stdout. Control characters are escaped on a terminal, and passed unchanged otherwise."""
         shown = sys.stdout.isatty()
-        sys.stdout.write((harmless(text) if shown else text) + end)
+        sys.stdout.write((sanitize(text) if shown else text) + end)
         if end != "\n" or shown:
             sys.stdout.flush()
+
+    def print_lines(self, lines: Iterable[str]) -> None:
+        for line in lines:
+            self.print(line)
 
     def flush_lines(self) -> None:
         """Makes stdout line-buffered even in a pipe, for commands that stream."""
@@ -97,8 +101,15 @@ class App:
 
     def note(self, text: str) -> None:
         """Writes a message for the user to stderr."""
-        sys.stderr.write(harmless(text) + "\n")
+        sys.stderr.write(sanitize(text) + "\n")
         sys.stderr.flush()
+
+    def note_error(self, error: CloudlessError, message: str = "") -> int:
+        """Writes an error, or `message` in its place, and its hint to stderr. Returns its exit status."""
+        self.note(f"error: {message or error.message or error.reason}")
+        if error.remedy:
+            self.note(f"hint: {error.remedy}")
+        return error.exit_code
 
     @property
     def environment(self) -> Mapping[str, str]:
@@ -157,7 +168,7 @@ class App:
                 remedy="import a complete context with `cloudlessctl config import FILE`",
             )
         # The addresses of CLOUDLESS_API may be a relay, behind which the coordinators' own are unreachable.
-        return self._client(context.coordinators, on_learnt=None if context.name == "environment" else self._learn)
+        return self.client_at(context.coordinators, on_learnt=None if context.name == "environment" else self._learn)
 
     @property
     def stale(self) -> bool:
@@ -170,17 +181,14 @@ class App:
     def _rotated(self, credentials: Credentials) -> None:
         self.rotated = credentials
 
-    def client_at(self, addresses: Sequence[str], *, timeout_ms: int | None = None) -> Client:
-        """A client of the chosen context for these coordinators only; close it."""
-        return self._client(addresses, timeout_ms=timeout_ms)
-
-    def _client(
+    def client_at(
         self,
         addresses: Sequence[str],
         *,
         timeout_ms: int | None = None,
         on_learnt: Callable[[tuple[str, ...]], None] | None = None,
     ) -> Client:
+        """A client of the chosen context for these coordinators; close it."""
         from cloudless.ctl.client.client import Client
         from cloudless.identity.channel import LINEARIZABLE, STALE
 
@@ -207,7 +215,7 @@ class App:
             return None
         trace = tracing.begin(self.command, self.environment, warn=self.note, verbose=self.settings.verbose)
         if trace is not None and self.settings.verbose:
-            self.note(f"# trace {trace.id or 'is not kept'}")
+            self.note(f"# trace {trace.id or 'is not sampled'}")
         return trace
 
     @property

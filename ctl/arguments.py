@@ -1,8 +1,10 @@
-"""Parses `key=value` pairs and durations. Every error is an InvalidArgument (exit status 2)."""
+"""Parses `key=value` pairs and quantities, and reads named files. Every error is an InvalidArgument (exit status 2)."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import os
+import sys
+from collections.abc import Callable, Iterable
 
 from cloudless.core.syntax import quantity
 from cloudless.errors import InvalidArgument
@@ -26,6 +28,28 @@ def positive_duration_ms(text: str, what: str) -> int:
     if text and not value_ms:
         raise usage(f"{what} must be more than 0", "write a longer duration, or leave it out for the default")
     return value_ms
+
+
+def positive(parse: Callable[[str], int], text: str, what: str) -> int:
+    """A quantity above 0, or 0 if `text` is empty."""
+    try:
+        value = parse(text) if text else 0
+    except ValueError as error:
+        raise usage(f"{what}: {error}") from None
+    if text and value <= 0:
+        raise usage(f"{what} must be more than 0")
+    return value
+
+
+def read_input(name: str, bytes_max: int = -1, remedy: str = "check the path") -> bytes:
+    """The first `bytes_max` bytes of a file, or of stdin for `-`."""
+    try:
+        if name == "-":
+            return sys.stdin.buffer.read(bytes_max)
+        with open(os.path.expanduser(name), "rb") as file:
+            return file.read(bytes_max)
+    except OSError as error:
+        raise usage(f"cannot read {'stdin' if name == '-' else name}: {error.strerror}", remedy) from None
 
 
 def pairs(texts: Iterable[str], what: str) -> dict[str, str]:

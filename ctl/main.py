@@ -23,7 +23,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.cli.tree import PROGRAM, root
 from cloudless.ctl.cli.typer_internals import NoArgsIsHelpError
 from cloudless.ctl.terminal import signals, streams
-from cloudless.ctl.terminal.terminal import harmless
+from cloudless.ctl.terminal.terminal import sanitize
 from cloudless.errors import CloudlessError, InvalidArgument
 from cloudless.host.deferred_imports import deferred
 from cloudless.host.file_errors import explained
@@ -42,14 +42,14 @@ def run(arguments: Sequence[str] | None = None, app: App | None = None) -> int:
         answer = _answer(list(sys.argv[1:] if arguments is None else arguments), app)
         code = answer if isinstance(answer, int) else 0
         streams.flush()
-        if code == 0 and app.has_called and not app.completes and not signals.has_begun():
+        if code == 0 and app.has_called and not app.completes and not signals.has_arrived():
             from cloudless.ctl.renewal import renew_if_due, save_learnt, save_rotated
 
             save_rotated(app)
             renew_if_due(app)
             save_learnt(app)
     except CloudlessError as error:
-        code = report(error)
+        code = app.note_error(error)
     except typer.Exit as ended:
         code = ended.exit_code
     except typer.TyperException as error:
@@ -61,16 +61,15 @@ def run(arguments: Sequence[str] | None = None, app: App | None = None) -> int:
         streams.drop()
         code = 0
     except UnicodeEncodeError as error:  # output never fails to encode (`streams`), so the input was invalid
-        remedy = (
-            "names and values must be UTF-8: check the terminal's locale, or the encoding of the file they come from"
-        )
-        code = report(InvalidArgument(f"{error.object[:_SHOWN]!a} is not valid UTF-8", reason="NotText", remedy=remedy))
+        remedy = "names and values must be UTF-8: check the terminal's locale, or the encoding of their file"
+        message = f"{error.object[:_SHOWN]!a} is not valid UTF-8"
+        code = app.note_error(InvalidArgument(message, reason="NotText", remedy=remedy))
     except OSError as error:
         known = explained(error)
-        code = _crash(error, app) if known is None else report(known)
+        code = _crash(error, app) if known is None else app.note_error(known)
     except Exception as error:
         signals.keep(error)
-        code = _interrupted() if signals.has_begun() else _crash(error, app)
+        code = _interrupted() if signals.has_arrived() else _crash(error, app)
     finally:
         app.close(code)
     return code
@@ -87,18 +86,9 @@ def _answer(arguments: list[str], app: App) -> Any:
 
 
 def _interrupted() -> int:
-    if not signals.is_told():
+    if not signals.is_termination():
         print(file=sys.stderr)  # the terminal shows ^C
     return INTERRUPTED
-
-
-def report(error: CloudlessError) -> int:
-    """Prints the error and its hint, and returns the exit status."""
-    message = error.message or error.reason
-    print(f"error: {harmless(message)}", file=sys.stderr)
-    if error.remedy:
-        print(f"hint: {harmless(error.remedy)}", file=sys.stderr)
-    return error.exit_code
 
 
 def _usage(error: typer.TyperException) -> int:
@@ -113,7 +103,7 @@ def _usage(error: typer.TyperException) -> int:
 
 
 def _crash(error: Exception, app: App) -> int:
-    print(f"error: internal error in cloudlessctl: {type(error).__name__}: {harmless(str(error))}", file=sys.stderr)
+    print(f"error: internal error in cloudlessctl: {type(error).__name__}: {sanitize(str(error))}", file=sys.stderr)
     if not app.settings.debug:
         print("hint: run it again with --debug, which writes the details to a file, and report it", file=sys.stderr)
         return 1

@@ -63,15 +63,11 @@ def _commands(group: Group, context: Context) -> Iterator[str]:
                 yield from _commands(command, inner)
                 continue
             own_level = "##" if context.parent is None else "###"
-            usage = " ".join(["cloudlessctl", *_path(inner), *command.collect_usage_pieces(inner)])
+            usage = " ".join([inner.command_path, *command.collect_usage_pieces(inner)])
             yield f"\n{own_level} {inner.command_path}\n"
             yield f"```\n{usage}\n```\n"
             yield _text(command.help or "")
             yield from _options([p for p in command.params if p.name not in COMMON], inner)
-
-
-def _path(context: Context) -> list[str]:
-    return context.command_path.split()[1:]
 
 
 def _text(help: str) -> str:

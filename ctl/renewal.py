@@ -32,7 +32,7 @@ def renew_if_due(app: App) -> None:
         app.note(f"# the certificate was not renewed: {cause}")
 
 
-def renew_or_say_why(app: App) -> str:
+def renew_or_explain(app: App) -> str:
     """As `renew_if_due`, but returns why a due certificate was not renewed, or ""."""
     if app.context.has_token:
         return ""

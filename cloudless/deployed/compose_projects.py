@@ -27,7 +27,7 @@ AreTwoDirectories = Callable[[str, str], bool]
 
 
 @dataclass(frozen=True, slots=True)
-class _Clash:
+class _NameConflict:
     document: Document
     owner: str  # whose the stored resource is, as the rest of a sentence
     remedy: str
@@ -54,7 +54,7 @@ def check_projects(
         (each for each in workloads if each.kind.name in _KINDS), key=lambda each: _KINDS.index(each.kind.name)
     )
     stored = _stored(deployed, documents)
-    clashes = list(_Owners(deployed, documents, stored, are_two_directories).clashes())
+    clashes = list(_OwnershipCheck(deployed, documents, stored, are_two_directories).clashes())
     if clashes and not take_over:
         first, others = clashes[0], [each.name for each in clashes[1:]]
         more = ", ".join(others[:_NAMED_MAX]) + (" and more" if others[_NAMED_MAX:] else "")
@@ -83,7 +83,7 @@ def _stored(deployed: Deployed, documents: Sequence[Document]) -> _Stored:
     return found
 
 
-class _Owners:
+class _OwnershipCheck:
     def __init__(
         self, deployed: Deployed, documents: Sequence[Document], stored: _Stored, are_two: AreTwoDirectories
     ) -> None:
@@ -92,28 +92,30 @@ class _Owners:
         self._directories = {_project(each): _directory(each) for each in documents if _directory(each)}
         self._moved: set[str] = set()
 
-    def clashes(self) -> Iterator[_Clash]:
+    def clashes(self) -> Iterator[_NameConflict]:
         for mine in self._documents:
             there = self._stored[mine.kind.name].get(mine.key)
             if there is not None and (clash := self._clash(mine, there)) is not None:
                 yield clash
 
-    def _clash(self, mine: Document, there: Any) -> _Clash | None:
+    def _clash(self, mine: Document, there: Any) -> _NameConflict | None:
         project, theirs = _project(mine), _project(there)
         if not project:
             if not theirs or theirs in self._projects:  # a project's directory may hold native manifests too
                 return None
-            return _Clash(mine, f"belongs to the Compose project {theirs!r}", "give yours another name or namespace")
+            return _NameConflict(
+                mine, f"belongs to the Compose project {theirs!r}", "give yours another name or namespace"
+            )
         apart = f"give each project a namespace of its own, such as -n {project}"
         if not theirs and not self._predates_labels(mine, there):
-            return _Clash(mine, f"does not belong to the Compose project {project!r}", apart)
+            return _NameConflict(mine, f"does not belong to the Compose project {project!r}", apart)
         if theirs and theirs != project:
             if project in self._directories or COMPOSE_UNNAMED in there.metadata.annotations:
                 apart += f"; if it is the same project, add --project-name {theirs}"
-            return _Clash(mine, f"belongs to the Compose project {theirs!r}, not {project!r}", apart)
+            return _NameConflict(mine, f"belongs to the Compose project {theirs!r}, not {project!r}", apart)
         if project in self._directories and (owner := self._namesake(mine, there)):
             remedy = f"give each a namespace of its own with -n; if they are one project, add --project-name {project}"
-            return _Clash(mine, owner, remedy)
+            return _NameConflict(mine, owner, remedy)
         return None
 
     def _predates_labels(self, mine: Document, there: Any) -> bool:
@@ -141,12 +143,12 @@ class _Owners:
             return ""
         # A moved directory, another machine, pasted text, or a release that recorded no directory.
         if mine.kind.name == "Workload" and _repositories(mine).isdisjoint(_repositories(there)):
-            return f"runs {there.spec.containers[0].image}, and may be of another Compose project named {project!r}"
+            return f"runs {there.spec.containers[0].image}, and may belong to another Compose project named {project!r}"
         if recorded and recorded != here and project not in self._moved:
             self._moved.add(project)
             self._deployed.note(
                 f"note: the project {project!r} was last applied from {recorded}, which is not on this machine; "
-                f"{here} is taken to be the same project"
+                f"{here} is assumed to be the same project"
             )
         return ""
 
@@ -174,7 +176,7 @@ def _note_shared_volumes(deployed: Deployed, documents: Sequence[Document], stor
                 if (namespace, volume.persistent.name) in shared:
                     deployed.note(
                         f"warning: volume/{volume.persistent.name} also holds the data of workload/{name}, which is "
-                        "not of this project; rename the volume, or write external: true to share it"
+                        "not in this project; rename the volume, or write external: true to share it"
                     )
 
 

@@ -68,8 +68,8 @@ def _check_binds(mine: Manifest, stored: WorkloadSpec, consequence: str) -> None
                 f"{mine.file}:{mine.line}: {place[1]} of workload/{workload} is in volume/{volume}, and this version "
                 f"would mount something else there{consequence}",
                 reason="DataDetached",
-                remedy=f"restore the mount; or, to go on without that data: cloudlessctl delete workload {workload}, "
-                "then apply again. The volume is kept",
+                remedy=f"restore the mount; or, to continue without that data: "
+                f"cloudlessctl delete workload {workload}, then apply again. The volume is kept",
             )
 
 
@@ -94,7 +94,7 @@ def _note_unmounted(deployed: Deployed, mine: Manifest, stored: WorkloadSpec) ->
         if volume not in now:
             deployed.note(
                 f"warning: workload/{workload} no longer mounts volume/{volume}, which has the data of {path} and is "
-                f"kept; to go on with that data, mount a volume with {{external: true, name: {volume}}}"
+                f"kept; to keep using that data, mount a volume with {{external: true, name: {volume}}}"
             )
 
 

@@ -3,20 +3,57 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 from typer.models import TyperPath
 
 from cloudless.ctl.app import App
 from cloudless.ctl.cli.typer_internals import CompletionItem, Context, Parameter
+from cloudless.ctl.output import formats
 
 COMPLETION_TIMEOUT_MS = 1_000
 
-Output = Annotated[
-    str, typer.Option("-o", "--output", metavar="FORMAT", help="table, wide, json, yaml, name or jsonpath=TEMPLATE.")
-]
-DataOutput = Annotated[str, typer.Option("-o", "--output", metavar="FORMAT", help="table, json or yaml.")]
+
+def output(*choices: str) -> Any:
+    """The `-o` option of a command with these formats. It rejects others before the command runs."""
+
+    def check(text: str) -> str:
+        return formats.check_choice(text, choices)
+
+    return typer.Option("-o", "--output", metavar="FORMAT", help=f"{formats.either(choices)}.", callback=check)
+
+
+def label(noun: str) -> Any:
+    return typer.Option("--label", metavar="KEY=VALUE", help=f"Label of the {noun}; repeatable.")
+
+
+def node(flag: str, help: str) -> Any:
+    return typer.Option(flag, metavar="NODE", autocompletion=names_of("node"), help=help)
+
+
+def path(*flags: str, help: str, metavar: str = "FILE", **kinds: bool) -> Any:
+    """An option whose value the shell completes as a path. `kinds` are the switches of `PathType`."""
+    return typer.Option(*flags, metavar=metavar, click_type=PathType(**kinds), help=help)  # type: ignore[arg-type]
+
+
+def directory(flag: str, help: str) -> Any:
+    return path(flag, metavar="DIR", file_okay=False, help=help)
+
+
+def manifests(help: str) -> Any:
+    return path("-f", "--filename", metavar="FILE|DIR|-", allow_dash=True, help=help)
+
+
+def number(flag: str, help: str, *, metavar: str = "N", max: int | None = 2**62) -> Any:
+    """An option whose default, 0, means that it is not given."""
+    return typer.Option(flag, metavar=metavar, min=0, max=max, show_default=False, help=help)
+
+
+_FORMATS = "table, wide, json, yaml, name or jsonpath=TEMPLATE."
+Output = Annotated[str, typer.Option("-o", "--output", metavar="FORMAT", help=_FORMATS, callback=formats.check)]
+DataOutput = Annotated[str, output(*formats.DATA_FORMATS)]
+Overwrite = Annotated[bool, typer.Option("--force", help="Overwrite the file.")]
 NoHeaders = Annotated[bool, typer.Option("--no-headers", help="Omit the table header.")]
 AllNamespaces = Annotated[bool, typer.Option("-A", "--all-namespaces", help="All namespaces that you can access.")]
 Selector = Annotated[
@@ -27,7 +64,7 @@ Container = Annotated[
 ]
 IgnoreNotFound = Annotated[bool, typer.Option("--ignore-not-found", help="Succeed if the resource does not exist.")]
 EraseData = Annotated[
-    bool, typer.Option("--erase-data", help="Go on even if that erases data which is in no persistent volume.")
+    bool, typer.Option("--erase-data", help="Proceed even if this erases data outside persistent volumes.")
 ]
 Watch = Annotated[bool, typer.Option("-w", "--watch", help="Watch for changes.")]
 Timeout = Annotated[str, typer.Option("--timeout", metavar="DURATION", help="How long to wait.")]
@@ -40,37 +77,17 @@ class PathType(TyperPath):
         return [CompletionItem(incomplete, type="file" if self.file_okay else "dir")]
 
 
-Manifests = Annotated[
-    tuple[str, ...],
-    typer.Option(
-        "-f",
-        "--filename",
-        metavar="FILE|DIR|-",
-        click_type=PathType(allow_dash=True),
-        help="Manifest file, directory or - for stdin; repeatable.",
-    ),
-]
+Manifests = Annotated[tuple[str, ...], manifests("Manifest file, directory or - for stdin; repeatable.")]
 Recursive = Annotated[bool, typer.Option("-R", "--recursive", help="Read subdirectories too.")]
 Profiles = Annotated[
     tuple[str, ...], typer.Option("--profile", metavar="NAME", help="Compose profile to enable, or '*'; repeatable.")
 ]
-EnvFiles = Annotated[
-    tuple[str, ...],
-    typer.Option(
-        "--env-file", metavar="FILE", click_type=PathType(), help="Compose variables, instead of .env; repeatable."
-    ),
-]
+EnvFiles = Annotated[tuple[str, ...], path("--env-file", help="Compose variables, instead of .env; repeatable.")]
 ProjectName = Annotated[
     str, typer.Option("--project-name", metavar="NAME", help="Name of the Compose project, and prefix of its volumes.")
 ]
 ProjectDirectory = Annotated[
-    str,
-    typer.Option(
-        "--project-directory",
-        metavar="DIR",
-        click_type=PathType(file_okay=False),
-        help="Base of a Compose file's relative paths; its directory by default.",
-    ),
+    str, directory("--project-directory", "Base of a Compose file's relative paths; its directory by default.")
 ]
 
 
@@ -137,3 +154,13 @@ def _names(app: App, kind: str) -> list[str]:
     except (CloudlessError, OSError):
         return []
     return [resource.name(item) for item in items]
+
+
+def _complete_in_group(ctx: typer.Context, incomplete: str) -> list[str]:
+    """Completes the names in `KIND VERB NAME...`."""
+    assert ctx.parent is not None
+    return names_of(ctx.parent.command.name or "")(ctx, incomplete)
+
+
+GroupNames = Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=_complete_in_group)]
+Node = Annotated[str, typer.Argument(metavar="NODE", autocompletion=names_of("node"))]

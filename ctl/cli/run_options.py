@@ -27,24 +27,15 @@ def complete_steps(ctx: typer.Context, incomplete: str) -> list[str]:
 Run = Annotated[str, typer.Argument(metavar="RUN", autocompletion=options.names_of("run"))]
 Step = Annotated[str, typer.Argument(metavar="[STEP]", autocompletion=complete_steps)]
 Workflow = Annotated[str, typer.Argument(metavar="[WORKFLOW]", autocompletion=options.names_of("workflow"))]
-Token = Annotated[
-    int,
-    typer.Option(
-        "--token", metavar="N", min=0, max=2**62, show_default=False, help="One of several items or visits of the step."
-    ),
-]
+Token = Annotated[int, options.number("--token", "Token ID, if the step has several items or visits.")]
 Sets = Annotated[
     tuple[str, ...],
-    typer.Option("--set", metavar="NAME=VALUE", help="A field, as JSON or else text; a dot nests; repeatable."),
+    typer.Option("--set", metavar="NAME=VALUE", help="Set a field to JSON or text; a.b nests; repeatable."),
 ]
 File = Annotated[
     str,
-    typer.Option(
-        "-f",
-        "--filename",
-        metavar="FILE|-",
-        click_type=options.PathType(allow_dash=True),
-        help="JSON or YAML file with the value, or - for stdin.",
+    options.path(
+        "-f", "--filename", metavar="FILE|-", allow_dash=True, help="JSON or YAML file with the value, or - for stdin."
     ),
 ]
 Wait = Annotated[bool, typer.Option("--wait", help="Show the run's progress, and exit with its outcome.")]

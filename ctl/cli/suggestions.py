@@ -9,12 +9,10 @@ from typing import Final
 from cloudless.errors import CloudlessError, InvalidArgument
 
 # Commands that users expect but this version lacks, each with an alternative.
-_LATER: Final[Mapping[str, Mapping[str, str]]] = {
-    "": {
-        "annotate": "change the manifest's annotations and apply it",
-        "autoscale": "`cloudlessctl scale NAME --replicas COUNT` sets the number",
-        "patch": "`cloudlessctl edit workload/NAME` opens it in your editor; in scripts, use `apply -f FILE`",
-    },
+_UNSUPPORTED: Final[Mapping[str, str]] = {
+    "annotate": "change the manifest's annotations and apply it",
+    "autoscale": "`cloudlessctl scale NAME --replicas COUNT` sets the number",
+    "patch": "`cloudlessctl edit workload/NAME` opens it in your editor; in scripts, use `apply -f FILE`",
 }
 # By group and word: commands of other systems that are not needed here, each with its alternative.
 _INSTEAD: Final[Mapping[str, Mapping[str, str]]] = {
@@ -142,12 +140,9 @@ def unknown_command(path: str, name: str, known: Sequence[str], *, followed_by: 
     if elsewhere:
         remedy = f"did you mean `{path} {elsewhere}`?"
         return InvalidArgument(f"there is no command '{name} {second}'", reason="Usage", remedy=remedy)
-    later = _LATER.get(group, {})
-    if name in later:
-        full = f"{group} {name}" if group else name
-        return InvalidArgument(
-            f"`{full}` is not supported in this version", reason="NotInThisVersion", remedy=later[name]
-        )
+    if not group and name in _UNSUPPORTED:
+        message = f"`{name}` is not supported in this version"
+        return InvalidArgument(message, reason="NotInThisVersion", remedy=_UNSUPPORTED[name])
     found = [meant for meant in _MEANT.get(name, ()) if meant in known or (" " in meant and not group)]
     if not found:
         close = difflib.get_close_matches(name, known, n=1, cutoff=_CLOSE)

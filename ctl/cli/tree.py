@@ -5,6 +5,7 @@ from __future__ import annotations
 import importlib
 import inspect
 from collections.abc import Callable, Collection, Mapping, Sequence
+from copy import copy
 from typing import Annotated, Any, Final, get_args, get_origin
 
 import typer
@@ -185,6 +186,15 @@ class Group(TyperGroup):
         _take_global_flags(ctx)
         return super().invoke(ctx)
 
+    def add(self, *commands: BaseCommand) -> None:
+        for each in commands:
+            self.add_command(each)
+
+    def add_alias(self, name: str, target: BaseCommand) -> None:
+        """Adds another name for a command, which help does not list."""
+        self.commands[name] = copy(target)
+        self.commands[name].hidden = True
+
     def list_commands(self, ctx: Context) -> list[str]:
         return [*self.lazy, *sorted(set(self.commands) - set(self.lazy))]
 
@@ -208,24 +218,18 @@ class Group(TyperGroup):
         return [name for name in self.list_commands(ctx) if name not in self.commands or not self.commands[name].hidden]
 
     def format_commands(self, ctx: Context, formatter: HelpFormatter) -> None:
-        rows = []
-        for name in self.list_commands(ctx):
-            if name in self.lazy:
-                rows.append((name, self.lazy[name][1]))
-            else:
-                command = self.get_command(ctx, name)
-                if command is not None and not command.hidden:
-                    rows.append((name, command.get_short_help_str(80)))
-        if rows:
-            with formatter.section("Commands"):
-                formatter.write_dl(rows)
+        rows = [
+            (name, self.lazy[name][1] if name in self.lazy else self.commands[name].get_short_help_str(80))
+            for name in self._shown(ctx)
+        ]
+        with formatter.section("Commands"):
+            formatter.write_dl(rows)
 
 
 def command(
     name: str,
     *,
     help: str | None = None,
-    hidden: bool = False,
     cls: type[Command] = Command,
     bare_flags: Mapping[str, str] | None = None,
     may_be_empty: Collection[str] = (),
@@ -238,7 +242,7 @@ def command(
     """
 
     def declare(function: Callable[..., int | None]) -> Command:
-        made = _build(_callback(function), name, cls=cls, help=help or inspect.getdoc(function), hidden=hidden)
+        made = _build(_callback(function), name, cls=cls, help=help or inspect.getdoc(function))
         assert isinstance(made, Command)
         made.bare_flags, made.may_be_empty = bare_flags or {}, may_be_empty
         return made
@@ -264,6 +268,11 @@ def _as_list(parameter: inspect.Parameter) -> inspect.Parameter:
     if get_origin(base) is not tuple:
         return parameter
     return parameter.replace(annotation=Annotated[list[get_args(base)[0]], declaration])  # type: ignore[misc]
+
+
+def with_examples(text: str, *calls: str) -> str:
+    """The help of a generated command. Each call is a command line without the program's name."""
+    return f"{text}\n\n\b\n" + "\n".join(f"{PROGRAM} {call}" for call in calls)
 
 
 def group(name: str, help: str) -> Group:

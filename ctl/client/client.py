@@ -16,7 +16,7 @@ class Client(Transport):
 
     def _abandons(self, held: object) -> bool:
         """After a signal, cleaning up is left to the program's end: see `signals.keep`."""
-        if not signals.has_begun():
+        if not signals.has_arrived():
             return False
         signals.keep(held)
         return True
@@ -34,3 +34,12 @@ def gather(functions: Iterable[Callable[[], Any]], *, threads: int = 16) -> list
 
     with ThreadPoolExecutor(threads) as pool:
         return list(pool.map(run, functions))
+
+
+def gather_all(functions: Iterable[Callable[[], Any]]) -> list[Any]:
+    """Like `gather`, but raises the first error once all calls have ended."""
+    results = gather(functions)
+    for result in results:
+        if isinstance(result, CloudlessError):
+            raise result
+    return results

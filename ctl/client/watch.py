@@ -20,12 +20,12 @@ def follow(
     from_revision: int = 0,
     revision_of: Callable[[Any], int] = lambda message: int(message.revision),
     left_ms: Callable[[], int] | None = None,
-    lists_anew: Callable[[], None] = lambda: None,
+    on_relist: Callable[[], None] = lambda: None,
     sleep: Callable[[float], None] = time.sleep,
 ) -> Iterator[Any]:
     """Yields the messages of a watch. A broken stream is reopened after the last revision seen, immediately if there is
     another coordinator, so a message can arrive twice. If that revision is too old, or the initial list was incomplete,
-    the watch restarts from revision 0. `lists_anew` is called first, so that the caller can discard items that may have
+    the watch restarts from revision 0. `on_relist` is called first, so that the caller can discard items that may have
     been deleted.
 
     `left_ms` returns the time left, after which it raises DeadlineExceeded. Raises Unavailable if the coordinators stay
@@ -34,7 +34,7 @@ def follow(
     cursor = Cursor(from_revision, left_ms)
     while True:
         if cursor.starts_over:
-            lists_anew()
+            on_relist()
         timeout_ms = cursor.timeout_ms()
         messages, cancel = client.stream(service, method, make_request(cursor.revision), timeout_ms=timeout_ms)
         error = None

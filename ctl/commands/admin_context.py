@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
@@ -23,27 +24,19 @@ if TYPE_CHECKING:
 ASK_TIMEOUT_MS: Final = 5_000
 STDOUT: Final = "-"
 # Error reasons for users whom no certificate gives access.
-_SHUT_OUT: Final = ("UserRevoked", "UserUnknown")
+_LOCKED_OUT: Final = ("UserRevoked", "UserUnknown")
 
 
 @command("admin-context")
 def admin_context(
     app: App,
     *,
-    directory: Annotated[
-        Path,
-        typer.Option(
-            "--data-dir",
-            metavar="DIR",
-            click_type=options.PathType(file_okay=False),
-            help="The coordinator's data directory.",
-        ),
-    ],
+    directory: Annotated[Path, options.directory("--data-dir", "The coordinator's data directory.")],
     user: Annotated[str, typer.Option("--user", metavar="NAME", help="An existing user to issue it for.")] = "admin",
     output: Annotated[
         str, typer.Option("--output", metavar="FILE", help="Output file, or - for stdout.  [default: NAME.yaml]")
     ] = "",
-    force: Annotated[bool, typer.Option("--force", help="Overwrite the file.")] = False,
+    force: options.Overwrite = False,
     ttl: Annotated[str, typer.Option("--ttl", metavar="DURATION", help="Certificate lifetime.  [default: 30d]")] = "",
     coordinators: Annotated[
         tuple[str, ...],
@@ -113,11 +106,11 @@ def _checked(app: App, context: Context, *, keep: bool) -> Context:
     Raises if the user is revoked or unknown. If no coordinator answers, the context is still returned."""
     app.context = context
     app.settings.update({"stale": True})
-    client = app.client_at(context.coordinators, timeout_ms=ASK_TIMEOUT_MS)
     try:
-        answer = client.call("Cluster", "GetStatus", control_pb2.GetStatusRequest())
+        with closing(app.client_at(context.coordinators, timeout_ms=ASK_TIMEOUT_MS)) as client:
+            answer = client.call("Cluster", "GetStatus", control_pb2.GetStatusRequest())
     except CloudlessError as error:
-        if error.reason in _SHUT_OUT:
+        if error.reason in _LOCKED_OUT:
             raise type(error)(
                 error.message,
                 reason=error.reason,
@@ -125,8 +118,6 @@ def _checked(app: App, context: Context, *, keep: bool) -> Context:
             ) from None
         app.note(f"# not verified, because no coordinator answers: {error.message}")
         return context
-    finally:
-        client.close()
     views = sorted((view for view in answer.coordinators if view.role != "removed"), key=lambda view: not view.asked)
     told = tuple(dict.fromkeys(address for view in views for address in view.coordinator.api_addresses))
     return context if keep or not told else replace(context, coordinators=told)

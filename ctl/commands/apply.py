@@ -15,7 +15,7 @@ from cloudless.compose_settings import ComposeSettings
 from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import duration_ms, usage
+from cloudless.ctl.arguments import duration_ms
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.cp import changed_files
@@ -75,9 +75,7 @@ def apply(
         ),
     ] = False,
     erase_data: options.EraseData = False,
-    format: Annotated[
-        str, typer.Option("-o", "--output", metavar="FORMAT", help="table, name, json or yaml.")
-    ] = "table",
+    format: Annotated[str, options.output("table", "name", "json", "yaml")] = "table",
 ) -> int:
     """Create or update resources from manifests.
 
@@ -94,12 +92,10 @@ def apply(
     cloudlessctl apply -f deploy/ -R --dry-run=server
     generate | cloudlessctl apply -f -
     """
-    if format not in ("table", "name", "json", "yaml"):
-        raise usage(f"-o: unknown format {format!r}", "use table, name, json or yaml")
     timeout_ms = duration_ms(timeout, "--timeout")
     compose = ComposeSettings(profiles, env_files, project_name, project_directory)
     read = manifests.read_all(app, files, recursive=recursive, compose=compose, consequence=_NOTHING)
-    namespaces.told(app, read.namespaces)
+    namespaces.note_no_action(app, read.namespaces)
     suffix = f" ({dry_run} dry run)" if dry_run != "none" else ""
     if dry_run == "client":
         _print_manifests(app, [each for each in read.documents if each.kind is not NAMESPACE], format, suffix)
@@ -141,7 +137,7 @@ def apply(
     for change in changes:
         change.put_after_workloads(accepted=accepted, dry_run=server)
     after = _put(app, [each for each in registered if each.kind.apply_order >= WORKLOAD.apply_order], dry_run=server)
-    changed = [_Beside("Node", each.manifest.key, each.changed, each.revision, each.error) for each in changes]
+    changed = [_ResourceOutcome("Node", each.manifest.key, each.changed, each.revision, each.error) for each in changes]
     published = _published(app, before) if not server else []
     failure = _report(app, [*changed, *before, *outcomes, *after], format, suffix)
     if accepted and not server:
@@ -162,8 +158,7 @@ def apply(
     elif any(each.kind == "Ingress" and not each.record.status.nodes for each in after):
         app.note("warning: no node is labelled for ingress, so no host answers; see `cloudlessctl describe ingress`")
     if format == "table":
-        for line in published:
-            app.print(line)
+        app.print_lines(published)
     if wait and published:
         from cloudless.ctl.resources.service.published import require_open
 
@@ -184,7 +179,7 @@ def _refuse_erasure(app: App, workloads: Sequence[Document]) -> None:
         raise FailedPrecondition(message + _NOTHING, reason=refused[0].error_reason, remedy=refused[0].error_remedy)
 
 
-def _published(app: App, applied: Sequence[_Beside]) -> list[str]:
+def _published(app: App, applied: Sequence[_ResourceOutcome]) -> list[str]:
     """Records in each service's outcome where its node ports are reachable, and returns summary lines."""
     services = {(each.namespace, each.name): each for each in applied if each.kind == "Service"}
     if not services:
@@ -202,26 +197,22 @@ def _published(app: App, applied: Sequence[_Beside]) -> list[str]:
 
 
 def _done(app: App, workload: Any, format: str) -> None:
-    if format == "table" and verdicts.has_runs(workload):
-        app.print(
-            f"workload/{workload.metadata.name} is {verdicts.status(workload).lower()}: {workload.status.message}"
-        )
-    elif format == "table" and verdicts.is_complete(workload):
-        app.print(f"workload/{workload.metadata.name} has completed")
-    elif format == "table":
-        status = workload.status
-        app.print(f"workload/{workload.metadata.name} is available ({status.ready} of {status.desired} ready)")
+    if format != "table":
+        return
+    name, status = f"workload/{workload.metadata.name}", workload.status
+    if verdicts.has_runs(workload):
+        app.print(f"{name} is {verdicts.status(workload).lower()}: {status.message}")
+    elif verdicts.is_complete(workload):
+        app.print(f"{name} has completed")
+    else:
+        app.print(f"{name} is available ({status.ready} of {status.desired} ready)")
 
 
 def _print_manifests(app: App, parsed: Sequence[Document], format: str, suffix: str) -> None:
     if format in ("json", "yaml"):
         from cloudless.manifest import encode
 
-        documents = [encode.document(item) for item in parsed]
-        if format == "json":
-            app.print(formats.to_json({"items": documents}))
-        else:
-            app.print("---\n".join(map(formats.to_yaml, documents)), end="")
+        formats.print_documents(app, format, [encode.document(item) for item in parsed])
         return
     if len(parsed) > LINES_MAX:
         app.print(f"{len(parsed)} manifests are well formed{suffix}")
@@ -232,7 +223,7 @@ def _print_manifests(app: App, parsed: Sequence[Document], format: str, suffix: 
         )
 
 
-def _put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[_Beside]:
+def _put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[_ResourceOutcome]:
     """Writes documents of registered kinds, in order. Raises the first CloudlessError."""
     outcomes = []
     for kind, group in groupby(documents, key=lambda document: document.kind):
@@ -240,11 +231,11 @@ def _put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[_Bes
         assert put is not None
         for document, answer in zip(of_kind, put(app, of_kind, dry_run=dry_run), strict=True):
             record = getattr(answer, kind.singular)
-            outcomes.append(_Beside(kind.name, document.key, answer.changed, record.revision, record=record))
+            outcomes.append(_ResourceOutcome(kind.name, document.key, answer.changed, record.revision, record=record))
     return outcomes
 
 
-class _Beside:
+class _ResourceOutcome:
     """The outcome of a resource that is not a workload. `kind` is spelled as in the manifest."""
 
     def __init__(
@@ -270,11 +261,11 @@ class _Beside:
 
 
 def _full_name(outcome: Any) -> str:
-    return f"{outcome.kind.lower() if isinstance(outcome, _Beside) else 'workload'}/{outcome.name}"
+    return f"{outcome.kind.lower() if isinstance(outcome, _ResourceOutcome) else 'workload'}/{outcome.name}"
 
 
 def _data(outcome: Any) -> dict[str, Any]:
-    if isinstance(outcome, _Beside):
+    if isinstance(outcome, _ResourceOutcome):
         published = {"published": outcome.published} if outcome.published else {}
         return {"kind": outcome.kind, **formats.plain(outcome.outcome), **published}
     return formats.plain(outcome)
@@ -283,10 +274,8 @@ def _data(outcome: Any) -> dict[str, Any]:
 def _report(app: App, outcomes: Sequence[Any], format: str, suffix: str) -> int:
     """Prints each outcome. Returns the exit status of the first failure, or 0."""
     refused = [outcome for outcome in outcomes if outcome.error_code]
-    if format == "json":
-        app.print(formats.to_json({"items": [_data(outcome) for outcome in outcomes]}))
-    elif format == "yaml":
-        app.print("---\n".join(formats.to_yaml(_data(outcome)) for outcome in outcomes), end="")
+    if format in ("json", "yaml"):
+        formats.print_documents(app, format, [_data(outcome) for outcome in outcomes])
     else:
         _lines(app, outcomes, format, suffix)
     for outcome in refused:

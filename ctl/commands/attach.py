@@ -29,7 +29,7 @@ def attach(
     \b
     cloudlessctl attach workload/web
     """
-    from cloudless.ctl.commands.logs.command import Reader, request_of
+    from cloudless.ctl.commands.logs.command import LogReader, request_of
     from cloudless.ctl.resources.replica import lookup
 
     if interactive or tty:
@@ -39,7 +39,7 @@ def attach(
         )
     replica = lookup.one(app, what, verb="attach")
     app.note(f"attached to the output of {replica.id}; its input is closed; Ctrl-C leaves it running")
-    reader = Reader(app, replica, request_of(replica, container=container, follow=True, tail=0))
+    reader = LogReader(app, replica, request_of(replica, container=container, follow=True, tail=0))
     reader.run()
     if reader.error is not None:
         raise reader.error

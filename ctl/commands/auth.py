@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
 from typing import Annotated, Any, Final
 
 import typer
@@ -13,8 +12,8 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
-from cloudless.ctl.commands.user import role_bindings, whoami
-from cloudless.ctl.output import formats, table
+from cloudless.ctl.commands.user import Roles, role_bindings, whoami
+from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.user.resource import roles
 from cloudless.resources import KINDS, NODE, WORKLOAD, Kind
@@ -61,15 +60,6 @@ def _ttl_ms(text: str) -> int:
     return duration_ms(text, "--ttl") if text else 0
 
 
-def _check_format(format: str) -> None:
-    if format not in ("table", "json", "yaml"):
-        raise usage(f"-o: unknown format {format!r}", "use table, json or yaml")
-
-
-def _print_data(app: App, value: Any, format: str) -> None:
-    app.print(formats.to_json(value) if format == "json" else formats.to_yaml(value).rstrip("\n"))
-
-
 def _plain(api_token: Any) -> dict[str, Any]:
     return {key: value for key, value in formats.plain(api_token).items() if key != "secretSha256"}
 
@@ -85,7 +75,7 @@ def can_i(
 ) -> int:
     """Check whether your credential and roles permit an action.
 
-    Prints yes and exits with 0, or prints no and exits with 1. VERB is get, list, watch, apply or delete with a TYPE,
+    Prints yes, or prints no and exits with status 1. VERB is get, list, watch, apply or delete with a TYPE,
     or a command such as logs, exec or scale. Policies and quotas can still refuse a permitted request.
 
     \b
@@ -93,15 +83,12 @@ def can_i(
     cloudlessctl auth can-i exec
     cloudlessctl auth can-i RotateMasterKey
     """
-    _check_format(format)
     request = auth_pb2.CanIRequest(method=_method(verb, type_name), namespace="*" if all_namespaces else app.namespace)
     answer = app.client.call("Access", "CanI", request)
-    if format != "table":
-        _print_data(app, formats.plain(answer) | {"allowed": answer.allowed}, format)
-    else:
-        app.print("yes" if answer.allowed else "no")
-        if not answer.allowed:
-            app.note(f"# {answer.method}: {answer.explanation}")
+    value = formats.plain(answer) | {"allowed": answer.allowed}
+    formats.print_result(app, format, value, "yes" if answer.allowed else "no")
+    if format == "table" and not answer.allowed:
+        app.note(f"# {answer.method}: {answer.explanation}")
     return 0 if answer.allowed else 1
 
 
@@ -121,14 +108,7 @@ def bundle(app: App) -> None:
 def create(
     app: App,
     *,
-    bindings: Annotated[
-        tuple[str, ...],
-        typer.Option(
-            "--role",
-            metavar="ROLE[@NAMESPACE]",
-            help="tasks, viewer, operator or admin; repeatable. Without a namespace, it applies to all.",
-        ),
-    ],
+    bindings: Roles,
     ttl: Annotated[
         str, typer.Option("--ttl", metavar="DURATION", help="Token lifetime, at most 366d.  [default: 30d]")
     ] = "",
@@ -143,27 +123,16 @@ def create(
     \b
     cloudlessctl auth token create --role operator@shop --ttl 90d --description ci > ci.token
     """
-    _check_format(format)
     request = auth_pb2.CreateApiTokenRequest(
         bindings=role_bindings(app, bindings), ttl_ms=_ttl_ms(ttl), description=description
     )
     answer = app.client.call("ApiToken", "CreateApiToken", request, write=True)
     if format != "table":
-        _print_data(app, {"bearerToken": answer.bearer_token, "token": _plain(answer.token)}, format)
+        formats.print_data(app, format, {"bearerToken": answer.bearer_token, "token": _plain(answer.token)})
         return
     made = answer.token
     app.note(f"# API token {made.id}: {roles(made.bindings)}, until {instant(made.expires_at_ms)}")
     app.print(answer.bearer_token)
-
-
-def _tokens(app: App) -> Iterator[Any]:
-    request = auth_pb2.ListApiTokensRequest()
-    while True:
-        answer = app.client.call("ApiToken", "ListApiTokens", request)
-        yield from answer.tokens
-        if not answer.next_page_token:
-            return
-        request.page_token = answer.next_page_token
 
 
 @command("list")
@@ -173,15 +142,11 @@ def list_(app: App, *, format: options.DataOutput = "table", no_headers: options
     \b
     cloudlessctl auth token list
     """
-    _check_format(format)
-    tokens = sorted(_tokens(app), key=lambda each: each.created_at_ms)
-    if format != "table":
-        _print_data(app, {"items": [_plain(each) for each in tokens]}, format)
-    elif not tokens:
-        app.note("No API tokens found.")
-    else:
-        rows = [(t.id, t.owner, roles(t.bindings), instant(t.expires_at_ms), t.description) for t in tokens]
-        table.show(app, ("ID", "OWNER", "ROLES", "EXPIRES", "DESCRIPTION"), rows, show_header=not no_headers)
+    tokens, _ = app.client.pages("ApiToken", "ListApiTokens", auth_pb2.ListApiTokensRequest(), "tokens")
+    tokens.sort(key=lambda each: each.created_at_ms)
+    header, empty = ("ID", "OWNER", "ROLES", "EXPIRES", "DESCRIPTION"), "No API tokens found."
+    rows = [(t.id, t.owner, roles(t.bindings), instant(t.expires_at_ms), t.description) for t in tokens]
+    formats.print_list(app, format, map(_plain, tokens), header, rows, empty=empty, no_headers=no_headers)
 
 
 @command("revoke")
@@ -198,8 +163,5 @@ def revoke(app: App, *, ids: Annotated[tuple[str, ...], typer.Argument(metavar="
         app.print(f"API token {token_id} revoked")
 
 
-for _command in (create, list_, revoke):
-    token.add_command(_command)
-for _command in (whoami, can_i, bundle):
-    auth.add_command(_command)
-auth.add_command(token)
+token.add(create, list_, revoke)
+auth.add(whoami, can_i, bundle, token)

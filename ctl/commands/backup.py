@@ -11,6 +11,7 @@ from cloudless.api.v1 import control_pb2
 from cloudless.backups import file_format as file
 from cloudless.backups import recovery
 from cloudless.ctl.app import App
+from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.client.client import Client
@@ -30,7 +31,7 @@ def backup(
     app: App,
     *,
     path: Annotated[Path, typer.Argument(metavar="FILE", click_type=options.PathType(dir_okay=False))],
-    force: Annotated[bool, typer.Option("--force", help="Overwrite the file.")] = False,
+    force: options.Overwrite = False,
     format: options.DataOutput = "table",
 ) -> None:
     """Back up the fabric's state, audit log and keys to one file.
@@ -44,7 +45,6 @@ def backup(
     cloudlessctl cluster backup fabric.backup
     cloudlessctl cluster backup --stale survivor.backup
     """
-    formats.check_data(format)
     check_target(path, force=force)
     client = _newest(app) if app.stale else app.client
     request = control_pb2.BackupRequest(format_max=file.FORMAT, machine_id=machine_id())
@@ -61,10 +61,8 @@ def backup(
         cancel()
         if client is not app.client:
             client.close()
-    if format != "table":
-        formats.print_data(app, format, _data(path, info))
-        return
-    app.print(f"{path}: entry {info.index} of {info.trust_domain}, {received} bytes, state {info.state_hash}")
+    text = f"{path}: entry {info.index} of {info.trust_domain}, {received} bytes, state {info.state_hash}"
+    formats.print_result(app, format, _data(path, info), text)
 
 
 def check_target(path: Path, *, force: bool) -> None:
@@ -76,11 +74,10 @@ def check_target(path: Path, *, force: bool) -> None:
         raise NotFound(f"directory {path.parent} does not exist", reason="NoSuchFile")
 
 
-def print_backup(app: App, path: Path, info: file.BackupInfo, format: str) -> None:
-    if format == "table":
-        _say(app, path, info)
-    else:
-        formats.print_data(app, format, _data(path, info))
+def print_backup(app: App, path: Path, info: file.BackupInfo, format: str, **more: str) -> None:
+    made = f"made {instant(info.created_at_ms)} by version {info.version}"
+    text = f"{path}: entry {info.index} of {info.trust_domain}, state {info.state_hash}, {made}; checksum verified"
+    formats.print_result(app, format, _data(path, info) | more, text)
 
 
 def _newest(app: App) -> Client:
@@ -97,13 +94,7 @@ def restore(
     *,
     path: Annotated[Path, typer.Argument(metavar="FILE", click_type=options.PathType(dir_okay=False))],
     directory: Annotated[
-        Path | None,
-        typer.Option(
-            "--data-dir",
-            metavar="DIR",
-            click_type=options.PathType(file_okay=False),
-            help="The new coordinator's data directory; must be empty or absent.",
-        ),
+        Path | None, options.directory("--data-dir", "The new coordinator's data directory; must be empty or absent.")
     ] = None,
     check: Annotated[bool, typer.Option("--check", help="Only verify and describe the backup.")] = False,
     format: options.DataOutput = "table",
@@ -120,18 +111,12 @@ def restore(
     cloudlessctl cluster restore fabric.backup --check
     cloudlessctl cluster restore fabric.backup --data-dir /var/lib/cloudless/coordinator
     """
-    from cloudless.ctl.arguments import usage
 
-    formats.check_data(format)
     if check == (directory is not None):
         raise usage("specify exactly one of --data-dir and --check")
     info = file.verify(path) if directory is None else file.place(path, directory.absolute())
-    if format != "table":
-        placed = {} if directory is None else {"dataDir": str(directory.absolute())}
-        formats.print_data(app, format, _data(path, info) | placed)
-        return
-    _say(app, path, info)
-    if directory is not None:
+    print_backup(app, path, info, format, **({} if directory is None else {"dataDir": str(directory.absolute())}))
+    if format == "table" and directory is not None:
         app.print(
             f"start it with: cloudless-coordinator --id NEW_ID --data-dir {directory} "
             f"--identity-trust-domain {info.trust_domain}"
@@ -144,15 +129,7 @@ def restore(
 def recover(
     app: App,
     *,
-    directory: Annotated[
-        Path,
-        typer.Option(
-            "--data-dir",
-            metavar="DIR",
-            click_type=options.PathType(file_okay=False),
-            help="The surviving coordinator's data directory.",
-        ),
-    ],
+    directory: Annotated[Path, options.directory("--data-dir", "The surviving coordinator's data directory.")],
     format: options.DataOutput = "table",
 ) -> None:
     """Recover from permanent quorum loss with one surviving coordinator.
@@ -166,12 +143,11 @@ def recover(
     sudo cloudlessctl cluster recover --data-dir /var/lib/cloudless/coordinator
     sudo systemctl start cloudless-coordinator
     """
-    formats.check_data(format)
     recovery.ask(directory)
     if format != "table":
         formats.print_data(app, format, {"dataDir": str(directory.absolute())})
         return
-    app.print(f"{directory}: the next start of this coordinator begins a new cluster with what it has")
+    app.print(f"{directory}: on its next start, this coordinator forms a new cluster from its own log")
     app.print("start it now: sudo systemctl start cloudless-coordinator")
 
 
@@ -188,10 +164,3 @@ def _data(path: Path, info: file.BackupInfo) -> dict[str, Any]:
         "schema": info.schema,
         "engine": info.engine,
     }
-
-
-def _say(app: App, path: Path, info: Any) -> None:
-    made = f"made {instant(info.created_at_ms)} by version {info.version}"
-    app.print(
-        f"{path}: entry {info.index} of {info.trust_domain}, state {info.state_hash}, {made}; every byte is right"
-    )

@@ -54,12 +54,11 @@ def _show(app: App, status: Any, format: str) -> None:
 
 @command("status")
 def status(app: App, *, format: options.DataOutput = "table") -> None:
-    """Show the roots, the phase of a rotation, and who still depends on the old root.
+    """Show the roots, the phase of a rotation, and the members that still depend on the old root.
 
     \b
     cloudlessctl cluster ca status
     """
-    formats.check_data(format)
     _show(app, _status(app), format)
 
 
@@ -78,7 +77,6 @@ def rotate(
     \b
     cloudlessctl cluster ca rotate
     """
-    formats.check_data(format)
     signing = next(root.sha256 for root in _status(app).roots if root.role == "signing")
     request = pb.RotateAuthorityRequest(current_root_sha256=signing, force=force)
     _show(app, app.client.call("Authority", "RotateAuthority", request).status, format)
@@ -99,7 +97,6 @@ def finish(
     \b
     cloudlessctl cluster ca finish
     """
-    formats.check_data(format)
     _status(app)  # any call moves this context to the signing root, so that the caller does not block the step
     request = pb.FinishAuthorityRotationRequest(force=force)
     _show(app, app.client.call("Authority", "FinishAuthorityRotation", request).status, format)
@@ -115,11 +112,8 @@ def abort(app: App, *, format: options.DataOutput = "table") -> None:
     \b
     cloudlessctl cluster ca abort
     """
-    formats.check_data(format)
-    _show(
-        app, app.client.call("Authority", "AbortAuthorityRotation", pb.AbortAuthorityRotationRequest()).status, format
-    )
+    request = pb.AbortAuthorityRotationRequest()
+    _show(app, app.client.call("Authority", "AbortAuthorityRotation", request).status, format)
 
 
-for _command in (status, rotate, finish, abort):
-    ca.add_command(_command)
+ca.add(status, rotate, finish, abort)

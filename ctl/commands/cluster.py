@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import contextlib
+from contextlib import closing, suppress
 from typing import Annotated, Any, Final
 
 import typer
@@ -28,9 +28,6 @@ cluster = group("cluster", "Manage coordinators: membership, backup and restore.
 _Id = Annotated[str, typer.Argument(metavar="COORDINATOR")]
 
 
-_check_format, _structured = formats.check_data, formats.print_data
-
-
 @command("status")
 def status(app: App, *, format: options.DataOutput = "table") -> None:
     """Show the status of the fabric and its coordinators.
@@ -41,16 +38,15 @@ def status(app: App, *, format: options.DataOutput = "table") -> None:
     \b
     cloudlessctl cluster status
     """
-    _check_format(format)
     answer: Any = app.client.call("Cluster", "GetStatus", control_pb2.GetStatusRequest())
     if answer.leader_id not in ("", answer.coordinator_id) and not app.stale:
         answer = _of_leader(app, answer)
     if format != "table":
-        _structured(app, format, formats.plain(answer))
+        formats.print_data(app, format, formats.plain(answer))
         return
     weights = ", ".join(f"{name} {value:.2f}" for name, value in sorted(answer.score_weights.items()))
     etcd = answer.store_engine == "etcd"
-    awaited = "etcd answers and has room" if etcd else "a majority of the coordinators is back"
+    awaited = "etcd answers and has free space" if etcd else "a majority of the coordinators is back"
     for label, text in (
         ("Trust domain", answer.trust_domain),
         ("Coordinator", f"{answer.coordinator_id}, version {answer.version}"),
@@ -89,13 +85,9 @@ def _of_leader(app: App, answer: Any) -> Any:
     addresses = [address for coordinator in views for address in coordinator.api_addresses]
     if not addresses:
         return answer
-    client = app.client_at(addresses, timeout_ms=LEADER_TIMEOUT_MS)
-    try:
+    with closing(app.client_at(addresses, timeout_ms=LEADER_TIMEOUT_MS)) as client, suppress(CloudlessError):
         return client.call("Cluster", "GetStatus", control_pb2.GetStatusRequest())
-    except CloudlessError:
-        return answer
-    finally:
-        client.close()
+    return answer
 
 
 def _row(view: Any, answer: Any) -> tuple[str, ...]:
@@ -133,15 +125,14 @@ def add(
     \b
     cloudlessctl cluster add c2 > join.token
     """
-    _check_format(format)
     request = control_pb2.AddCoordinatorRequest(id=id, ttl_ms=positive_duration_ms(ttl, "--ttl"))
     answer = app.client.call("Cluster", "AddCoordinator", request, write=True)
     if format != "table":
-        _structured(app, format, {"jwt": answer.jwt, "token": formats.plain(answer.token)})
+        formats.print_data(app, format, {"jwt": answer.jwt, "token": formats.plain(answer.token)})
         return
     app.note(f"# token {answer.token.id}: admits coordinator {id}, once, until {instant(answer.token.expires_at_ms)}")
     app.note(f"# on its machine: deployments/install --role coordinator --name {id} --join-token-file FILE")
-    with contextlib.suppress(CloudlessError):  # the token must be printed in any case
+    with suppress(CloudlessError):  # the token must be printed in any case
         source = app.client.call("Cluster", "GetStatus", control_pb2.GetStatusRequest()).master_key_source
         if source not in ("", "derived"):
             app.note(f"# to serve secrets, it needs the fabric's external master key ({source}) in master_key.source")
@@ -157,9 +148,8 @@ def remove(app: App, *, id: _Id, format: options.DataOutput = "table") -> None:
     \b
     cloudlessctl cluster remove c2
     """
-    _check_format(format)
     app.client.call("Cluster", "RemoveCoordinator", control_pb2.RemoveCoordinatorRequest(id=id), write=True)
-    _show_role(app, format, id, role="removed", text="removed")
+    formats.print_result(app, format, {"id": id, "role": "removed"}, f"coordinator/{id} removed")
 
 
 @command("promote")
@@ -171,9 +161,8 @@ def promote(app: App, *, id: _Id, format: options.DataOutput = "table") -> None:
     \b
     cloudlessctl cluster promote c2
     """
-    _check_format(format)
     app.client.call("Cluster", "PromoteCoordinator", control_pb2.PromoteCoordinatorRequest(id=id), write=True)
-    _show_role(app, format, id, role="voter", text="votes")
+    formats.print_result(app, format, {"id": id, "role": "voter"}, f"coordinator/{id} is a voter")
 
 
 @command("transfer-leader")
@@ -191,32 +180,10 @@ def transfer_leader(
     \b
     cloudlessctl cluster transfer-leader c2
     """
-    _check_format(format)
     request = control_pb2.TransferLeadershipRequest(id=id)
-    answer = app.client.call("Cluster", "TransferLeadership", request, write=True)
-    _show_role(app, format, answer.leader_id, role="leader", text="leads")
+    leader = app.client.call("Cluster", "TransferLeadership", request, write=True).leader_id
+    formats.print_result(app, format, {"id": leader, "role": "leader"}, f"coordinator/{leader} is the leader")
 
 
-def _show_role(app: App, format: str, id: str, *, role: str, text: str) -> None:
-    """Prints a coordinator's new role."""
-    if format == "table":
-        app.print(f"coordinator/{id} {text}")
-    else:
-        _structured(app, format, {"id": id, "role": role})
-
-
-for _command in (
-    status,
-    add,
-    remove,
-    promote,
-    transfer_leader,
-    backup,
-    fetch_backup,
-    restore,
-    recover,
-    admin_context,
-    of_coordinators,
-    ca,
-):
-    cluster.add_command(_command)
+cluster.add(status, add, remove, promote, transfer_leader, admin_context, of_coordinators, ca)
+cluster.add(backup, fetch_backup, restore, recover)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from copy import copy
 from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Any, Literal
@@ -236,10 +235,5 @@ def _added(known: Any, context: Any, *, make_current: bool, alone: bool) -> Any:
         raise
 
 
-for _command in (
-    get_contexts, current_context, use_context, set_namespace, rename_context, delete_context, view, import_,
-):  # fmt: skip
-    config.add_command(_command)
-_short = copy(use_context)
-_short.hidden = True
-config.add_command(_short, "use")
+config.add(get_contexts, current_context, use_context, set_namespace, rename_context, delete_context, view, import_)
+config.add_alias("use", use_context)

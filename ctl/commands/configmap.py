@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated
@@ -11,7 +10,7 @@ from typing import Annotated
 import typer
 
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import pairs, usage
+from cloudless.ctl.arguments import pairs, read_input, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands import delete as delete_
@@ -21,7 +20,6 @@ from cloudless.ctl.resources.configmap.resource import STUB
 from cloudless.errors import InvalidArgument
 
 configmap = group("configmap", "Manage config maps.")
-_Names = Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=options.names_of("configmap"))]
 
 
 @command("create")
@@ -34,19 +32,17 @@ def create(
         typer.Option(
             "--from-file",
             metavar="[KEY=]PATH",
-            help="Read a value from a file or stdin (KEY=-), or one from each file of a directory. Repeatable.",
+            help="Read a value from a file or stdin (KEY=-), or one from each file of a directory; repeatable.",
         ),
     ] = (),
     literals: Annotated[
-        tuple[str, ...], typer.Option("--from-literal", metavar="KEY=VALUE", help="Set one value. Repeatable.")
+        tuple[str, ...], typer.Option("--from-literal", metavar="KEY=VALUE", help="Set one value; repeatable.")
     ] = (),
     lists: Annotated[
-        tuple[str, ...], typer.Option("--from-env-file", metavar="FILE", help="Read KEY=VALUE lines. Repeatable.")
+        tuple[str, ...], typer.Option("--from-env-file", metavar="FILE", help="Read KEY=VALUE lines; repeatable.")
     ] = (),
     immutable: Annotated[bool, typer.Option("--immutable", help="Refuse later changes of the values.")] = False,
-    labels: Annotated[
-        tuple[str, ...], typer.Option("--label", metavar="KEY=VALUE", help="Label of the config map. Repeatable.")
-    ] = (),
+    labels: Annotated[tuple[str, ...], options.label("config map")] = (),
 ) -> None:
     """Create a config map, or replace all its values.
 
@@ -82,29 +78,10 @@ def create(
     app.print(f"configmap/{name} {'configured' if answer.changed == 'updated' else answer.changed}")
 
 
-@command("describe")
-def describe(app: App, *, names: _Names) -> None:
-    """Show the keys of config maps, and how their values begin.
-
-    \b
-    cloudlessctl configmap describe web
-    cloudlessctl get configmap web -o yaml      # the whole values
-    """
-    describe_.show(app, tuple(f"configmap/{name}" for name in names))
-
-
-@command("delete")
-def delete(app: App, *, names: _Names, ignore_not_found: options.IgnoreNotFound = False) -> int:
-    """Delete config maps. Running containers keep their files; the next start waits for the config map.
-
-    \b
-    cloudlessctl configmap delete web
-    """
-    return delete_.run(app, tuple(f"configmap/{name}" for name in names), ignore_not_found=ignore_not_found)
-
-
-for _command in (create, get_.lister("configmaps"), describe, delete):
-    configmap.add_command(_command)
+_DESCRIBE = "Show the keys of config maps, with a preview of each value.\n\n`get configmap NAME -o yaml` shows all."
+_DELETE = "Delete config maps. Running containers keep their files; the next start waits for the config map."
+configmap.add(create, get_.lister("configmaps"))
+configmap.add(describe_.describer("configmap", _DESCRIBE, "web"), delete_.deleter("configmap", _DELETE, "web"))
 
 
 def _values(files: tuple[str, ...], literals: tuple[str, ...], lists: tuple[str, ...]) -> Iterator[tuple[str, bytes]]:
@@ -140,14 +117,7 @@ def _files_of(directory: str) -> list[Path]:
 def _read(name: str) -> bytes:
     from cloudless.resources.configmap.model import DATA_BYTES_MAX
 
-    try:
-        if name == "-":
-            data = sys.stdin.buffer.read(DATA_BYTES_MAX + 1)
-        else:
-            with Path(name).expanduser().open("rb") as file:
-                data = file.read(DATA_BYTES_MAX + 1)
-    except OSError as error:
-        raise InvalidArgument(f"cannot read {name}: {error.strerror}", remedy="check the path") from None
+    data = read_input(name, DATA_BYTES_MAX + 1)
     if len(data) > DATA_BYTES_MAX:
         what = f"{name} is larger than the 1 MiB that a config map holds"
         raise InvalidArgument(what, remedy="put it in an image or a volume")

@@ -33,8 +33,8 @@ def console(
 ) -> None:
     """Open the web console in a browser.
 
-    Serves the console on 127.0.0.1 with the rights of the current context, until you press Ctrl-C. The first line of
-    output is its URL, whose key logs in one browser within 15 minutes. Press Enter for another URL.
+    Serves the console on 127.0.0.1 with the permissions of the current context, until you press Ctrl-C. The first
+    line of output is its URL, whose key logs in one browser within 15 minutes. Press Enter for another URL.
 
     \b
     cloudlessctl console

@@ -13,7 +13,7 @@ from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
-from cloudless.ctl.cli.tree import command
+from cloudless.ctl.cli.tree import Command, command, with_examples
 from cloudless.ctl.client.client import gather
 from cloudless.ctl.resources import Resource, kinds, manifests
 from cloudless.ctl.resources.namespace import manifests as namespaces
@@ -38,24 +38,14 @@ _NOTHING: Final = "; nothing was deleted"
 Target = tuple[Resource, str, str]  # type, namespace, name
 
 
-@command("delete")
-def delete(
+def run(
     app: App,
-    *,
     what: Annotated[
         tuple[str, ...],
         typer.Argument(metavar="[TYPE NAME... | TYPE/NAME...]", autocompletion=options.complete_targets),
     ] = (),
-    files: Annotated[
-        tuple[str, ...],
-        typer.Option(
-            "-f",
-            "--filename",
-            metavar="FILE|DIR|-",
-            click_type=options.PathType(allow_dash=True),
-            help="Delete the resources in these manifests.",
-        ),
-    ] = (),
+    *,
+    files: Annotated[tuple[str, ...], options.manifests("Delete the resources in these manifests.")] = (),
     recursive: options.Recursive = False,
     profiles: options.Profiles = (),
     env_files: options.EnvFiles = (),
@@ -98,42 +88,6 @@ def delete(
     cloudlessctl delete workloads,services,secrets -l app=shop
     cloudlessctl delete node/old-laptop --force
     """
-    return run(
-        app,
-        what,
-        files=files,
-        recursive=recursive,
-        compose=ComposeSettings(profiles, env_files, project_name, project_directory),
-        selector=selector,
-        every=every,
-        yes=yes,
-        volumes=volumes,
-        erase_data=erase_data,
-        force=force,
-        ignore_not_found=ignore_not_found,
-        wait=wait,
-        timeout=timeout,
-    )
-
-
-def run(
-    app: App,
-    what: tuple[str, ...],
-    *,
-    files: tuple[str, ...] = (),
-    recursive: bool = False,
-    compose: ComposeSettings | None = None,
-    selector: str = "",
-    every: bool = False,
-    yes: bool = False,
-    volumes: bool = False,
-    erase_data: bool = False,
-    force: bool = False,
-    ignore_not_found: bool = False,
-    wait: bool = False,
-    timeout: str = "2m",
-) -> int:
-    """What `delete` does, for the noun-first commands too."""
     timeout_ms = duration_ms(timeout, "--timeout")
     many = bool(selector or every)
     if files and (what or many):
@@ -141,6 +95,7 @@ def run(
     spaces: tuple[NamespaceManifest, ...] = ()
     superseded: list[tuple[str, str]] = []
     if files:
+        compose = ComposeSettings(profiles, env_files, project_name, project_directory)
         found = manifests.read_all(app, files, recursive=recursive, compose=compose, consequence=_NOTHING)
         deployed = DeployedResources(app)
         deployed.check_owners(found, consequence=_NOTHING, deleting=True)
@@ -150,12 +105,12 @@ def run(
         superseded = compose_updates.superseded(deployed, found, keep_used=False)
         spaces = found.namespaces
         named = sorted((each for each in found.every if each.kind in kinds.APPLIED), key=lambda each: -each.rank())
-        things = [(resources.load(each.kind), *each.key) for each in named]
+        chosen = [(resources.load(each.kind), *each.key) for each in named]
         for each in found.nodes:  # cleaning up after a test must not remove a device from the fabric
             app.note(f"node/{each.metadata.name} stays; to remove it: cloudlessctl node remove {each.metadata.name}")
     else:
-        things = selected(app, what, selector, confirmed=yes) if many else _named(app, what)
-    planned = deletion.plan(app, things, from_files=bool(files), by_selector=many, with_volumes=volumes, confirmed=yes)
+        chosen = selected(app, what, selector, confirmed=yes) if many else _named(app, what)
+    planned = deletion.plan(app, chosen, from_files=bool(files), by_selector=many, with_volumes=volumes, confirmed=yes)
     # A selected resource that is gone by now was deleted concurrently.
     remove = partial(_delete, app, force=force, ignore_not_found=ignore_not_found or many, notes=planned.destroyed)
     code = remove(planned.others)
@@ -165,9 +120,9 @@ def run(
     for line in planned.kept_notes():
         app.note(line)
     kept = {(volume.metadata.namespace, f"volume/{volume.metadata.name}") for volume in planned.kept}
-    left = namespaces.ended(app, spaces, kept=kept)
+    left = namespaces.report_remaining(app, spaces, kept=kept)
     if wait:
-        for resource, namespace, name in things:
+        for resource, namespace, name in chosen:
             if resource.kind is kinds.REPLICA and not code:
                 replicas.gone(app, namespace, name, timeout_ms=timeout_ms)
             if resource is WORKLOAD:
@@ -175,6 +130,19 @@ def run(
         for _, namespace, name in planned.volumes:
             volume_wait.gone(app, namespace, name, timeout_ms=timeout_ms)
     return code or left
+
+
+delete = command("delete")(run)
+
+
+def deleter(kind: str, help: str, example: str) -> Command:
+    """Builds the command `KIND delete`."""
+
+    @command("delete", help=with_examples(help, f"{kind} delete {example}"))
+    def delete_named(app: App, *, names: options.GroupNames, ignore_not_found: options.IgnoreNotFound = False) -> int:
+        return run(app, tuple(f"{kind}/{name}" for name in names), ignore_not_found=ignore_not_found)
+
+    return delete_named
 
 
 def _named(app: App, what: tuple[str, ...]) -> list[Target]:
@@ -191,24 +159,21 @@ def _cause(target: Target, error: CloudlessError) -> str:
 
 
 def _delete(
-    app: App, things: Sequence[Target], *, force: bool, ignore_not_found: bool, notes: Callable[[Target], Iterable[str]]
+    app: App, chosen: Sequence[Target], *, force: bool, ignore_not_found: bool, notes: Callable[[Target], Iterable[str]]
 ) -> int:
     """Deletes them concurrently and prints each result. Returns the exit status of the first failure, or 0."""
     jobs = []
-    for resource, namespace, name in things:
+    for resource, namespace, name in chosen:
         if resource.delete is None:
             raise usage(f"{resource.plural} cannot be deleted")
         jobs.append(partial(resource.delete, app, namespace, name, force))
     code = deleted = 0
-    for target, outcome in zip(things, gather(jobs), strict=True):
+    for target, outcome in zip(chosen, gather(jobs), strict=True):
         resource, _, name = target
         if isinstance(outcome, CloudlessError):
-            if isinstance(outcome, NotFound) and ignore_not_found:
-                continue
-            app.note(f"error: {_cause(target, outcome)}")
-            if outcome.remedy:
-                app.note(f"hint: {outcome.remedy}")
-            code = code or outcome.exit_code
+            if not (isinstance(outcome, NotFound) and ignore_not_found):
+                app.note_error(outcome, _cause(target, outcome))
+                code = code or outcome.exit_code
             continue
         deleted += 1
         if len(jobs) <= LINES_MAX:

@@ -9,15 +9,13 @@ import typer
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.cli import options
-from cloudless.ctl.cli.tree import command
+from cloudless.ctl.cli.tree import Command, command, with_examples
 from cloudless.ctl.resources import Query
 from cloudless.ctl.resources.targets import targets
 
 
-@command("describe")
-def describe(
+def show(
     app: App,
-    *,
     what: Annotated[
         tuple[str, ...],
         typer.Argument(metavar="TYPE [NAME...] | TYPE/NAME...", autocompletion=options.complete_targets),
@@ -31,11 +29,6 @@ def describe(
     cloudlessctl describe workload web
     cloudlessctl describe node/pi-1
     """
-    show(app, what)
-
-
-def show(app: App, what: tuple[str, ...]) -> None:
-    """What `describe` does, for the noun-first commands too."""
     if len(what) == 1 and "/" not in what[0]:
         resource = resources.find(what[0])
         items, _ = resource.items(app, Query(app.namespace if resource.namespaced else ""))
@@ -50,5 +43,17 @@ def show(app: App, what: tuple[str, ...]) -> None:
     for number, (resource, item) in enumerate(found):
         if number:
             app.print()
-        for line in resource.describe(app, item):
-            app.print(line)
+        app.print_lines(resource.describe(app, item))
+
+
+describe = command("describe")(show)
+
+
+def describer(kind: str, help: str, example: str) -> Command:
+    """Builds the command `KIND describe`."""
+
+    @command("describe", help=with_examples(help, f"{kind} describe {example}"))
+    def describe_named(app: App, *, names: options.GroupNames) -> None:
+        show(app, tuple(f"{kind}/{name}" for name in names))
+
+    return describe_named

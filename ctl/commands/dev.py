@@ -61,5 +61,4 @@ def _demo(*arguments: str) -> None:
     os.execv(sys.executable, [sys.executable, "-m", "cloudless.dev.demo", *arguments])  # noqa: S606 (no shell is wanted)
 
 
-dev.add_command(up)
-dev.add_command(down)
+dev.add(up, down)

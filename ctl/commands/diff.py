@@ -47,7 +47,7 @@ def diff(
 
     compose = ComposeSettings(profiles, env_files, project_name, project_directory)
     read = manifests.read_all(app, files, recursive=recursive, compose=compose)
-    namespaces.told(app, read.namespaces)
+    namespaces.note_no_action(app, read.namespaces)
     if read.builds:
         read = compose_builds.without_building(app, read)
     applied = [(resources.load(each.kind), each) for each in read.documents if each.kind in kinds.APPLIED]

@@ -41,9 +41,9 @@ def edit(
     ((word, name),) = things
     live = live_objects.find(app, word, name)
     full_name = live.full_name
-    text = f"# {full_name}: save and close to apply your changes, or close it as it is.\n"
+    text = f"# {full_name}: save and close to apply your changes; close without saving to cancel.\n"
     text += formats.to_yaml(live.manifest)
-    with terminal.lent():
+    with terminal.ignoring_interrupts():
         edited = editor.edit(text, app.environment, suffix=".yaml")
     if edited == text:
         app.print(f"{full_name} unchanged")

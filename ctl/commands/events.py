@@ -15,7 +15,7 @@ from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.client import watch as watching
 from cloudless.ctl.output import formats, table
-from cloudless.ctl.resources import Moment, Query
+from cloudless.ctl.resources import Query, TableContext
 from cloudless.ctl.resources.event.resource import EVENT
 from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.errors import DeadlineExceeded, Unavailable
@@ -59,41 +59,26 @@ def events(
     cloudlessctl events --for workload/web
     cloudlessctl events -A --type node -w
     """
-    formats.check(format)
     wanted, everywhere = _resource(app, resource)
     everywhere = everywhere or all_namespaces
     query = Query("" if everywhere else app.namespace, everywhere)
-    answer = app.client.call(
-        "Event",
-        "ListEvents",
-        control_pb2.ListEventsRequest(
-            namespace=query.namespace,
-            all_namespaces=everywhere,
-            type_prefix=type_prefix,
-            resource=wanted,
-            limit=limit or (LIMIT_WATCHED if watch else LIMIT),
-        ),
+    filters = {"type_prefix": type_prefix, "resource": wanted}
+    limit = limit or (LIMIT_WATCHED if watch else LIMIT)
+    request = control_pb2.ListEventsRequest(
+        namespace=query.namespace, all_namespaces=everywhere, limit=limit, **filters
     )
+    answer = app.client.call("Event", "ListEvents", request)
     if watch:
         app.flush_lines()
         _begin(app, answer.events, query, format, no_headers)
-        watch_events(
-            app,
-            query,
-            answer.revision,
-            shown=answer.events,
-            format=format,
-            type_prefix=type_prefix,
-            resource=wanted,
-        )
-        return
-    _list(app, answer.events, query, format, no_headers)
+        watch_events(app, query, answer.revision, shown=answer.events, format=format, **filters)
+    else:
+        _list(app, answer.events, query, format, no_headers)
 
 
 def _list(app: App, events: Sequence[Any], query: Query, format: str, no_headers: bool) -> None:
-    kind = EVENT
     if format not in ("table", "wide"):
-        formats.show_data(app, format, events, single=False, data=kind.data, name=kind.full_name)
+        formats.show_data(app, format, events, single=False, data=EVENT.data, name=EVENT.full_name)
         return
     if not events:
         app.note("no events" + (f" in namespace {query.namespace}" if query.namespace else ""))
@@ -103,7 +88,7 @@ def _list(app: App, events: Sequence[Any], query: Query, format: str, no_headers
 
 
 def _table(app: App, events: Sequence[Any], query: Query, format: str) -> tuple[list[str], list[list[str]]]:
-    moment = Moment(app.clock.now_ms())
+    moment = TableContext(app.clock.now_ms())
     return EVENT.table(events, moment, wide=format == "wide", with_namespace=query.all_namespaces)
 
 
@@ -176,22 +161,17 @@ def watch_events(
         request,
         from_revision=revision,
         revision_of=lambda message: int(message.event.index),
-        lists_anew=catch_up,
+        on_relist=catch_up,
     ):
         place = (message.event.index, message.event.sequence)
         _show(app, message.event, query, format, widths)
 
 
 def _show(app: App, event: Any, query: Query, format: str, widths: list[int]) -> None:
-    if format == "json":
-        app.print(formats.to_json(formats.plain(event)))
-    elif format == "yaml":
-        app.print("---\n" + formats.to_yaml(formats.plain(event)), end="")
-    elif format in ("table", "wide"):
+    if format in ("table", "wide"):
         app.print(table.row(_table(app, [event], query, format)[1][0], widths))
     else:
-        kind = EVENT
-        formats.show_data(app, format, [event], single=True, data=kind.data, name=kind.full_name)
+        formats.print_change(app, format, event, data=EVENT.data, name=EVENT.full_name)
 
 
 def _resource(app: App, text: str) -> tuple[str, bool]:

@@ -6,7 +6,7 @@ import queue
 import sys
 import threading
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from typing import Annotated, Any, Final
 
 import typer
@@ -26,14 +26,14 @@ _QUEUE_MAX: Final = 64
 _EXIT_CODES: Final = {"CommandNotFound": 127, "CommandNotExecutable": 126}
 
 
-class _WithProgram(Command):
+class _ExecCommand(Command):
     """Passes the words after the program's name to the program, even if `--` is omitted."""
 
     def parse_args(self, ctx: Context, args: list[str]) -> list[str]:
         return super().parse_args(ctx, with_separator(args, valued=self.valued_flags))
 
 
-@command("exec", cls=_WithProgram, may_be_empty=("program",))
+@command("exec", cls=_ExecCommand, may_be_empty=("program",))
 def exec_(
     app: App,
     *,
@@ -52,11 +52,6 @@ def exec_(
     cloudlessctl exec workload/web -- ls -l /data
     cloudlessctl exec -it web-x7k2p -- sh
     """
-    return run(app, what, program, container=container, interactive=interactive, tty=tty)
-
-
-def run(app: App, what: str, program: tuple[str, ...], *, container: str, interactive: bool, tty: bool) -> int:
-    """What `exec` does; returns the remote exit code."""
     if program and program[0] == "--":
         program = program[1:]
     replica = lookup.one(app, what, verb="exec")
@@ -90,9 +85,7 @@ def run(app: App, what: str, program: tuple[str, ...], *, container: str, intera
             code = _EXIT_CODES.get(error.reason)
             if code is None:
                 raise
-            app.note(f"error: {error.message}")
-            if error.remedy:
-                app.note(f"hint: {error.remedy}")
+            app.note_error(error)
             return code
 
 
@@ -129,18 +122,14 @@ class _Session:
         """Consumed by gRPC on a thread of its own."""
         yield control_pb2.ExecRequest(start=self._start)
         while not self._stopped.is_set():
-            try:
+            with suppress(queue.Empty):
                 yield self._queue.get(timeout=0.2)
-            except queue.Empty:
-                continue
 
     def _put(self, request: Any) -> None:
         while not self._stopped.is_set():
-            try:
-                return self._queue.put(request, timeout=0.2)
-            except queue.Full:
-                continue
-        return None
+            with suppress(queue.Full):
+                self._queue.put(request, timeout=0.2)
+                return
 
     def resize(self, columns: int, rows: int) -> None:
         """Called by a signal handler, so it never blocks. If the queue is full, the size is dropped until the next

@@ -15,7 +15,7 @@ from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.backup import check_target, print_backup
-from cloudless.ctl.output import formats, table
+from cloudless.ctl.output import formats
 from cloudless.ctl.output.progress import Progress
 from cloudless.errors import NotFound
 
@@ -42,7 +42,7 @@ def fetch_backup(
     ca_file: Annotated[
         Path | None, typer.Option("--ca-file", metavar="FILE", click_type=_FILE, help="The endpoint's CA certificate.")
     ] = None,
-    force: Annotated[bool, typer.Option("--force", help="Overwrite the file.")] = False,
+    force: options.Overwrite = False,
     format: options.DataOutput = "table",
 ) -> None:
     """List or download the backups that coordinators uploaded to an S3 bucket.
@@ -57,7 +57,6 @@ def fetch_backup(
     from cloudless.backups import remote as remote_backup
     from cloudless.s3.endpoint import S3Directory
 
-    formats.check_data(format)
     bucket, _, prefix = source.removeprefix("s3://").partition("/")
     if not source.startswith("s3://") or not bucket:
         raise usage("the source must look like s3://BUCKET/PREFIX")
@@ -83,10 +82,9 @@ def fetch_backup(
                 remedy="use the coordinator's backup.s3.bucket and backup.s3.prefix",
             )
         if path is None:
-            if format == "table":
-                table.show(app, ("NAME", "SIZE"), [(each, format_bytes(size)) for each, size in sizes.items()])
-            else:
-                formats.print_data(app, format, {"items": [{"name": n, "bytes": size} for n, size in sizes.items()]})
+            values = ({"name": each, "bytes": size} for each, size in sizes.items())
+            rows = [(each, format_bytes(size)) for each, size in sizes.items()]
+            formats.print_list(app, format, values, ("NAME", "SIZE"), rows)
             return
         name, received = max(sizes), 0
         with file.BackupWriter(path) as writer, Progress(app) as progress:

@@ -11,10 +11,10 @@ from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
-from cloudless.ctl.cli.tree import Command, command
+from cloudless.ctl.cli.tree import Command, command, with_examples
 from cloudless.ctl.client import watch as watching
 from cloudless.ctl.output import formats, table
-from cloudless.ctl.resources import Moment, Query, Resource, kinds
+from cloudless.ctl.resources import Query, Resource, TableContext, kinds
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.targets import targets
 
@@ -42,14 +42,13 @@ def _complete(ctx: typer.Context, incomplete: str) -> list[str]:
     return [*options.complete_targets(ctx, incomplete), *([] if any(ctx.params.get("what") or ()) else [_ALL])]
 
 
-@command("get", help=_help())
-def get(
+def show(
     app: App,
-    *,
     what: Annotated[
         tuple[str, ...],
         typer.Argument(metavar="TYPE [NAME...] | TYPE/NAME...", autocompletion=_complete),
     ],
+    *,
     format: options.Output = "table",
     selector: options.Selector = "",
     all_namespaces: options.AllNamespaces = False,
@@ -59,31 +58,6 @@ def get(
     ] = "",
     watch: options.Watch = False,
 ) -> None:
-    show(
-        app,
-        what,
-        format=format,
-        selector=selector,
-        all_namespaces=all_namespaces,
-        no_headers=no_headers,
-        sort_by=sort_by,
-        watch=watch,
-    )
-
-
-def show(
-    app: App,
-    what: tuple[str, ...],
-    *,
-    format: str = "table",
-    selector: str = "",
-    all_namespaces: bool = False,
-    no_headers: bool = False,
-    sort_by: str = "",
-    watch: bool = False,
-) -> None:
-    """What `get` does, for the noun-first commands too."""
-    formats.check(format)
     if len(what) == 1 and "/" not in what[0]:
         _show_types(
             app, what[0].split(","), selector, all_namespaces, watch,
@@ -108,6 +82,9 @@ def show(
         shown += [(resource, item) for item in items]
     if format not in _TABLES:
         _data(app, format, shown, single=len(found) == 1)
+
+
+get = command("get", help=_help())(show)
 
 
 def show_items(app: App, resource: Resource, items: list[Any], query: Query, *, format: str, no_headers: bool) -> None:
@@ -170,7 +147,7 @@ def _with_full_names(resource: Resource) -> Resource:
 def lister(what: str) -> Command:
     """Builds the command `NOUN list` for a namespaced kind."""
 
-    @command("list", help=f"List {what}.\n\n\b\ncloudlessctl {resources.find(what).singular} list -A")
+    @command("list", help=with_examples(f"List {what}.", f"{resources.find(what).singular} list -A"))
     def list_(
         app: App,
         *,
@@ -219,7 +196,7 @@ def _table(app: App, resource: Resource, items: list[Any], *, format: str, no_he
         app.note(f"no {resource.plural}{where}")
         return
     away = resource.unreachable_nodes(app, items)
-    moment = Moment(app.clock.now_ms(), away)
+    moment = TableContext(app.clock.now_ms(), away)
     header, rows = resource.table(items, moment, wide=format == "wide", with_namespace=query.all_namespaces)
     table.show(app, header, rows, show_header=not no_headers)
 
@@ -252,7 +229,7 @@ def _watch(app: App, resource: Resource, query: Query, items: list[Any], revisio
 
     def table_of(found: list[Any]) -> tuple[list[str], list[list[str]]]:
         # A replica that just changed has just been reported, so its node is reachable.
-        moment = Moment(app.clock.now_ms())
+        moment = TableContext(app.clock.now_ms())
         return resource.table(found, moment, wide=format == "wide", with_namespace=query.all_namespaces)
 
     widths = table.columns(*table_of(items))
@@ -261,7 +238,7 @@ def _watch(app: App, resource: Resource, query: Query, items: list[Any], revisio
         if format in _TABLES:
             app.print(table.row(table_of([item])[1][0], widths))
         else:
-            _show_change(app, resource, item, format)
+            formats.print_change(app, format, item, data=resource.data, name=resource.full_name)
 
     if resource.kind is kinds.RUN:
         from cloudless.ctl.resources.run.resource import changed
@@ -276,13 +253,4 @@ def _watch(app: App, resource: Resource, query: Query, items: list[Any], revisio
         if message.HasField(spec.item):
             show(getattr(message, spec.item))
         elif spec.deleted(message) and format in _TABLES:
-            app.print(f"{resource.singular}/{spec.deleted(message)} is gone", end="\n")
-
-
-def _show_change(app: App, resource: Resource, item: Any, format: str) -> None:
-    if format == "json":
-        app.print(formats.to_json(resource.data(item)))
-    elif format == "yaml":
-        app.print("---\n" + formats.to_yaml(resource.data(item)), end="")
-    else:
-        formats.show_data(app, format, [item], single=True, data=resource.data, name=resource.full_name)
+            app.print(f"{resource.singular}/{spec.deleted(message)} is gone")

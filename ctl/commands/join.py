@@ -51,8 +51,6 @@ def join(
     The token reaches the installer through a pipe, so it does not appear in process listings. The command starts with
     a space, which keeps it out of most shell histories (HISTCONTROL=ignorespace, HIST_IGNORE_SPACE).
     """
-    if format not in ("table", "json", "yaml"):
-        raise usage(f"-o: unknown format {format!r}", "use table, json or yaml")
     from cloudless.core.rules.validation import validate_name
 
     for violation in validate_name(node, "node") if node else ():
@@ -60,8 +58,7 @@ def join(
     answer = make(app, node or "*", region=region, zone=zone, labels=labels, ttl=ttl, uses=1)
     line = line_for(answer.jwt, node=node, archive=archive)
     if format != "table":
-        value = {"command": line, "token": formats.plain(answer.token)}
-        app.print(formats.to_json(value) if format == "json" else formats.to_yaml(value).rstrip("\n"))
+        formats.print_data(app, format, {"command": line, "token": formats.plain(answer.token)})
         return
     app.note(f"# run this on the new machine, once, until {instant(answer.token.expires_at_ms)}:")
     app.print(line)
@@ -76,7 +73,7 @@ def qr_code(text: str, *, columns: int) -> str:
     code = segno.make_qr(text, error="l", boost_error=False)
     width = code.symbol_size(border=_BORDER_MODULES)[0]
     if width > columns:
-        return f"# a terminal of {width} columns shows it as a QR code, too"
+        return f"# widen the terminal to {width} columns to see it as a QR code"
     drawn = io.StringIO()
     code.terminal(drawn, border=_BORDER_MODULES, compact=True)
     return drawn.getvalue().rstrip("\n")

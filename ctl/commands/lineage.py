@@ -13,7 +13,7 @@ from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.output import formats, table
-from cloudless.ctl.output.times import age, instant, span
+from cloudless.ctl.output.times import age, instant_and_age, span
 from cloudless.ctl.resources.describe import block, pair
 
 
@@ -23,12 +23,12 @@ def lineage(
     *,
     dataset: Annotated[str, typer.Argument(metavar="[DATASET]")] = "",
     depth: Annotated[
-        int, typer.Option("--depth", metavar="STEPS", min=0, max=1000, help="How far to follow; 0: to the end.")
+        int, typer.Option("--depth", metavar="STEPS", min=0, max=1000, help="Maximum depth; 0: no limit.")
     ] = 0,
     all_namespaces: options.AllNamespaces = False,
     format: options.DataOutput = "table",
 ) -> None:
-    """Show what a dataset is made from, what is made from it, and its last write.
+    """Show a dataset's upstream and downstream datasets, and its last write.
 
     Datasets are the names in the `reads` and `writes` of workflow steps. Without one, the command lists them all.
 
@@ -37,7 +37,6 @@ def lineage(
     cloudlessctl lineage s3://lake/orders
     cloudlessctl lineage s3://lake/orders -A -o json
     """
-    formats.check_data(format)
     if not dataset:
         if depth:
             raise usage("--depth needs a dataset")
@@ -48,8 +47,7 @@ def lineage(
     if format != "table":
         formats.print_data(app, format, formats.plain(response))
         return
-    for line in _described(response, "" if all_namespaces else app.namespace):
-        app.print(line)
+    app.print_lines(_described(response, "" if all_namespaces else app.namespace))
     if response.truncated:
         app.note("the lineage is too large to show in full; use --depth")
 
@@ -62,13 +60,12 @@ def _list(app: App, request: Any, format: str) -> None:
         if not response.next_page_token:
             break
         request.page_token = response.next_page_token
-    if format != "table":
-        formats.print_data(app, format, {"items": [formats.plain(each) for each in datasets]})
-    elif datasets:
-        rows = [(each.name, len(each.writers), len(each.readers), *_status(each, response.now_ms)) for each in datasets]
-        table.show(app, ("DATASET", "WRITERS", "READERS", "WRITTEN", "STATUS"), rows)
-    else:
-        app.note("no workflow step declares `reads` or `writes`")
+    header, empty = (
+        ("DATASET", "WRITERS", "READERS", "WRITTEN", "STATUS"),
+        "no workflow step declares `reads` or `writes`",
+    )
+    rows = [(each.name, len(each.writers), len(each.readers), *_status(each, response.now_ms)) for each in datasets]
+    formats.print_list(app, format, map(formats.plain, datasets), header, rows, empty=empty)
 
 
 def _status(dataset: Any | None, now_ms: int) -> tuple[str, str]:
@@ -102,7 +99,7 @@ def _described(response: Any, namespace: str) -> Iterator[str]:
 
 def _write(label: str, write: Any, namespace: str, now_ms: int) -> Iterator[str]:
     by = f"run/{write.run}, step {_step(write.step, namespace)}"
-    yield pair(label, f"{instant(write.time_ms)} ({age(write.time_ms, now_ms)} ago) by {by}")
+    yield pair(label, f"{instant_and_age(write.time_ms, now_ms)} by {by}")
     results = {"failed": write.failed, "warned": write.warned, "passed": write.passed}
     if checks := "; ".join(f"{result}: {', '.join(names)}" for result, names in results.items() if names):
         yield pair("  Checks", checks)

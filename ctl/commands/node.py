@@ -21,7 +21,7 @@ from cloudless.ctl.commands import describe as describe_
 from cloudless.ctl.commands import get as get_
 from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import instant
-from cloudless.ctl.resources.node.chunks import held_chunks, refuse_last_copy, stake
+from cloudless.ctl.resources.node.chunks import describe_chunks, held_chunks, refuse_last_copy
 from cloudless.ctl.resources.node.data import HeldVolume, erased_with_replicas, volumes_on
 from cloudless.ctl.resources.node.drain import Drain
 from cloudless.ctl.resources.node.resource import NODE, exact_node
@@ -99,7 +99,7 @@ def approve(
     for name in names:
         found = exact_node(app, _bare(name)).node
         until = make(app, found.id, region="", zone="", labels=(), ttl=ttl, uses=1).token.expires_at_ms
-        app.print(f"node/{found.id} may come back until {instant(until)}")
+        app.print(f"node/{found.id} may rejoin until {instant(until)}")
 
 
 @command("cordon")
@@ -150,7 +150,6 @@ def drain(
     \b
     cloudlessctl drain pi-1 --timeout 30m
     """
-    _check(format)
     timeout_ms = duration_ms(timeout, "--timeout")
     drains = []
     for name in names:
@@ -160,26 +159,14 @@ def drain(
         drains[-1].announce()
     for each in drains if wait else ():
         each.finish(timeout_ms=timeout_ms)
-    _show(app, format, [each.data() for each in drains])
-
-
-def _check(format: str) -> None:
-    if format not in ("table", "json", "yaml"):
-        raise usage(f"-o: unknown format {format!r}", "use table, json or yaml")
-
-
-def _show(app: App, format: str, nodes: list[dict[str, Any]]) -> None:
-    if format == "json":
-        app.print(formats.to_json({"nodes": nodes}))
-    elif format == "yaml":
-        app.print(formats.to_yaml({"nodes": nodes}), end="")
+    formats.print_result(app, format, {"nodes": [each.data() for each in drains]})
 
 
 @command("label")
 def label(
     app: App,
     *,
-    name: Annotated[str, typer.Argument(metavar="NODE", autocompletion=options.names_of("node"))],
+    name: options.Node,
     labels: Annotated[tuple[str, ...], typer.Argument(metavar="KEY=VALUE... KEY-...")],
     erase_data: options.EraseData = False,
 ) -> None:
@@ -197,7 +184,7 @@ def label(
 def taint(
     app: App,
     *,
-    name: Annotated[str, typer.Argument(metavar="NODE", autocompletion=options.names_of("node"))],
+    name: options.Node,
     taints: Annotated[tuple[str, ...], typer.Argument(metavar="KEY[=VALUE]:EFFECT... KEY-...")],
     erase_data: options.EraseData = False,
 ) -> None:
@@ -248,7 +235,6 @@ def remove(
     \b
     cloudlessctl node remove old-laptop
     """
-    _check(format)
     results = [
         _remove(app, name, force=force, abandon=abandon_volumes, abandon_objects=abandon_objects)
         for name in [_bare(name) for name in names]
@@ -259,14 +245,16 @@ def remove(
             verb = "holds" if each.error else "was removed with"
             app.note(f"warning: node/{each.name} {verb} the volumes {'; '.join(map(str, each.volumes))}")
         if each.chunks is not None and each.chunks.chunks and each.error is None:
-            app.note(f"warning: node/{each.name} held {stake(each.chunks)}; see `cloudlessctl storage status`")
+            app.note(
+                f"warning: node/{each.name} held {describe_chunks(each.chunks)}; see `cloudlessctl storage status`"
+            )
         if each.error is not None:
             missing = isinstance(each.error, NotFound)
             cause = f"node {each.name!r} was not found" if missing else f"node/{each.name}: {each.error.message}"
-            app.note(f"error: {cause}" + (f"\nhint: {each.error.remedy}" if each.error.remedy else ""))
+            app.note_error(each.error, cause)
         elif format == "table":
             app.print(f"node/{each.name} removed")
-    _show(app, format, [each.data() for each in results])
+    formats.print_result(app, format, {"nodes": [each.data() for each in results]})
     return next((each.error.exit_code for each in results if each.error), 0)
 
 
@@ -302,5 +290,4 @@ def _remove(app: App, name: str, *, force: bool, abandon: bool, abandon_objects:
     return _Removal(name, volumes, None, chunks)
 
 
-for _command in (list_, describe, approve, cordon, uncordon, drain, label, taint, remove):
-    node.add_command(_command)
+node.add(list_, describe, approve, cordon, uncordon, drain, label, taint, remove)

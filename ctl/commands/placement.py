@@ -16,17 +16,10 @@ from cloudless.resources import WORKLOAD
 
 def explain_placement(app: App, words: tuple[str, ...], format: str) -> None:
     """`words`: `WORKLOAD`, `WORKLOAD/REPLICA` or `workload/WORKLOAD`."""
-    if format not in ("table", "json", "yaml"):
-        raise usage(f"-o: unknown format {format!r}", "use table, json or yaml")
+    formats.check_choice(format, formats.DATA_FORMATS)
     name, replica = _named(words)
     answer = ask(app, app.namespace, name, replica)
-    if format == "json":
-        app.print(formats.to_json(formats.plain(answer)))
-    elif format == "yaml":
-        app.print(formats.to_yaml(formats.plain(answer)), end="")
-    else:
-        for line in lines(name, replica, answer):
-            app.print(line)
+    formats.print_result(app, format, formats.plain(answer), *lines(name, replica, answer))
 
 
 def ask(app: App, namespace: str, name: str, replica: str = "") -> Any:
@@ -51,9 +44,9 @@ def _named(words: tuple[str, ...]) -> tuple[str, str]:
 def lines(name: str, replica: str, answer: Any) -> Iterator[str]:
     """Formats the answer as text."""
     if answer.HasField("recorded"):
-        yield from describe.block(f"Replica {replica}, as it was decided", placement(answer.recorded))
+        yield from describe.block(f"Recorded placement of replica {replica}", placement(answer.recorded))
         yield ""
-    yield from describe.block(f"One more replica of {name}, now", placement(answer.decision))
+    yield from describe.block(f"Placement of one more replica of {name}", placement(answer.decision))
     if answer.remedies:
         yield ""
         yield "It would fit if you"

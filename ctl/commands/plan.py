@@ -32,8 +32,8 @@ _VERBS: Final = {
     "start": "starts",
     "move": "moves",
     "stop": "stops",
-    "preempt": "makes room",
-    "pending": "fits nowhere",
+    "preempt": "preempted",
+    "pending": "unschedulable",
 }
 
 
@@ -61,7 +61,6 @@ def plan(
     """
     from cloudless.api.v1 import convert
 
-    _check(format)
     request = control_pb2.PlanWorkloadsRequest()
     compose = ComposeSettings(profiles, env_files, project_name, project_directory)
     workloads, volumes = _read(app, files, compose, recursive=recursive)
@@ -110,7 +109,6 @@ def simulate(
     cloudlessctl simulate --drop-node desk
     cloudlessctl simulate --drop-zone attic --at 18:00
     """
-    _check(format)
     at_ms = moment_ms(at, app.clock.now_ms()) if at else 0
     request = control_pb2.SimulateRequest(drop_nodes=_split(nodes), drop_zones=_split(zones), at_ms=at_ms)
     if not (request.drop_nodes or request.drop_zones or at_ms):
@@ -127,7 +125,7 @@ def _read(
 ) -> tuple[Sequence[Any], Sequence[Any]]:
     """The workloads and volumes in the files. Raises InvalidArgument for another resource that affects placement."""
     parsed = manifests.read_all(app, files, recursive=recursive, compose=compose)
-    namespaces.told(app, parsed.namespaces)
+    namespaces.note_no_action(app, parsed.namespaces)
     if parsed.builds:
         from cloudless.ctl.commands.image import compose_builds
 
@@ -175,16 +173,9 @@ def _split(values: Iterable[str]) -> list[str]:
     return list(dict.fromkeys(part.strip() for value in values for part in value.split(",") if part.strip()))
 
 
-def _check(format: str) -> None:
-    if format not in ("table", "json", "yaml"):
-        raise usage(f"-o: unknown format {format!r}", "use table, json or yaml")
-
-
 def _print(app: App, answer: Any, format: str) -> None:
-    if format == "json":
-        app.print(formats.to_json(formats.plain(answer)))
-    elif format == "yaml":
-        app.print(formats.to_yaml(formats.plain(answer)), end="")
+    if format != "table":
+        formats.print_data(app, format, formats.plain(answer))
     elif not answer.changes and not answer.workloads:
         app.print("no replica would start, stop or move")
     else:

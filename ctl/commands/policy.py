@@ -21,12 +21,11 @@ from cloudless.ctl.resources.stub import fill_spec
 from cloudless.errors import InvalidArgument, PermissionDenied
 
 policy = group("policy", "Manage and test policies.")
-_Names = Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=options.names_of("policy"))]
 TESTED_MAX = 100  # in one call
 
 
 @command("get")
-def get(app: App, *, names: _Names, format: options.Output = "table") -> None:
+def get(app: App, *, names: options.GroupNames, format: options.Output = "table") -> None:
     """Show fabric-wide policies by name, or with -n those of a namespace.
 
     \b
@@ -35,47 +34,15 @@ def get(app: App, *, names: _Names, format: options.Output = "table") -> None:
     get_.show(app, tuple(f"policy/{name}" for name in names), format=format)
 
 
-@command("describe")
-def describe(app: App, *, names: _Names) -> None:
-    """Show the details of policies.
-
-    \b
-    cloudlessctl policy describe registries
-    """
-    describe_.show(app, tuple(f"policy/{name}" for name in names))
-
-
-@command("delete")
-def delete(app: App, *, names: _Names, ignore_not_found: options.IgnoreNotFound = False) -> int:
-    """Delete fabric-wide policies, or with -n those of a namespace.
-
-    \b
-    cloudlessctl policy delete registries
-    """
-    return delete_.run(app, tuple(f"policy/{name}" for name in names), ignore_not_found=ignore_not_found)
-
-
 @command("test")
 def evaluate(
     app: App,
     *,
-    files: Annotated[
-        tuple[str, ...],
-        typer.Option(
-            "-f",
-            "--filename",
-            metavar="FILE|DIR|-",
-            click_type=options.PathType(allow_dash=True),
-            help="Workload manifests; repeatable.",
-        ),
-    ],
+    files: Annotated[tuple[str, ...], options.manifests("Workload manifests; repeatable.")],
     given: Annotated[
         tuple[str, ...],
-        typer.Option(
-            "--policy",
-            metavar="FILE|DIR",
-            click_type=options.PathType(),
-            help="Policy manifests to test in addition to the stored ones; repeatable.",
+        options.path(
+            "--policy", metavar="FILE|DIR", help="Policy manifests to test besides the stored ones; repeatable."
         ),
     ] = (),
     only: Annotated[bool, typer.Option("--only", help="Ignore the stored policies; use only --policy.")] = False,
@@ -94,8 +61,6 @@ def evaluate(
     cloudlessctl policy test -f web.yaml
     cloudlessctl policy test -f web.yaml --policy registries.yaml --only
     """
-    if format not in ("table", "json", "yaml"):
-        raise usage(f"-o: unknown format {format!r}", "use table, json or yaml")
     if only and not given:
         raise usage("--only requires --policy", "name policies with --policy")
     found = manifests.read_all(app, files, recursive=recursive)
@@ -136,8 +101,7 @@ def _finding(finding: Any) -> str:
 
 def _show(app: App, verdicts: list[Any], count: int, format: str) -> None:
     if format in ("json", "yaml"):
-        value = {"policies": count, "items": [formats.plain(verdict) for verdict in verdicts]}
-        app.print(formats.to_json(value) if format == "json" else formats.to_yaml(value).rstrip("\n"))
+        formats.print_data(app, format, {"policies": count, "items": [formats.plain(each) for each in verdicts]})
         return
     for verdict in verdicts:
         name = f"workload/{verdict.name}"
@@ -148,9 +112,9 @@ def _show(app: App, verdicts: list[Any], count: int, format: str) -> None:
             app.print(f"  audit  {_finding(finding)}")
         for demand in verdict.signatures if verdict.allowed else ():
             whom = "the key" if len(demand.keys) == 1 else f"one of {len(demand.keys)} keys"
-            app.print(f"  node   {demand.policy}: {demand.reference} has to be signed by {whom}, or it does not start")
+            app.print(f"  node   {demand.policy}: {demand.reference} starts only if it is signed by {whom}")
 
 
-for _command in (get_.lister("policies"), get, describe, delete, evaluate):
-    policy.add_command(_command)
-policy.add_command(apply)
+policy.add(get_.lister("policies"), get, evaluate, apply)
+policy.add(describe_.describer("policy", "Show the details of policies.", "registries"))
+policy.add(delete_.deleter("policy", "Delete fabric-wide policies, or with -n those of a namespace.", "registries"))

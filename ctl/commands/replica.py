@@ -31,5 +31,4 @@ def describe(
     describe_.show(app, tuple(f"replica/{name}" for name in names))
 
 
-for _command in (get_.lister("replicas"), describe, logs, exec_):
-    replica.add_command(_command)
+replica.add(get_.lister("replicas"), describe, logs, exec_)

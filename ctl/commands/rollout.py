@@ -11,7 +11,7 @@ from cloudless.ctl import resources
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options
-from cloudless.ctl.cli.tree import Command, command, group
+from cloudless.ctl.cli.tree import Command, command, group, with_examples
 from cloudless.ctl.output import formats, table
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age
@@ -23,7 +23,7 @@ from cloudless.errors import FailedPrecondition, NotFound
 
 rollout = group("rollout", "Show, pause, promote, undo or restart rollouts.")
 _Names = Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=options.names_of("workload"))]
-_DONE: Final = {"Pause": "paused", "Resume": "resumed", "Promote": "promoted", "Undo": "goes back"}
+_DONE: Final = {"Pause": "paused", "Resume": "resumed", "Promote": "promoted", "Undo": "rolled back"}
 
 
 def _keys(app: App, names: tuple[str, ...]) -> list[tuple[str, str]]:
@@ -71,13 +71,13 @@ def status(
         if wait and not verdicts.is_available(workload):
             waiting.rolled_out(app, (namespace, name), timeout_ms=timeout_ms)
             workload = WORKLOAD.get(app, name)
-        app.print(f"workload/{name} generation {workload.generation} is {_how_far(workload)}")
+        app.print(f"workload/{name} generation {workload.generation} is {_progress(workload)}")
         if wait and field_word(workload.rollout, "phase") in ("Failed", "RolledBack"):
             code = FailedPrecondition.exit_code
     return code
 
 
-def _how_far(workload: Any) -> str:
+def _progress(workload: Any) -> str:
     state = workload.status
     if verdicts.has_runs(workload):
         return f"{verdicts.status(workload).lower()}: {state.message or 'no run yet'}"
@@ -88,7 +88,7 @@ def _how_far(workload: Any) -> str:
     words = {
         "Paused": "paused",
         "AwaitingPromotion": "waiting to be promoted",
-        "Failed": "not going on: it failed",
+        "Failed": "stopped: it failed",
         "RolledBack": "rolled back" if verdicts.is_available(workload) else "being rolled back",
     }
     done = words.get(phase) or ("complete" if verdicts.is_available(workload) else "in progress")
@@ -113,8 +113,6 @@ def history(
     cloudlessctl rollout history web
     cloudlessctl rollout history web --revision 3
     """
-    if format not in ("table", "json", "yaml"):
-        raise usage(f"-o: unknown format {format!r}", "use table, json or yaml")
     ((namespace, name),) = _keys(app, (name,))
     request = control_pb2.ListRevisionsRequest(namespace=namespace, name=name)
     revisions = list(app.client.call("Workload", "ListRevisions", request).revisions)
@@ -177,7 +175,7 @@ def _control(
 
 
 def _simple(name: str, action: str, help: str) -> Command:
-    @command(name, help=f"{help}\n\n\b\ncloudlessctl rollout {name} web")
+    @command(name, help=with_examples(help, f"rollout {name} web"))
     def run(app: App, *, names: _Names) -> None:
         _control(app, names, action)
 
@@ -191,12 +189,8 @@ def undo(
     names: _Names,
     to_revision: Annotated[
         int,
-        typer.Option(
-            "--to-revision",
-            metavar="GENERATION",
-            min=0,
-            show_default=False,
-            help="Generation to restore; the last complete one by default.",
+        options.number(
+            "--to-revision", "Generation to restore; the last complete one by default.", metavar="GENERATION", max=None
         ),
     ] = 0,
     wait: Annotated[bool, typer.Option("--wait", help="Wait until every replica is ready.")] = False,
@@ -216,12 +210,7 @@ def undo(
         waiting.available(app, keys, timeout_ms=timeout_ms, done=lambda found: None)
 
 
-rollout.add_command(restart)
-rollout.add_command(status)
-rollout.add_command(history)
-rollout.add_command(undo)
-rollout.add_command(_simple("pause", "Pause", "Pause a rollout. Failed replicas are still replaced."))
-rollout.add_command(_simple("resume", "Resume", "Resume a paused rollout."))
-rollout.add_command(
-    _simple("promote", "Promote", "Advance a canary to its next step, or switch a blue-green rollout now.")
-)
+rollout.add(restart, status, history, undo)
+rollout.add(_simple("pause", "Pause", "Pause a rollout. Failed replicas are still replaced."))
+rollout.add(_simple("resume", "Resume", "Resume a paused rollout."))
+rollout.add(_simple("promote", "Promote", "Advance a canary to its next step, or switch a blue-green rollout now."))

@@ -40,7 +40,7 @@ def run(
 
     The options are for workflows. --set, -f and --input give the run's input. With --wait, progress goes to stderr and
     the run's output to stdout; the exit status is 0 if the run succeeds, 1 if it fails or is cancelled, and 6 after
-    --timeout. Ctrl-C ends the waiting, not the run.
+    --timeout. Ctrl-C stops waiting; the run continues.
 
     \b
     cloudlessctl run backup
@@ -58,27 +58,18 @@ def run(
         return
 
     from cloudless.api.v1 import run_pb2
-    from cloudless.ctl.output import formats
     from cloudless.ctl.resources.run import calls, values
     from cloudless.ctl.resources.run import wait as waiting
     from cloudless.workflow.engine.values import json_values
 
-    formats.check(format)
     timeout_ms = run_options.timeout_ms(timeout, wait=wait)
     value = values.build("the input", text=input, file=file, sets=sets, schema=lambda: _input_schema(app, workflow))
     request = run_pb2.StartWorkflowRunRequest(
         namespace=app.namespace, workflow=workflow, input_json=json_values.checked(value, "the input"), key=key
     )
     response = app.client.call(calls.SERVICE, "StartWorkflowRun", request, write=True)
-    started = response.run
-    said = f"run/{started.id} " + ("started" if response.created or not key else "has this key already")
-    if wait:
-        app.note(said)
-        waiting.outcome(app, started.id, timeout_ms, format)
-    elif format in ("table", "wide"):
-        app.print(said)
-    else:
-        waiting.show(app, started, format)
+    what = "started" if response.created or not key else "already has this key"
+    waiting.report(app, response.run, what, format, wait=wait, timeout_ms=timeout_ms)
 
 
 def _get_workflow(app: App, name: str) -> Any:

@@ -14,10 +14,11 @@ from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands.doctor.command import ask_all
 from cloudless.ctl.output import formats, table
 from cloudless.ctl.output.times import age, span
-from cloudless.ctl.resources.bucket.health import condition, counted
+from cloudless.ctl.resources.bucket.health import condition
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.describe import pair
 from cloudless.problems.rules.backups import metadata_survives, remote_backup
+from cloudless.wording import counted
 
 storage = group("storage", "Show the object store's health, and start its maintenance.")
 
@@ -42,7 +43,6 @@ def status(app: App, *, format: options.DataOutput = "table") -> None:
     cloudlessctl storage status
     cloudlessctl storage status -o json
     """
-    formats.check_data(format)
     answer = app.client.call("Repair", "GetStorageStatus", repair_pb2.GetStorageStatusRequest())
     statuses = [one.status for one in ask_all(app) if one.status is not None] if answer.buckets else []
     limit = metadata_survives(statuses)
@@ -58,11 +58,9 @@ def status(app: App, *, format: options.DataOutput = "table") -> None:
         app.print("No node holds data. Holders start with the first bucket: `cloudlessctl bucket create NAME`.")
         return
     now_ms = app.clock.now_ms()
-    for line in (*_repair(answer, now_ms), _collection(answer, now_ms)):
-        app.print(line)
+    app.print_lines((*_repair(answer, now_ms), _collection(answer, now_ms)))
     if limit is not None and any(each.chunks == 0 or each.survives > limit for each in answer.buckets):
-        for line in _metadata(statuses, limit):
-            app.print(line)
+        app.print_lines(_metadata(statuses, limit))
     if answer.buckets:
         app.print()
         header = ("NAMESPACE", "BUCKET", "STATUS", "SURVIVES", "CHUNKS", "DEGRADED", "RECODED", "PENDING")
@@ -77,7 +75,7 @@ def _repair(answer: Any, now_ms: int) -> Iterator[str]:
     lines = [f"{_WORK.get(each.name, each.name)} {counted(each.chunks, 'chunk')}" for each in answer.work]
     lines += [f"waiting {_WAITING.get(w.name, f'({w.name})')}: {counted(w.chunks, 'chunk')}" for w in answer.waiting]
     if answer.paused:
-        lines.append("paused unless urgent, because many nodes vanished together")
+        lines.append("paused unless urgent, because many nodes became unreachable at once")
     lines = lines or ["idle"]
     if not answer.current:
         since = f"as of {age(answer.surveyed_at_ms, now_ms)} ago; " if answer.surveyed_at_ms else ""
@@ -98,10 +96,10 @@ def _metadata(statuses: list[Any], survives: int) -> Iterator[str]:
     if survives:
         yield pair("Metadata", f"on {survives + 1} machines with a coordinator, which limits SURVIVES")
     elif backup := remote_backup(statuses):
-        yield pair("Metadata", "on one machine, whose loss loses the objects written since the last backup")
+        yield pair("Metadata", "on one machine; if it is lost, so are the objects written since the last backup")
         yield pair("", f"that backup is {span(backup.age_ms)} old, {backup.where}")
     else:
-        yield pair("Metadata", "on one machine, whose loss loses every object: no backup is known to be elsewhere")
+        yield pair("Metadata", "on one machine; if it is lost, so is every object: no backup is known to be elsewhere")
         yield pair("", "set backup.s3, or add coordinators on other machines")
 
 
@@ -149,8 +147,8 @@ def scrub(app: App, *, format: options.DataOutput = "table") -> None:
     \b
     cloudlessctl storage scrub
     """
-    answer = _start(app, format, "StartScrub")
-    _show(app, format, answer, f"scrub requested of {counted(answer.holders, 'holder')}")
+    answer = _start(app, "StartScrub")
+    formats.print_result(app, format, formats.plain(answer), f"scrub requested of {counted(answer.holders, 'holder')}")
 
 
 @command("collect")
@@ -163,8 +161,10 @@ def collect(app: App, *, format: options.DataOutput = "table") -> None:
     \b
     cloudlessctl storage collect
     """
-    answer = _start(app, format, "StartCollection")
-    _show(app, format, answer, f"collection requested of {counted(answer.holders, 'holder')}")
+    answer = _start(app, "StartCollection")
+    formats.print_result(
+        app, format, formats.plain(answer), f"collection requested of {counted(answer.holders, 'holder')}"
+    )
 
 
 @command("resume")
@@ -190,13 +190,13 @@ def resume(
     cloudlessctl storage resume
     cloudlessctl storage resume --delete-newer-snapshots
     """
-    answer = _start(app, format, "ResumeCollection", delete_newer_snapshots=delete_newer_snapshots)
+    answer = _start(app, "ResumeCollection", delete_newer_snapshots=delete_newer_snapshots)
     lines = ["collection resumed" if answer.was_suspended else "collection was not suspended"]
     if answer.unsealed_repositories:
         lines.append(f"newer snapshots are being deleted from {_repositories(answer.unsealed_repositories)}")
     if answer.sealed_repositories:
         lines.append(_sealed(answer))
-    _show(app, format, answer, "\n".join(lines))
+    formats.print_result(app, format, formats.plain(answer), *lines)
 
 
 def _repositories(count: int) -> str:
@@ -210,17 +210,8 @@ def _sealed(answer: Any) -> str:
     )
 
 
-def _start(app: App, format: str, method: str, **fields: bool) -> Any:
-    formats.check_data(format)
+def _start(app: App, method: str, **fields: bool) -> Any:
     return app.client.call("Repair", method, getattr(repair_pb2, f"{method}Request")(**fields), write=True)
 
 
-def _show(app: App, format: str, answer: Any, text: str) -> None:
-    if format == "table":
-        app.print(text)
-    else:
-        formats.print_data(app, format, formats.plain(answer))
-
-
-for _command in (status, scrub, collect, resume):
-    storage.add_command(_command)
+storage.add(status, scrub, collect, resume)

@@ -9,7 +9,7 @@ import typer
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import pairs, positive_duration_ms, usage
+from cloudless.ctl.arguments import pairs, positive_duration_ms
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands import delete as delete_
@@ -23,9 +23,7 @@ token = group("token", "Create, list and revoke join tokens.")
 # What a token assigns to the nodes that join with it.
 Region = Annotated[str, typer.Option("--region", metavar="REGION", help="Region of the joining nodes.")]
 Zone = Annotated[str, typer.Option("--zone", metavar="ZONE", help="Zone of the joining nodes.")]
-Labels = Annotated[
-    tuple[str, ...], typer.Option("--label", metavar="KEY=VALUE", help="Label of the joining nodes; repeatable.")
-]
+Labels = Annotated[tuple[str, ...], options.label("joining nodes")]
 
 
 def make(app: App, pattern: str, *, region: str, zone: str, labels: Sequence[str], ttl: str, uses: int) -> Any:
@@ -62,12 +60,9 @@ def create(
     \b
     cloudlessctl token create --node 'pi-*' --uses 5 --ttl 1h > join.token
     """
-    if format not in ("table", "json", "yaml"):
-        raise usage(f"-o: unknown format {format!r}", "use table, json or yaml")
     answer = make(app, pattern, region=region, zone=zone, labels=labels, ttl=ttl, uses=uses)
     if format != "table":
-        value = {"jwt": answer.jwt, "token": formats.plain(answer.token)}
-        app.print(formats.to_json(value) if format == "json" else formats.to_yaml(value).rstrip("\n"))
+        formats.print_data(app, format, {"jwt": answer.jwt, "token": formats.plain(answer.token)})
         return
     made = answer.token
     times = "once" if made.max_uses == 1 else f"{made.max_uses} times"
@@ -99,5 +94,4 @@ def revoke(
     return delete_.run(app, tuple(f"token/{name}" for name in ids))
 
 
-for _command in (create, list_, revoke):
-    token.add_command(_command)
+token.add(create, list_, revoke)

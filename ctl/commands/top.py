@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Sequence
-from copy import copy
 from typing import Annotated, Any, Final, Literal
 
 import typer
@@ -54,7 +53,6 @@ def nodes(
     \b
     cloudlessctl top nodes --sort-by memory
     """
-    formats.check(format)
     if names and selector:
         raise usage("name nodes, or select with -l")
     views = [NODE.get(app, name) for name in names] if names else NODE.items(app, Query(selector=selector))[0]
@@ -94,16 +92,12 @@ def replicas_(
     \b
     cloudlessctl top replicas workload/web --containers
     """
-    formats.check(format)
     if what and (selector or all_namespaces):
         raise usage("name a replica or workload/NAME, or select with -l or -A")
-    found = _wanted(app, what, selector, all_namespaces)
-    request = control_pb2.GetUsageRequest(
-        options=control_pb2.ListOptions(
-            namespace=app.namespace, all_namespaces=all_namespaces, label_selector=selector
-        ),
-        replica_ids=list(found) if what else [],
-    )
+    query = Query(app.namespace, all_namespaces, selector)
+    chosen = lookup.of(app, what, verb="top replicas")[0] if what else REPLICA.items(app, query)[0]
+    found = {replica.id: replica for replica in chosen}
+    request = control_pb2.GetUsageRequest(options=query.options(), replica_ids=list(found) if what else [])
     answer = app.client.call("Workload", "GetUsage", request)
     rows = _rows(answer.containers, found, by_container=containers)
     rows.sort(key=_ORDERS[sort_by])
@@ -122,16 +116,6 @@ def replicas_(
             line.insert(0, row["namespace"])
     _show(app, rows, header, cells, format=format, no_headers=no_headers)
     return _missing(app, answer)
-
-
-def _wanted(app: App, what: str, selector: str, all_namespaces: bool) -> dict[str, Any]:
-    """Replicas by id."""
-    if what:
-        found = lookup.of(app, what, verb="top replicas")[0]
-    else:
-        query = Query(namespace=app.namespace, all_namespaces=all_namespaces, selector=selector)
-        found = REPLICA.items(app, query)[0]
-    return {replica.id: replica for replica in found}
 
 
 def _node(view: Any) -> dict[str, Any]:
@@ -187,9 +171,6 @@ def _show(
         table.show(app, header, cells, show_header=not no_headers)
 
 
-top.add_command(nodes)
-top.add_command(replicas_)
+top.add(nodes, replicas_)
 for _alias in REPLICA.short:
-    _hidden = copy(replicas_)
-    _hidden.hidden = True
-    top.add_command(_hidden, _alias)
+    top.add_alias(_alias, replicas_)

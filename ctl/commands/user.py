@@ -31,6 +31,10 @@ _ROLES: Final = {
 }
 
 
+_ROLE_HELP: Final = "tasks, viewer, operator or admin; repeatable. Without a namespace, it applies to all."
+Roles = Annotated[tuple[str, ...], typer.Option("--role", metavar="ROLE[@NAMESPACE]", help=_ROLE_HELP)]
+
+
 def _binding(text: str) -> Any:
     """`ROLE` (everywhere) or `ROLE@NAMESPACE`."""
     role, at, namespace = text.replace(":", "@", 1).partition("@")
@@ -59,14 +63,7 @@ def put(
     app: App,
     *,
     name: Annotated[str, typer.Argument(metavar="NAME")],
-    bindings: Annotated[
-        tuple[str, ...],
-        typer.Option(
-            "--role",
-            metavar="ROLE[@NAMESPACE]",
-            help="tasks, viewer, operator or admin; repeatable. Without a namespace, it applies to all.",
-        ),
-    ],
+    bindings: Roles,
     out: Annotated[
         str,
         typer.Option("--out", metavar="FILE", help="Create a key and certificate, and write them to a contexts file."),
@@ -175,11 +172,7 @@ def list_(app: App, *, format: options.Output = "table", no_headers: options.NoH
 
 
 @command("revoke")
-def revoke(
-    app: App,
-    *,
-    names: Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=options.names_of("user"))],
-) -> int:
+def revoke(app: App, *, names: options.GroupNames) -> int:
     """Revoke all access of users, effective immediately.
 
     \b
@@ -197,12 +190,9 @@ def whoami(app: App, *, format: options.DataOutput = "table") -> None:
     cloudlessctl user whoami
     """
     answer = app.client.call("User", "WhoAmI", control_pb2.WhoAmIRequest())
-    if format in ("json", "yaml"):
-        value = formats.plain(answer)
-        app.print(formats.to_json(value) if format == "json" else formats.to_yaml(value).rstrip("\n"))
-        return
     if format != "table":
-        raise usage(f"-o: unknown format {format!r}", "use table, json or yaml")
+        formats.print_data(app, format, formats.plain(answer))
+        return
     app.print(f"{answer.id or answer.actor}\nroles: {roles(answer.bindings) or 'none'}")
     if answer.token_id:
         app.print(f"token {answer.token_id} until {instant(answer.token_expires_at_ms)}")
@@ -210,5 +200,4 @@ def whoami(app: App, *, format: options.DataOutput = "table") -> None:
         app.print(f"certificate until {instant(answer.certificate_expires_at_ms)}")
 
 
-for _command in (put, list_, revoke, whoami):
-    user.add_command(_command)
+user.add(put, list_, revoke, whoami)

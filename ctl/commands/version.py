@@ -9,7 +9,6 @@ import typer
 from cloudless import build
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.output import formats
@@ -29,16 +28,13 @@ def version(
     cloudlessctl version
     cloudlessctl version --client -o json
     """
-    if format not in ("table", "json", "yaml"):
-        raise usage(f"-o: unknown format {format!r}", "use table, json or yaml")
     if format == "table":
         app.print(f"cloudlessctl {build.version()}")
     server = ""
     if not only_client:
         server = app.client.call("Cluster", "GetStatus", control_pb2.GetStatusRequest()).version
     if format != "table":
-        value = {"client": build.version()} | ({"server": server} if server else {})
-        app.print(formats.to_json(value) if format == "json" else formats.to_yaml(value).rstrip("\n"))
+        formats.print_data(app, format, {"client": build.version()} | ({"server": server} if server else {}))
     elif server:
         app.print(f"coordinator  {server}")
     if advice := skew(build.version(), server):

@@ -16,11 +16,10 @@ from cloudless.ctl.commands.apply import apply
 from cloudless.ctl.commands.scale import scale
 
 workload = group("workload", "Manage workloads.")
-_Names = Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=options.names_of("workload"))]
 
 
 @command("get")
-def get(app: App, *, names: _Names, format: options.Output = "table") -> None:
+def get(app: App, *, names: options.GroupNames, format: options.Output = "table") -> None:
     """Show workloads by name.
 
     \b
@@ -29,21 +28,11 @@ def get(app: App, *, names: _Names, format: options.Output = "table") -> None:
     get_.show(app, tuple(f"workload/{name}" for name in names), format=format)
 
 
-@command("describe")
-def describe(app: App, *, names: _Names) -> None:
-    """Show the details of workloads.
-
-    \b
-    cloudlessctl workload describe web
-    """
-    describe_.show(app, tuple(f"workload/{name}" for name in names))
-
-
 @command("delete")
 def delete(
     app: App,
     *,
-    names: _Names,
+    names: options.GroupNames,
     ignore_not_found: options.IgnoreNotFound = False,
     wait: Annotated[bool, typer.Option("--wait", help="Wait until the workloads and their replicas are gone.")] = False,
     timeout: options.Timeout = "2m",
@@ -53,11 +42,9 @@ def delete(
     \b
     cloudlessctl workload delete web --wait
     """
-    things = tuple(f"workload/{name}" for name in names)
-    return delete_.run(app, things, ignore_not_found=ignore_not_found, wait=wait, timeout=timeout)
+    what = tuple(f"workload/{name}" for name in names)
+    return delete_.run(app, what, ignore_not_found=ignore_not_found, wait=wait, timeout=timeout)
 
 
-for _command in (get_.lister("workloads"), get, describe, delete):
-    workload.add_command(_command)
-workload.add_command(apply)
-workload.add_command(scale)
+workload.add(get_.lister("workloads"), get, delete, apply, scale)
+workload.add(describe_.describer("workload", "Show the details of workloads.", "web"))

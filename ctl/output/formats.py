@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
 from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
+from cloudless.ctl.output import table
 
 FORMATS: Final = ("table", "wide", "json", "yaml", "name")
+DATA_FORMATS: Final = ("table", "json", "yaml")
 _LOWER: Final = frozenset({"DeviceClass", "Role", "Severity", "WorkloadType"})
 _AS_IS: Final = frozenset({"Protocol"})
 
@@ -66,20 +68,67 @@ def check(text: str) -> str:
 
         jsonpath.parse(text.removeprefix("jsonpath="))
         return text
-    if text not in FORMATS:
-        raise usage(f"-o: unknown format {text!r}", f"use {', '.join(FORMATS)} or jsonpath=TEMPLATE")
+    return check_choice(text, (*FORMATS, "jsonpath=TEMPLATE"))
+
+
+def check_choice(text: str, choices: Sequence[str]) -> str:
+    if text not in choices:
+        raise usage(f"-o: unknown format {text!r}", f"use {either(choices)}")
     return text
 
 
-def check_data(text: str) -> None:
-    """A value of `-o` where it is table, json or yaml. Raises InvalidArgument for another one."""
-    if text not in ("table", "json", "yaml"):
-        raise usage(f"-o: unknown format {text!r}", "use table, json or yaml")
+def either(choices: Sequence[str]) -> str:
+    return f"{', '.join(choices[:-1])} or {choices[-1]}"
 
 
 def print_data(app: App, format: str, value: Any) -> None:
     """`value` as `-o json` or `-o yaml` asks."""
     app.print(to_json(value) if format == "json" else to_yaml(value).rstrip("\n"))
+
+
+def print_result(app: App, format: str, value: Any, *lines: str) -> None:
+    """Prints the lines for `-o table`, and `value` for the other formats."""
+    if format == "table":
+        app.print_lines(lines)
+    else:
+        print_data(app, format, value)
+
+
+def print_list(
+    app: App,
+    format: str,
+    values: Iterable[Any],
+    header: Sequence[str],
+    rows: Sequence[Sequence[object]],
+    *,
+    empty: str = "",
+    no_headers: bool = False,
+) -> None:
+    """Prints the rows for `-o table`, or the note `empty` if there are none, and `values` for the other formats."""
+    if format != "table":
+        print_data(app, format, {"items": list(values)})
+    elif empty and not rows:
+        app.note(empty)
+    else:
+        table.show(app, header, rows, show_header=not no_headers)
+
+
+def print_change(app: App, format: str, item: Any, *, data: Callable[[Any], Any], name: Callable[[Any], str]) -> None:
+    """Prints one item of a watch, as a document of its own."""
+    if format == "json":
+        app.print(to_json(data(item)))
+    elif format == "yaml":
+        app.print("---\n" + to_yaml(data(item)), end="")
+    else:
+        show_data(app, format, [item], single=True, data=data, name=name)
+
+
+def print_documents(app: App, format: str, values: Sequence[Any]) -> None:
+    """Prints `{"items": [...]}` for json, and one document for each value for yaml."""
+    if format == "json":
+        app.print(to_json({"items": values}))
+    else:
+        app.print("---\n".join(map(to_yaml, values)), end="")
 
 
 def to_json(value: Any) -> str:
@@ -109,10 +158,8 @@ def show_data(
             app.print(name(item))
         return
     values = [data(item) for item in items]
-    if format == "json":
-        app.print(to_json({"items": values}))
-    elif format == "yaml":
-        app.print("---\n".join(to_yaml(value) for value in values), end="")
+    if format in ("json", "yaml"):
+        print_documents(app, format, values)
     else:
         from cloudless.ctl.output import jsonpath
 

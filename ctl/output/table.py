@@ -64,8 +64,7 @@ def show(app: App, header: Sequence[str], rows: Sequence[Sequence[object]], *, s
     """Prints a table to stdout."""
     cells = [[safe(cell) for cell in line] for line in rows]
     if not app.colour(sys.stdout):
-        for line in layout(header, cells, show_header=show_header):
-            app.print(line)
+        app.print_lines(layout(header, cells, show_header=show_header))
         return
     widths = columns(header if show_header else [""] * len(header), cells)
     lines = [row(each, widths, lambda cell: _painted(cell, style(cell))) for each in cells]

@@ -17,3 +17,7 @@ def instant(ms: int) -> str:
     from datetime import UTC, datetime
 
     return datetime.fromtimestamp(ms / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def instant_and_age(ms: int, now_ms: int) -> str:
+    return f"{instant(ms)} ({age(ms, now_ms)} ago)"

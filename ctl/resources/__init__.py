@@ -13,10 +13,10 @@ from typing import Final
 
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.resources import kinds
-from cloudless.ctl.resources.resource import Cell, Moment, Query, Resource, Watch
+from cloudless.ctl.resources.resource import Cell, Query, Resource, TableContext, Watch
 from cloudless.resources import Kind
 
-__all__ = ["Cell", "Moment", "Query", "Resource", "Watch", "find", "find_many", "load"]
+__all__ = ["Cell", "Query", "Resource", "TableContext", "Watch", "find", "find_many", "load"]
 
 # Names from Kubernetes, Nomad and Swarm that are not aliases, and the type to suggest for each.
 _SUGGESTED: Final = {

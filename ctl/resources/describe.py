@@ -59,6 +59,21 @@ def labels(values: Any) -> str:
     return ", ".join(f"{key}={value}" for key, value in sorted(values.items())) or "none"
 
 
+def metadata_lines(item: Any) -> Iterator[str]:
+    """The lines with which the description of a namespaced resource begins."""
+    yield pair("Name", item.metadata.name)
+    yield pair("Namespace", item.metadata.namespace)
+    yield pair("Labels", labels(item.metadata.labels))
+
+
+def selector(message: Any) -> str:
+    """A LabelSelector, as `-l` takes it. Empty if it selects everything."""
+    from cloudless.core.syntax.label_matching import describe_requirements
+
+    terms = [f"{key}={value}" for key, value in sorted(message.match_labels.items())]
+    return ",".join(filter(None, (*terms, describe_requirements(message.match_expressions))))
+
+
 def fields(values: Mapping[str, Any]) -> Iterator[str]:
     """The default description: one line for each field."""
     for key, value in values.items():

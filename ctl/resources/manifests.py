@@ -47,7 +47,7 @@ def read_all(
             if manifest.metadata.namespace != wanted and manifest.kind.namespaced:
                 raise InvalidArgument(
                     f"{manifest.file}:{manifest.line}: the manifest is for namespace "
-                    f"{manifest.metadata.namespace!r}, -n says {wanted!r}",
+                    f"{manifest.metadata.namespace!r}, but -n is {wanted!r}",
                     remedy="leave out -n, or the manifest's namespace"
                     if manifest.metadata.namespace
                     else f"leave out -n for a fabric-wide {manifest.kind.singular}, or give it the namespace",

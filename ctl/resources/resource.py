@@ -19,14 +19,14 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True)
-class Moment:
+class TableContext:
     """The context of a table: the current time, and the state of each node that is `Unreachable` or `Lost`."""
 
     now_ms: int
     away: Mapping[str, str] = field(default_factory=dict)
 
 
-Cell = Callable[[Any, Moment], str]
+Cell = Callable[[Any, TableContext], str]
 
 
 @dataclass(frozen=True)
@@ -85,7 +85,7 @@ class Resource:
         return f"{self.singular}/{self.name(item)}"
 
     def table(
-        self, items: Sequence[Any], at: Moment, *, wide: bool, with_namespace: bool
+        self, items: Sequence[Any], at: TableContext, *, wide: bool, with_namespace: bool
     ) -> tuple[list[str], list[list[str]]]:
         """Header and rows."""
         columns = [column for column in self.columns if wide or not column.wide]

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.ctl.app import App
-from cloudless.ctl.output.times import instant
+from cloudless.ctl.output.times import age, instant
 from cloudless.ctl.resources.describe import fields
 from cloudless.ctl.resources.resource import Column, Resource, default_namespace
 from cloudless.ctl.resources.stub import Stub
@@ -19,6 +19,10 @@ from cloudless.resources import Kind
 
 if TYPE_CHECKING:
     from cloudless.resources.document import Document
+
+
+NAME_COLUMN: Final = Column("NAME", lambda item, _: item.metadata.name)
+AGE_COLUMN: Final = Column("AGE", lambda item, at: age(item.created_at_ms, at.now_ms))
 
 
 def standard(

@@ -37,7 +37,7 @@ def prepare() -> None:
             signal.signal(number, _handle)
 
 
-def has_begun() -> bool:
+def has_arrived() -> bool:
     """Whether a signal has arrived. Any later error may be caused by it: an interrupt inside a library can surface as a
     different exception."""
     return _first is not None
@@ -47,11 +47,11 @@ def keep(held: object) -> None:
     """After a signal, keeps `held` alive until the program exits. An interrupt inside gRPC can leave its locks held
     permanently, and the finalizers of its calls wait for them, so gRPC must not be called again either. Code that
     catches an interrupt passes it here, which marks it as handled."""
-    if has_begun():
+    if has_arrived():
         _kept.append(held)
 
 
-def is_told() -> bool:
+def is_termination() -> bool:
     """Whether the first signal was SIGTERM or SIGHUP rather than SIGINT."""
     return _first is not None and _first[0] != signal.SIGINT
 
@@ -59,7 +59,7 @@ def is_told() -> bool:
 def code(own: int) -> int:
     """The exit status: 128 plus the signal number after SIGTERM or SIGHUP, as in a shell, else the command's `own`.
     After SIGINT the command decides, because Ctrl-C may be its normal way to end."""
-    return 128 + _first[0] if _first is not None and is_told() else own
+    return 128 + _first[0] if _first is not None and is_termination() else own
 
 
 def is_same(first_s: float) -> bool:
@@ -81,20 +81,20 @@ def restoring(restore: Callable[[], None]) -> Iterator[None]:
 def _handle(number: int, _frame: object) -> None:
     global _first
     if interrupts.was_dropped():
-        if _kept or _is_under_way():
+        if _kept or _is_cleaning_up():
             return
         raise KeyboardInterrupt
     if _first is None:
         _first = number, time.monotonic()
         interrupts.hush()
         with suppress(RuntimeError):  # no new thread can be started
-            _thread.start_new_thread(_end_late, (_thread.get_ident(),))
+            _thread.start_new_thread(_enforce_grace_period, (_thread.get_ident(),))
         raise KeyboardInterrupt
     if not is_same(_first[1]):
         _end()
 
 
-def _is_under_way() -> bool:
+def _is_cleaning_up() -> bool:
     """Whether the main thread is already cleaning up after the interrupt. Call it from that thread."""
     error = sys.exc_info()[1]
     while error is not None and not isinstance(error, KeyboardInterrupt):
@@ -102,7 +102,7 @@ def _is_under_way() -> bool:
     return error is not None
 
 
-def _end_late(main_thread: int) -> None:
+def _enforce_grace_period(main_thread: int) -> None:
     """Repeats the interrupt until it is handled, because a library may swallow it in a bare `except`. Terminates the
     process after `GRACE_S`."""
     until_s = time.monotonic() + GRACE_S

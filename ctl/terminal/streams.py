@@ -9,19 +9,19 @@ import sys
 from typing import Any, TextIO
 
 
-class _Patient(io.FileIO):
+class _BlockingWriter(io.FileIO):
     """Waits for a slow reader, even if another process that shares the stream has made it non-blocking.
 
     An interrupt can arrive just after the kernel has accepted the data. The buffer above then misses the result and
     retries at exit; that retry is acknowledged without writing, so that no output is duplicated.
     """
 
-    _untold = b""
+    _unreported = b""
 
     def write(self, data: Any) -> int:
-        untold, self._untold = self._untold, b""
-        if untold and bytes(data[: len(untold)]) == untold:
-            return len(untold)
+        unreported, self._unreported = self._unreported, b""
+        if unreported and bytes(data[: len(unreported)]) == unreported:
+            return len(unreported)
         taken: list[int | None] = [None]
         try:
             while True:
@@ -30,11 +30,11 @@ class _Patient(io.FileIO):
                     return taken[0]
                 select.select((), (self,), ())
         except BaseException:
-            self._untold = bytes(data[: taken[0] or 0])
+            self._unreported = bytes(data[: taken[0] or 0])
             raise
 
 
-class _Unheard(_Patient):
+class _BestEffortWriter(_BlockingWriter):
     """A stderr that ignores a closed pipe or a full disk, so that neither affects the work or the exit status."""
 
     def write(self, data: Any) -> int:
@@ -56,14 +56,14 @@ def prepare() -> None:
             nowhere = os.open(os.devnull, os.O_RDWR)
             setattr(sys, name, os.fdopen(nowhere, mode, closefd=False))
     # Reuse the descriptors; the buffers are still empty.
-    sys.stdout = _text(sys.stdout, _Patient(sys.stdout.fileno(), "w", closefd=False))
-    sys.stderr = _text(sys.stderr, _Unheard(sys.stderr.fileno(), "w", closefd=False))
+    sys.stdout = _text(sys.stdout, _BlockingWriter(sys.stdout.fileno(), "w", closefd=False))
+    sys.stderr = _text(sys.stderr, _BestEffortWriter(sys.stderr.fileno(), "w", closefd=False))
 
 
 def _text(before: TextIO, raw: io.FileIO) -> io.TextIOWrapper:
     shown = raw.isatty()
     encoding, errors = (before.encoding, "replace") if shown else ("utf-8", "backslashreplace")
-    by_line = shown or isinstance(raw, _Unheard)
+    by_line = shown or isinstance(raw, _BestEffortWriter)
     return io.TextIOWrapper(io.BufferedWriter(raw), encoding, errors, line_buffering=by_line)
 
 

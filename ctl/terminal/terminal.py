@@ -17,22 +17,22 @@ from cloudless.ctl.terminal import signals
 
 CHUNK_BYTES: Final = 64 * 1024
 # Control characters and the sequences that they begin, but not colours.
-_STEERING: Final = re.compile(
+_CONTROL_SEQUENCE: Final = re.compile(
     r"\x1b(?!\[[0-9;:]*m)(?:\[[0-?]*[ -/]*[@-~]|[\]PX^_][^\x07\x1b\n]*(?:\x07|\x1b\\)?|.)?"
     r"|[\x00-\x08\x0b-\x1a\x1c-\x1f\x7f-\x9f]"
 )
 _COLOURED: Final = re.compile(r"(\x1b[^\n]*)\n")
 
 
-def harmless(text: str) -> str:
+def sanitize(text: str) -> str:
     """Replaces control characters in untrusted text with spaces, keeping newlines and tabs."""
     return text if text.isprintable() else "".join(c if c.isprintable() or c in "\n\t" else " " for c in text)
 
 
-def harmless_lines(lines: bytes) -> bytes:
+def sanitize_lines(lines: bytes) -> bytes:
     """Strips control sequences from interleaved lines of several programs, so that none affects the others' output.
     Colours are kept, and reset at the end of each line."""
-    text = _STEERING.sub("", lines.decode(errors="replace"))
+    text = _CONTROL_SEQUENCE.sub("", lines.decode(errors="replace"))
     return _COLOURED.sub("\\1\x1b[0m\n", text).encode()
 
 
@@ -105,7 +105,7 @@ def on_signals(report: Callable[[int], bool]) -> Iterator[None]:
 
 
 @contextmanager
-def lent() -> Iterator[None]:
+def ignoring_interrupts() -> Iterator[None]:
     """Ignores Ctrl-C while another program, such as an editor, has the terminal; both processes receive it. Does
     nothing outside the main thread."""
     if threading.current_thread() is not threading.main_thread():

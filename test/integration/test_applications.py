@@ -158,7 +158,7 @@ def test_a_built_image_rolls_out_when_it_changes_and_reaches_a_node_that_joins_l
         assert "workload/app configured" in apply("two").stdout
         assert word() == "two"
     failed = apply("three", check=False)
-    assert (failed.returncode != 0, "there is nothing to build images with" in failed.stderr) == (True, True)
+    assert (failed.returncode != 0, "no image builder is available" in failed.stderr) == (True, True)
     monkeypatch.undo()
 
     try:

@@ -35,5 +35,5 @@ async def test_it_goes_on_when_its_coordinator_dies(tmp_path: Path) -> None:
             await screen.press("j", "s", "backspace", "3", "enter")
             await screen.until("scale workload/web to 3: done", "3/3    Available", gone="STALE")
             await screen.press("enter")
-            await screen.until("One more replica of web, now", "workload/web  3/3")
+            await screen.until("Placement of one more replica of web", "workload/web  3/3")
         agent.close()

@@ -243,7 +243,7 @@ def test_a_policy_lets_only_signed_images_start(fabric, registry):
     with running(registry):
         name = registry.push("team/signed", "1", image)
         tried = fabric.ctl("policy", "test", "-f", "-", stdin=manifest("signed", name)).stdout
-        assert f"node   policy signed, rule ours: {name} has to be signed by the key" in tried
+        assert f"node   policy signed, rule ours: {name} starts only if it is signed by the key" in tried
         fabric.ctl("apply", "-f", "-", stdin=manifest("signed", name))
 
         def waits():

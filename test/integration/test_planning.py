@@ -135,8 +135,8 @@ async def test_a_placed_replica_is_explained_as_it_was_decided_and_as_it_would_b
     await fabric.placed("web", 2)
     replica = fabric.running.state.replicas_of("default", "web")[0].id
     shown = await fabric.ctl("explain", "placement", f"web/{replica}")
-    assert f"Replica {replica}, as it was decided" in shown
-    assert "One more replica of web, now" in shown
+    assert f"Recorded placement of replica {replica}" in shown
+    assert "Placement of one more replica of web" in shown
     for word in ("LOCALITY", "RELIABILITY", "COST", "UTILIZATION", "NETWORK PENALTY", "Weights"):
         assert word in shown
     assert "was not found" in await fabric.ctl("explain", "placement", "nothing", code=3)
@@ -195,7 +195,7 @@ async def test_rollouts_are_steered_from_the_command_line(fabric: Fabric) -> Non
     assert [line.split()[0] for line in history.splitlines()] == ["1", "2"]
     assert "cpu: 200m" in await fabric.ctl("rollout", "history", "web", "--revision", "2")
     undone = await fabric.ctl("rollout", "undo", "web", "--wait", "--timeout", "60s")
-    assert undone.startswith("workload/web goes back as generation 3")
+    assert undone.startswith("workload/web rolled back as generation 3")
     record = fabric.running.state.workloads["default", "web"]
     assert record.spec.containers[0].resources.requests.cpu_millis == 100
     refused = await fabric.ctl("rollout", "promote", "web", code=FailedPrecondition.exit_code)

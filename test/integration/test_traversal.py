@@ -36,7 +36,7 @@ def test_every_pair_finds_the_best_way(tmp_path):
                 retry=(CloudlessError,),
             )
         shown = fabric.ctl("network", "path", "n1", "n2").stdout
-        assert shown.startswith("n1 reaches n2 through an opened NAT at "), shown
+        assert shown.startswith("n1 reaches n2 through NAT traversal at "), shown
         shown = fabric.ctl("network", "path", "n2", "n3").stdout
         assert shown.startswith(f"n2 reaches n3 through the relay at {fabric.address()}, "), shown
         if server_program("turnserver"):  # two servers see what one cannot
@@ -61,7 +61,7 @@ def test_a_node_that_everybody_reaches_relays_where_no_coordinator_does(tmp_path
         )
         described = fabric.ctl("describe", "node", "n1").stdout
         assert found[1] in described
-        assert "between nodes that have no direct way" in described
+        assert "between nodes that have no direct path" in described
 
 
 @pytest.mark.xdist_group("opening-router")  # both have the one public network that such a router believes in
@@ -71,7 +71,7 @@ def test_a_router_that_opens_ports_on_request_lets_others_in(tmp_path, upnp):
     require_containerd()
     with fabric_behind_nats(tmp_path, {"n1": RESTRICTED, "n2": SYMMETRIC}, tag="open", opens="n2", upnp=upnp) as fabric:
         fabric.wait_for(
-            lambda: "n1 reaches n2 through an opened NAT at " in fabric.ctl("network", "path", "n1", "n2").stdout,
+            lambda: "n1 reaches n2 through NAT traversal at " in fabric.ctl("network", "path", "n1", "n2").stdout,
             what="n1 to reach n2 without a relay",
             timeout_s=60,
             retry=(CloudlessError,),

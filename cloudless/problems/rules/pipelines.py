@@ -18,7 +18,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
         for reason, cause, step in _of_schedule(pipeline, facts.now_ms):
             yield Problem(Severity.WARNING, "workflow", name, reason, cause, step, namespace)
         if pipeline.stale_datasets:
-            cause = f"not written within its freshness: {', '.join(pipeline.stale_datasets)}"
+            cause = f"not written within its freshness limit: {', '.join(pipeline.stale_datasets)}"
             step = f"`cloudlessctl lineage -n {namespace}` shows the last writes; run the workflow that writes it"
             yield Problem(Severity.WARNING, "workflow", name, "DatasetStale", cause, step, namespace)
 

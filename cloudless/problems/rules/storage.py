@@ -29,7 +29,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
         return
     yield from filter(None, map(_of_bucket, status.buckets))
     if not status.holders:
-        step = "run `cloudless-agent doctor` on a node that should"
+        step = "run `cloudless-agent doctor` on a node that should lend some"
         yield Problem(Severity.CRITICAL, "storage", "", "NoHolders", "no node lends disk space", step)
     for holder in status.holders:
         for reason, cause, step in _of_holder(holder):

@@ -64,5 +64,5 @@ def _of_active_cron(runs: Sequence[Any], now_ms: int) -> tuple[str, str] | None:
         return "RunsSkipped", f"scheduled runs are skipped, because run {active.number} is unfinished after {age}"
     ended = [run for run in runs if run.phase in (pb.RUN_PHASE_SUCCEEDED, pb.RUN_PHASE_FAILED)]
     if ended and ended[-1].phase == pb.RUN_PHASE_FAILED:
-        return "LastRunFailed", f"run {ended[-1].number}, the last that ended, failed ({ended[-1].reason})"
+        return "LastRunFailed", f"run {ended[-1].number}, the last to finish, failed ({ended[-1].reason})"
     return None

@@ -23,7 +23,7 @@ from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.client.client import Client
 from cloudless.ctl.commands.audit import export_file, verification
 from cloudless.ctl.commands.audit.export_file import Header, Item
-from cloudless.ctl.output import formats, table
+from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import instant
 from cloudless.errors import Unavailable
 
@@ -43,8 +43,8 @@ _Coordinator = Annotated[
 def list_(
     app: App,
     *,
-    since: Annotated[str, typer.Option("--since", metavar="TIME", help="From this date or time, or so long ago.")] = "",
-    until: Annotated[str, typer.Option("--until", metavar="TIME", help="Before this time, or so long ago.")] = "",
+    since: Annotated[str, typer.Option("--since", metavar="TIME", help="Start: a date, time or age, such as 2h.")] = "",
+    until: Annotated[str, typer.Option("--until", metavar="TIME", help="End: a date, time or age, such as 1h.")] = "",
     actor: Annotated[str, typer.Option("--actor", metavar="ACTOR", help="Such as user/alice, or a token's id.")] = "",
     resource: Annotated[str, typer.Option("--resource", metavar="KIND[/NAME]", help="Such as workload/web.")] = "",
     action: Annotated[str, typer.Option("--action", metavar="RPC", help="Such as Exec or DeleteWorkload.")] = "",
@@ -69,7 +69,6 @@ def list_(
     cloudlessctl audit list --since 1h --outcome denied
     cloudlessctl audit list -n shop --resource secret/db --since 2026-01-31 -o json
     """
-    formats.check_data(format)
     request = audit_pb2.ListAuditRecordsRequest(
         namespace=app.explicit_namespace,
         all_namespaces=all_namespaces or not app.explicit_namespace,
@@ -90,12 +89,8 @@ def list_(
         if not request.page_token:
             break
     records.reverse()
-    if format != "table":
-        formats.print_data(app, format, {"items": [export_file.plain(record) for record in records]})
-    elif records:
-        table.show(app, _HEADER, [_cells(record) for record in records], show_header=not no_headers)
-    else:
-        app.note("No audit records found.")
+    values, rows = map(export_file.plain, records), [_cells(record) for record in records]
+    formats.print_list(app, format, values, _HEADER, rows, empty="No audit records found.", no_headers=no_headers)
     if request.page_token:
         app.note(f"# for older records, add --before {request.page_token}")
 
@@ -132,13 +127,12 @@ def verify(
 ) -> int:
     """Check that no audit record was changed, removed or reordered.
 
-    Recomputes every hash and checks the signatures on this machine. Exits with 1 if it finds a problem.
+    Recomputes every hash and checks the signatures on this machine. Exits with status 1 if it finds a problem.
 
     \b
     cloudlessctl audit verify
     cloudlessctl audit verify --file audit.jsonl --ca-file ca.pem
     """
-    formats.check_data(format)
     if file and coordinator:
         raise usage("--file and --coordinator exclude each other")
     expected = dict(map(_anchor, anchors))
@@ -257,5 +251,4 @@ def _cells(record: AuditRecord) -> list[str]:
     return [str(record.sequence), instant(record.time_ms), *(text or "-" for text in texts), record.detail]
 
 
-for _command in (list_, verify, export, reset):
-    audit.add_command(_command)
+audit.add(list_, verify, export, reset)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable
 from typing import Annotated
 
 import typer
@@ -11,7 +10,7 @@ import typer
 from cloudless.api.v1 import bucket_pb2
 from cloudless.core.syntax import quantity
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import pairs, usage
+from cloudless.ctl.arguments import pairs, positive
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands import delete as delete_
@@ -22,7 +21,6 @@ from cloudless.ctl.resources.bucket.resource import STUB
 from cloudless.errors import AlreadyExists, Conflict, NotFound
 
 bucket = group("bucket", "Manage buckets, their objects and access keys.")
-_Names = Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=options.names_of("bucket"))]
 
 
 @command("create")
@@ -35,15 +33,13 @@ def create(
         str, typer.Option("--class", metavar="CLASS", help="hot, or cold for 4+2 shards on six stable nodes.")
     ] = "hot",
     quota: Annotated[
-        str, typer.Option("--quota", metavar="SIZE", help="Most data, such as 100Gi.  [default: unlimited]")
+        str, typer.Option("--quota", metavar="SIZE", help="Maximum size, such as 100Gi.  [default: unlimited]")
     ] = "",
     versioning: Annotated[bool, typer.Option("--versioning", help="Keep replaced and deleted objects.")] = False,
     expire_after: Annotated[
         str, typer.Option("--expire-after", metavar="DURATION", help="Delete objects at this age, such as 30d.")
     ] = "",
-    labels: Annotated[
-        tuple[str, ...], typer.Option("--label", metavar="KEY=VALUE", help="Label of the bucket; repeatable.")
-    ] = (),
+    labels: Annotated[tuple[str, ...], options.label("bucket")] = (),
 ) -> None:
     """Create a bucket. As in S3, its name is unique across namespaces.
 
@@ -58,11 +54,11 @@ def create(
     from cloudless.resources.bucket.manifest import BucketManifest
     from cloudless.resources.bucket.model import ENABLED, BucketSpec, ExpiryRule
 
-    age_ms = _positive(quantity.parse_age, expire_after, "--expire-after")
+    age_ms = positive(quantity.parse_age, expire_after, "--expire-after")
     spec = BucketSpec(
         copies,
         storage_class,
-        _positive(quantity.parse_bytes, quota, "--quota"),
+        positive(quantity.parse_bytes, quota, "--quota"),
         ENABLED if versioning else "",
         (ExpiryRule("expire-after", after_ms=age_ms),) if age_ms else (),
     )
@@ -77,21 +73,11 @@ def create(
     app.print(f"bucket/{name} created")
 
 
-@command("describe")
-def describe(app: App, *, names: _Names) -> None:
-    """Show the settings, use and health of buckets.
-
-    \b
-    cloudlessctl bucket describe photos
-    """
-    describe_.show(app, tuple(f"bucket/{name}" for name in names))
-
-
 @command("delete")
 def delete(
     app: App,
     *,
-    names: _Names,
+    names: options.GroupNames,
     destroy_objects: Annotated[
         bool, typer.Option("--destroy-objects", help="Destroy all objects and versions too.")
     ] = False,
@@ -113,18 +99,6 @@ def delete(
     return 0
 
 
-for _command in (create, get_.lister("buckets"), describe, delete, objects.ls, copying.cp, objects.rm):
-    bucket.add_command(_command)
-for _command in (access.credentials, access.keys, access.revoke):
-    bucket.add_command(_command)
-
-
-def _positive(parse: Callable[[str], int], text: str, flag: str) -> int:
-    """0 if the flag was left out."""
-    try:
-        value = parse(text) if text else 0
-    except ValueError as error:
-        raise usage(f"{flag}: {error}") from None
-    if text and value <= 0:
-        raise usage(f"{flag} must be more than 0")
-    return value
+bucket.add(create, get_.lister("buckets"), delete, objects.ls, copying.cp, objects.rm)
+bucket.add(describe_.describer("bucket", "Show the settings, usage and health of buckets.", "photos"))
+bucket.add(access.credentials, access.keys, access.revoke)

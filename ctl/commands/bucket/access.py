@@ -16,7 +16,7 @@ from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.bucket import gateway
-from cloudless.ctl.output import formats, table
+from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import age, instant
 from cloudless.errors import FailedPrecondition
 
@@ -33,32 +33,24 @@ def credentials(
     ] = False,
     read_only: Annotated[bool, typer.Option("--read-only", help="May only read and list objects.")] = False,
     name: Annotated[
-        str, typer.Option("--name", metavar="NAME", help="Name of the key, to revoke it apart from your others.")
+        str, typer.Option("--name", metavar="NAME", help="Key name, so that you can revoke it separately.")
     ] = "default",
     endpoint: gateway.Endpoint = "",
     ca_file: Annotated[
-        str,
-        typer.Option(
-            "--ca-file",
-            metavar="FILE",
-            click_type=options.PathType(),
-            help="Where to write the trust bundle.  [default: beside the contexts file]",
-        ),
+        str, options.path("--ca-file", help="Where to write the trust bundle.  [default: beside the contexts file]")
     ] = "",
-    format: Annotated[str, typer.Option("-o", "--output", metavar="FORMAT", help="env, json or yaml.")] = "env",
+    format: Annotated[str, options.output("env", "json", "yaml")] = "env",
 ) -> None:
     """Print the endpoint and an access key for S3 clients.
 
     The first call creates the key, and later ones return it again. It works while you are an operator of the namespace.
-    If you use a token or a login, the key ends with that.
+    If you use a token or a login, the key expires with it.
 
     \b
     eval "$(cloudlessctl bucket credentials photos -o env)"
     aws s3 sync ./photos s3://photos
     cloudlessctl bucket credentials photos --read-only --name tv -o json
     """
-    if format not in ("env", "json", "yaml"):
-        raise usage(f"-o: unknown format {format!r}", "use env, json or yaml")
     if bool(bucket) == all_buckets:
         raise usage("give either a bucket or --all-buckets")
     request = bucket_pb2.IssueBucketKeyRequest(
@@ -71,7 +63,7 @@ def credentials(
         formats.print_data(app, format, _plain(key) | found | {"caBundle": bundle_file})
         return
     if key.expires_at_ms:
-        app.note(f"# access key {key.id} ends with your token, at {instant(key.expires_at_ms)}")
+        app.note(f"# access key {key.id} expires with your token, at {instant(key.expires_at_ms)}")
     variables = {
         "AWS_ACCESS_KEY_ID": key.id,
         "AWS_SECRET_ACCESS_KEY": access.secret,
@@ -111,23 +103,18 @@ def keys(
     """List access keys, without their secrets.
 
     `ls`, `cp` and `rm` use a key named cloudlessctl. The keys of replicas are not listed. A key is inactive if its
-    token has ended, or its owner is no longer an operator.
+    token has expired or was revoked, or its owner is no longer an operator.
 
     \b
     cloudlessctl bucket keys photos
     """
-    formats.check_data(format)
     request = bucket_pb2.ListBucketKeysRequest(namespace=app.namespace, bucket=bucket)
     answer, now_ms = app.client.call("Bucket", "ListBucketKeys", request), app.clock.now_ms()
     found, inactive = answer.keys, set(answer.inactive_ids)
-    if format != "table":
-        formats.print_data(app, format, {"items": [_plain(key) | {"active": key.id not in inactive} for key in found]})
-    elif not found:
-        app.note("No access keys found.")
-    else:
-        header = ("ID", "BUCKET", "ACCESS", "NAME", "OWNER", "EXPIRES", "AGE")
-        rows = [_row(key, now_ms, active=key.id not in inactive) for key in found]
-        table.show(app, header, rows, show_header=not no_headers)
+    values = (_plain(key) | {"active": key.id not in inactive} for key in found)
+    header = ("ID", "BUCKET", "ACCESS", "NAME", "OWNER", "EXPIRES", "AGE")
+    rows = [_row(key, now_ms, active=key.id not in inactive) for key in found]
+    formats.print_list(app, format, values, header, rows, empty="No access keys found.", no_headers=no_headers)
 
 
 @command("revoke")

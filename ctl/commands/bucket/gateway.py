@@ -26,14 +26,14 @@ _START_WAIT_MS: Final = 15_000  # for storage nodes; without them, the first obj
 _POLL_S: Final = 0.25
 
 
-class Access(NamedTuple):
+class GatewayAccess(NamedTuple):
     endpoint: str
     key: Any  # a BucketKey
     secret: str
     bundle: str  # PEM; verifies the gateway
 
 
-def obtain(app: App, request: Any, *, endpoint: str) -> Access:
+def obtain(app: App, request: Any, *, endpoint: str) -> GatewayAccess:
     """Takes an IssueBucketKeyRequest. Raises FailedPrecondition (NoGateway), Unavailable (GatewayUnreachable)."""
     if endpoint:
         _check(endpoint)
@@ -47,7 +47,7 @@ def obtain(app: App, request: Any, *, endpoint: str) -> Access:
     # The key comes first: gateways start with the fabric's first bucket or key.
     answer = app.client.call("Bucket", "IssueBucketKey", request, write=True)
     bundle = app.context.bundle if app.rotated is None else app.rotated.bundle_pem.decode()
-    return Access(endpoint or _answering(app, bundle), answer.key, answer.secret_access_key, bundle)
+    return GatewayAccess(endpoint or _reachable_endpoint(app, bundle), answer.key, answer.secret_access_key, bundle)
 
 
 def _check(endpoint: str) -> None:
@@ -64,14 +64,14 @@ def _gateways(app: App) -> Any:
     return app.client.call("Bucket", "ListS3Endpoints", bucket_pb2.ListS3EndpointsRequest(namespace=app.namespace))
 
 
-def _answering(app: App, bundle: str) -> str:
+def _reachable_endpoint(app: App, bundle: str) -> str:
     start_ms, timeout_ms = app.clock.monotonic_ms(), app.settings.request_timeout_ms
     with Progress(app) as progress:
         while True:
             gateways, waited_ms = _gateways(app), app.clock.monotonic_ms() - start_ms
             problems = ["no gateway has reported an address"]
             if gateways.endpoints and (not gateways.starting or waited_ms >= min(_START_WAIT_MS, timeout_ms)):
-                found, problems = _first_answering(list(gateways.endpoints), bundle)
+                found, problems = _first_reachable(list(gateways.endpoints), bundle)
                 if found:
                     return found
             if waited_ms >= timeout_ms:
@@ -85,7 +85,7 @@ def _answering(app: App, bundle: str) -> str:
             time.sleep(_POLL_S)
 
 
-def _first_answering(endpoints: Sequence[str], bundle: str) -> tuple[str, list[str]]:
+def _first_reachable(endpoints: Sequence[str], bundle: str) -> tuple[str, list[str]]:
     from concurrent.futures import ThreadPoolExecutor
 
     pool, problems = ThreadPoolExecutor(8), []

@@ -50,7 +50,7 @@ def make_directory(root: str, key: str) -> None:
 def _parts(key: str) -> list[str]:
     parts = key.split("/")
     if "\0" in key or any(part in ("", ".", "..") for part in parts):
-        raise OSError(errno.EINVAL, "its key is not a relative path; copy it alone, to a file name of your choice")
+        raise OSError(errno.EINVAL, "its key is not a relative path; copy it separately, to a file name of your choice")
     return parts
 
 

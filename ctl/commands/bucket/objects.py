@@ -36,7 +36,6 @@ def ls(
     cloudlessctl bucket ls s3://photos
     cloudlessctl bucket ls s3://photos/2024/ --recursive
     """
-    formats.check_data(format)
     place, count = location(path), 0
     with connected(app, [place], endpoint=endpoint) as client, translated(place):
         items = _listing(client, place, recursive=recursive)
@@ -88,7 +87,7 @@ def rm(
         for place in places:
             before = total
             with translated(place):
-                for batch in _doomed(client, place, recursive=recursive, all_versions=all_versions):
+                for batch in _deletion_batches(client, place, recursive=recursive, all_versions=all_versions):
                     _delete(client, place.bucket, batch)
                     total += len(batch)
                     progress.show(f"{total} deleted")
@@ -99,7 +98,9 @@ def rm(
     app.print(f"deleted {total} {'version' if all_versions else 'object'}{'' if total == 1 else 's'}")
 
 
-def _doomed(client: Any, place: Location, *, recursive: bool, all_versions: bool) -> Iterator[list[dict[str, str]]]:
+def _deletion_batches(
+    client: Any, place: Location, *, recursive: bool, all_versions: bool
+) -> Iterator[list[dict[str, str]]]:
     """Yields the objects to delete, in batches of at most 1,000."""
     if all_versions:
         for page in pages(client, "list_object_versions", place.bucket, place.folder if recursive else place.key):

@@ -57,7 +57,7 @@ def connected(app: App, places: Iterable[Location], *, endpoint: str) -> Iterato
             yield client
 
 
-def _client(access: gateway.Access, bundle_file: str) -> Any:
+def _client(access: gateway.GatewayAccess, bundle_file: str) -> Any:
     from botocore.config import Config
     from botocore.session import Session
 

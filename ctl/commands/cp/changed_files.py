@@ -6,7 +6,7 @@ from __future__ import annotations
 import base64
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 from cloudless.api.v1 import control_pb2
 from cloudless.archive.digests import upload_digest
@@ -14,12 +14,11 @@ from cloudless.core.references import config_map_sources, secret_sources
 from cloudless.ctl.app import App
 from cloudless.ctl.output import table
 from cloudless.errors import CloudlessError, NotFound
+from cloudless.wording import listed
 
 if TYPE_CHECKING:
     from cloudless.core.spec import Volume
     from cloudless.manifest import Parsed
-
-_NAMED_MAX: Final = 10
 
 
 def note_changes(app: App, parsed: Parsed) -> None:
@@ -64,7 +63,8 @@ def _compared(app: App, namespace: str, name: str, workload: str, digests: Mappi
         )
         return
     if report.replaced:
-        yield f"note: volume/{name} gets your version of {_listed(report.replaced)}, unchanged there so far"
+        replaced = _listed(report.replaced)
+        yield f"note: volume/{name} gets your version of {replaced}, which the application has not changed"
     if report.kept:
         first = report.kept[0]
         yield (
@@ -76,8 +76,7 @@ def _compared(app: App, namespace: str, name: str, workload: str, digests: Mappi
 
 
 def _listed(names: Sequence[str]) -> str:
-    more = f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else ""
-    return table.safe(", ".join(names[:_NAMED_MAX])) + more
+    return table.safe(listed(names))
 
 
 def _digests(parsed: Parsed, namespace: str, volume: Volume) -> Iterator[tuple[str, str]]:

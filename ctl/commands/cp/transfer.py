@@ -8,6 +8,7 @@ import queue
 import sys
 import threading
 from collections.abc import Callable, Generator, Iterator
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
@@ -75,8 +76,8 @@ def upload(
             pieces = packer.stream(descriptor, name, contents=contents)
         start = _start(app, to, container, namespace, upload=True, contents=contents)
         start.keep_owners = bool(start.volume) and (keep_owners or source == STREAM)
-        report = _Call(app, start).send(pieces, meter.add)
-    return _told(app, report.files, [*packer.report.left_out, *report.left_out],
+        report = _CopyCall(app, start).send(pieces, meter.add)
+    return _report_skipped(app, report.files, [*packer.report.left_out, *report.left_out],
                  packer.report.left_out_count + report.left_out_count)  # fmt: skip
 
 
@@ -102,20 +103,20 @@ def download(app: App, source: Place, to: str, *, container: str) -> int:
             sink, finish = unpacker.feed, unpacker.finish
         start = _start(app, (word, path), container, "", upload=False, contents=contents)
         start.keep_owners = bool(start.volume) and to == STREAM
-        call = _Call(app, start)
+        call = _CopyCall(app, start)
         try:
             report = call.receive(sink, meter.add)
             own = finish()
         except BadArchive as error:
             raise FailedPrecondition(f"cannot unpack the archive from the node: {error}", reason="BadArchive") from None
+        except BrokenPipeError:
+            raise
         except OSError as error:
-            if isinstance(error, BrokenPipeError):
-                raise
             raise FailedPrecondition(f"{to}: {error.strerror}", reason="CannotWrite") from None
         if to == STREAM:
             sys.stdout.buffer.flush()
     files = report.files if to == STREAM else own.files
-    return _told(app, files, [*report.left_out, *own.left_out], report.left_out_count + own.left_out_count)
+    return _report_skipped(app, files, [*report.left_out, *own.left_out], report.left_out_count + own.left_out_count)
 
 
 def compare(app: App, start: Any) -> Any | None:
@@ -172,15 +173,15 @@ def _start(app: App, place: Place, container: str, namespace: str, *, upload: bo
     return start
 
 
-class _Call:
+@dataclass(frozen=True)
+class _CopyCall:
     """The RPC of one copy. Only a few packed chunks are buffered at a time."""
 
-    def __init__(self, app: App, start: Any) -> None:
-        self._app = app
-        self._start = start
+    _app: App
+    _start: Any
 
-    def send(self, pieces: Iterator[bytes], told: Callable[[int], None]) -> Any:
-        """Uploads the pieces and returns the node's report. `told` is called with each count of acknowledged bytes.
+    def send(self, pieces: Iterator[bytes], on_bytes: Callable[[int], None]) -> Any:
+        """Uploads the pieces and returns the node's report. `on_bytes` is called with each count of acknowledged bytes.
         Errors from packing are raised here."""
         over, failure, reading = threading.Event(), queue.SimpleQueue[BaseException](), threading.Lock()
         frames, window = _framed(pieces), Window()
@@ -211,20 +212,20 @@ class _Call:
                 if kind == "report":
                     report = message.report
                 elif kind == "received_bytes":
-                    told(window.acknowledge(message.received_bytes))
+                    on_bytes(window.acknowledge(message.received_bytes))
         except CloudlessError as error:
             if not failure.empty():
                 raise _unreadable(failure.get()) from None
-            raise self._cut(error) from None
+            raise self._interrupted(error) from None
         finally:
             over.set()
             window.close()
             cancel()
             if reading.acquire(timeout=_LAST_READ_S):  # wait for the last read: the caller closes the source
                 reading.release()
-        return self._said(report)
+        return self._required(report)
 
-    def receive(self, sink: Callable[[bytes], Any], told: Callable[[int], None]) -> Any:
+    def receive(self, sink: Callable[[bytes], Any], on_bytes: Callable[[int], None]) -> Any:
         """Passes all downloaded data to `sink`, then returns the node's report."""
         report = None
         whole = False
@@ -237,7 +238,7 @@ class _Call:
                 kind = message.WhichOneof("message")
                 if kind == "data":
                     sink(message.data)
-                    told(len(message.data))
+                    on_bytes(len(message.data))
                     if total := receipts.add(len(message.data)):
                         outgoing.put(control_pb2.CopyRequest(received_bytes=total))
                 elif kind == "data_end":
@@ -245,18 +246,18 @@ class _Call:
                 elif kind == "report":
                     report = message.report
         except CloudlessError as error:
-            raise self._cut(error) from None
+            raise self._interrupted(error) from None
         finally:
             outgoing.put(None)
             cancel()
-        return self._said(report if whole else None)
+        return self._required(report if whole else None)
 
-    def _said(self, report: Any) -> Any:
+    def _required(self, report: Any) -> Any:
         if report is None:
             raise Unavailable("the copy ended without a result", reason="CopyInterrupted")
         return report
 
-    def _cut(self, error: CloudlessError) -> CloudlessError:
+    def _interrupted(self, error: CloudlessError) -> CloudlessError:
         if not isinstance(error, Unavailable) or error.reason not in ("StreamBroken", "ShuttingDown", "ChannelBroken"):
             return error
         return Unavailable(
@@ -284,7 +285,7 @@ class _Meter:
         self._progress.show(text)
 
 
-def _told(app: App, files: int, left_out: list[str], count: int) -> int:
+def _report_skipped(app: App, files: int, left_out: list[str], count: int) -> int:
     if not count:
         return 0
     for line in left_out:
@@ -331,11 +332,11 @@ def _destination(to: str, *, contents: bool) -> tuple[int, str | None]:
     path = Path(to)
     try:
         if path.is_dir():
-            return _folder(path), None
+            return _open_directory(path), None
         if contents or to.endswith("/"):
             path.mkdir(exist_ok=True)
-            return _folder(path), None
-        return _folder(path.parent), path.name
+            return _open_directory(path), None
+        return _open_directory(path.parent), path.name
     except OSError as error:
         raise InvalidArgument(f"cannot write to {to}: {error.strerror}", reason="BadPath") from None
 
@@ -352,7 +353,7 @@ def _refuse_home(app: App, path: str, to: str) -> None:
             )
 
 
-def _folder(path: Path) -> int:
+def _open_directory(path: Path) -> int:
     return os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
 
 

@@ -88,5 +88,5 @@ def _node_for(app: App, parsed: Parsed, volumes: list[VolumeManifest], wanted: V
     raise FailedPrecondition(
         f"{wanted.at}: no node can take volume/{wanted.volume} for {wanted.directory} ({'; '.join(causes)})",
         reason="NoNode",
-        remedy=f"make room on a node, and {_AGAIN}",
+        remedy=f"free capacity on a node, and {_AGAIN}",
     )

@@ -9,7 +9,7 @@ from textual.screen import Screen
 from textual.widgets import Static
 
 from cloudless.api.v1 import control_pb2
-from cloudless.ctl.commands.dashboard.dialogs import AskCount, Confirm, Say
+from cloudless.ctl.commands.dashboard.dialogs import Confirm, CountPrompt, MessageDialog
 from cloudless.ctl.commands.dashboard.logs import LogScreen
 from cloudless.ctl.output.times import span
 from cloudless.ctl.resources import Resource
@@ -17,13 +17,13 @@ from cloudless.ctl.resources.node.resource import NODE
 from cloudless.ctl.resources.replica.resource import REPLICA
 from cloudless.ctl.resources.workload import status
 from cloudless.ctl.resources.workload.resource import WORKLOAD
-from cloudless.ctl.terminal.terminal import harmless
+from cloudless.ctl.terminal.terminal import sanitize
 from cloudless.errors import CloudlessError
 
 if TYPE_CHECKING:
     from cloudless.ctl.commands.dashboard.program import Dashboard
 
-REPLICAS_MOST: Final = 10_000
+REPLICAS_MAX: Final = 10_000
 _FOR: Final = {
     "logs": (WORKLOAD, REPLICA),
     "scale": (WORKLOAD,),
@@ -34,7 +34,7 @@ _FOR: Final = {
 }
 
 
-class ActingScreen(Screen[None]):
+class ActionScreen(Screen[None]):
     """`target` is the resource that the keys act on. The dashboard calls `tick` on the frontmost screen."""
 
     app: Dashboard
@@ -63,9 +63,9 @@ class ActingScreen(Screen[None]):
         banner = self.query_one("#outage", Static)
         self.set_class(outage is not None, "-stale")
         if outage is not None:
-            text = harmless(f"Trying again: {outage.error}")
+            text = sanitize(f"Retrying: {outage.error}")
             if outage.heard_ms is not None:
-                text = f"STALE: last heard {span(self.app.ctl.clock.monotonic_ms() - outage.heard_ms)} ago. {text}"
+                text = f"STALE: last contact {span(self.app.ctl.clock.monotonic_ms() - outage.heard_ms)} ago. {text}"
             if text != banner.content:
                 banner.update(text)
 
@@ -77,7 +77,7 @@ class ActingScreen(Screen[None]):
     # key actions
 
     def action_logs(self) -> None:
-        assert self.target is not None, "check_action allows no action without"
+        assert self.target is not None, "check_action requires a target"
         self.open_logs(*self.target)
 
     def open_logs(self, resource: Resource, item: Any) -> None:
@@ -90,10 +90,14 @@ class ActingScreen(Screen[None]):
         if replicas:
             self.app.push_screen(LogScreen(resource.full_name(item), replicas))
         else:
-            self.notify(f"{resource.full_name(item)} runs nowhere: there is no log", severity="warning", markup=False)
+            self.notify(
+                f"{resource.full_name(item)} has no replica on a node, so it has no logs",
+                severity="warning",
+                markup=False,
+            )
 
     def action_scale(self) -> None:
-        workload = self._item()
+        workload = self._target_item()
         namespace, name = workload.metadata.namespace, workload.metadata.name
 
         def scale(count: int | None) -> None:
@@ -101,13 +105,13 @@ class ActingScreen(Screen[None]):
                 request = control_pb2.ScaleWorkloadRequest(namespace=namespace, name=name, replicas=count)
                 self._write(f"scale workload/{name} to {count}", "Workload", "ScaleWorkload", request)
 
-        question = f"How many replicas shall {namespace}/{name} have? It has {workload.spec.replicas}."
-        self.app.push_screen(AskCount(question, workload.spec.replicas, most=REPLICAS_MOST), scale)
+        question = f"Scale {namespace}/{name} to how many replicas? It has {workload.spec.replicas}."
+        self.app.push_screen(CountPrompt(question, workload.spec.replicas, most=REPLICAS_MAX), scale)
 
     def action_restart(self) -> None:
-        workload = self._item()
+        workload = self._target_item()
         namespace, name = workload.metadata.namespace, workload.metadata.name
-        what = "its next run is of a new generation" if status.has_runs(workload) else "as for a new version"
+        what = "and its next run uses a new generation" if status.has_runs(workload) else "as in a rollout"
         self._confirm(
             f"Restart {namespace}/{name}?",
             f"Every replica ({workload.status.running} running) is replaced, {what}.",
@@ -116,35 +120,33 @@ class ActingScreen(Screen[None]):
         )
 
     def action_drain(self) -> None:
-        view = self._item()
+        view = self._target_item()
         self._confirm(
             f"Drain {view.node.id}?",
-            f"It takes no new work, and its {view.replicas} replicas move to other nodes, keeping each workload's "
-            "minAvailable. `u` lets it take work again.",
+            f"It becomes unschedulable, and its {view.replicas} replicas move to other nodes, keeping each workload's "
+            "minAvailable. `u` uncordons it.",
             f"drain node/{view.node.id}",
             ("Node", "UpdateNode", control_pb2.UpdateNodeRequest(id=view.node.id, cordoned=True, draining=True)),
         )
 
     def action_cordon(self) -> None:
-        name = self._item().node.id
+        name = self._target_item().node.id
         request = control_pb2.UpdateNodeRequest(id=name, cordoned=True)
         self._write(f"cordon node/{name}", "Node", "UpdateNode", request)
 
     def action_uncordon(self) -> None:
-        name = self._item().node.id
+        name = self._target_item().node.id
         request = control_pb2.UpdateNodeRequest(id=name, cordoned=False, draining=False)
         self._write(f"uncordon node/{name}", "Node", "UpdateNode", request)
 
-    def _item(self) -> Any:
-        assert self.target is not None, "check_action allows no action without"
+    def _target_item(self) -> Any:
+        assert self.target is not None, "check_action requires a target"
         return self.target[1]
 
     def _confirm(self, question: str, consequence: str, what: str, call: tuple[str, str, Any]) -> None:
-        def answered(yes: bool | None) -> None:
-            if yes:
-                self._write(what, *call)
-
-        self.app.push_screen(Confirm(question, consequence, what), answered)
+        self.app.push_screen(
+            Confirm(question, consequence, what), lambda yes: self._write(what, *call) if yes else None
+        )
 
     def _write(self, what: str, service: str, method: str, request: Any) -> None:
         """Makes a write call and reports the result. An error stays on the screen until it is dismissed."""
@@ -160,6 +162,6 @@ class ActingScreen(Screen[None]):
             if error is None:
                 self.app.notify(f"{what}: done", markup=False)
             else:
-                self.app.push_screen(Say.refused(what, error))
+                self.app.push_screen(MessageDialog.refused(what, error))
 
         self.app.background(ask, tell)

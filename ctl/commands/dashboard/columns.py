@@ -16,29 +16,29 @@ NARROWEST: Final = 6  # minimum width of a truncated column
 @dataclass(frozen=True)
 class Field:
     """A dashboard column. Columns of `rank` 0 are always shown; if space is short, the highest rank is dropped first.
-    Before any is dropped, columns with `least` are truncated to that width."""
+    Before any is dropped, columns with `width_min` are truncated to that width."""
 
     header: str
     cell: Cell
     rank: int = 0
-    least: int = 0
+    width_min: int = 0
 
 
 def fit(fields: Sequence[Field], widths: Sequence[int], total: int) -> list[tuple[int, int]]:
     """(index, width) of the fields to show. `widths` is what each would need."""
-    least = [min(width, field.least or width) for field, width in zip(fields, widths, strict=True)]
+    width_min = [min(width, field.width_min or width) for field, width in zip(fields, widths, strict=True)]
     shown = list(range(len(fields)))
 
     def missing(wanted: Sequence[int]) -> int:
         return sum(wanted[at] for at in shown) + GAP * (len(shown) - 1) - total
 
-    while missing(least) > 0 and any(fields[at].rank for at in shown):
+    while missing(width_min) > 0 and any(fields[at].rank for at in shown):
         shown.remove(max(shown, key=lambda at: fields[at].rank))
     given = list(widths)
     while (over := missing(given)) > 0:
         # Shrink truncatable columns first, then the widest.
-        most = max(shown, key=lambda at: (given[at] > least[at], given[at]))
-        floor = least[most] if given[most] > least[most] else NARROWEST
+        most = max(shown, key=lambda at: (given[at] > width_min[at], given[at]))
+        floor = width_min[most] if given[most] > width_min[most] else NARROWEST
         if given[most] <= floor:
             break
         given[most] = max(floor, given[most] - over)

@@ -10,13 +10,13 @@ from textual.events import Resize
 from textual.widgets import Footer, Log, Static
 
 from cloudless.ctl.commands.dashboard import details
-from cloudless.ctl.commands.dashboard.actions import ActingScreen
+from cloudless.ctl.commands.dashboard.actions import ActionScreen
 from cloudless.ctl.commands.dashboard.board import Key, key_of
 from cloudless.ctl.commands.dashboard.listing import Listing
 from cloudless.ctl.commands.dashboard.views import BY_KIND, REPLICAS
 from cloudless.ctl.commands.dashboard.wrapping import fold
 from cloudless.ctl.output import table
-from cloudless.ctl.resources import Moment, Resource
+from cloudless.ctl.resources import Resource, TableContext
 from cloudless.ctl.resources.node.resource import NODE
 from cloudless.ctl.resources.replica.resource import REPLICA
 from cloudless.ctl.resources.workload.resource import WORKLOAD
@@ -24,7 +24,7 @@ from cloudless.ctl.resources.workload.resource import WORKLOAD
 PAUSE_MS: Final = 2_000  # minimum interval between refreshes of a resource that keeps changing
 
 
-class DetailScreen(ActingScreen):
+class DetailScreen(ActionScreen):
     """The list updates immediately, and the description when the resource itself changes. Keys act on the selected
     replica if they apply to it, else on the resource."""
 
@@ -43,11 +43,11 @@ class DetailScreen(ActingScreen):
         super().__init__()
         self._resource = resource
         self._key = key
-        self._thing = item  # the last known state of the resource
-        self._told: Any = None  # the state that the text describes
+        self._item = item  # the last known state of the resource
+        self._described: Any = None  # the state that the text describes
         self._text = ""
-        self._asking = False
-        self._ask_after_ms = 0
+        self._loading = False
+        self._load_after_ms = 0
         self._shown: object = None
 
     @property
@@ -72,7 +72,7 @@ class DetailScreen(ActingScreen):
 
     @property
     def target(self) -> tuple[Resource, Any]:
-        return self._resource, self._thing
+        return self._resource, self._item
 
     def action_logs(self) -> None:
         """Opens the logs of the selected replica."""
@@ -88,35 +88,34 @@ class DetailScreen(ActingScreen):
         super().tick()
         board, clock = self.app.board, self.app.ctl.clock
         present = board.get(self._resource, self._key)
-        self._thing = present or self._thing
-        at = Moment(clock.now_ms(), board.away())
-        self._entitle(at, gone=present is None)
+        self._item = present or self._item
+        at = TableContext(clock.now_ms(), board.away())
+        self._update_title(at, gone=present is None)
         if self._has_replicas:
             self._list(at)
         now_ms = clock.monotonic_ms()
-        if self._thing is not self._told and not self._asking and now_ms >= self._ask_after_ms and not board.outage:
-            self._asking, self._ask_after_ms = True, now_ms + PAUSE_MS
-            thing, replicas = self._thing, board.items(REPLICA)
+        if (
+            self._item is not self._described
+            and not self._loading
+            and now_ms >= self._load_after_ms
+            and not board.outage
+        ):
+            self._loading, self._load_after_ms = True, now_ms + PAUSE_MS
+            item, replicas = self._item, board.items(REPLICA)
             self.app.background(
-                lambda: details.text(self.app.ctl, self._resource, thing, replicas),
-                lambda text: self._tell(thing, text),
+                lambda: details.text(self.app.ctl, self._resource, item, replicas),
+                lambda text: self._set_text(item, text),
             )
 
-    def _ask(self, thing: Any) -> None:
-        ctl, replicas = self.app.ctl, self.app.board.items(REPLICA)
-        self.app.background(
-            lambda: details.text(ctl, self._resource, thing, replicas), lambda text: self._tell(thing, text)
-        )
-
-    def _entitle(self, at: Moment, *, gone: bool) -> None:
+    def _update_title(self, at: TableContext, *, gone: bool) -> None:
         fields = BY_KIND[self._resource.plural].fields[1:3]
-        state = "gone" if gone else "  ".join(filter(None, (field.cell(self._thing, at) for field in fields)))
-        text = table.safe(f"{self._resource.full_name(self._thing)}  {state}")
+        state = "gone" if gone else "  ".join(filter(None, (field.cell(self._item, at) for field in fields)))
+        text = table.safe(f"{self._resource.full_name(self._item)}  {state}")
         title = self.query_one("#title", Static)
         if text != title.content:
             title.update(text)
 
-    def _list(self, at: Moment) -> None:
+    def _list(self, at: TableContext) -> None:
         listing, version = self.query_one(Listing), self.app.board.version(*REPLICAS.depends)
         if version == self._shown:
             listing.repaint(at)
@@ -128,11 +127,11 @@ class DetailScreen(ActingScreen):
 
     def _is_mine(self, replica: Any) -> bool:
         if self._resource is NODE:
-            return bool(replica.node_id == self._thing.node.id)
+            return bool(replica.node_id == self._item.node.id)
         return (replica.namespace, replica.workload) == self._key
 
-    def _tell(self, thing: Any, text: str) -> None:
-        self._asking, self._told = False, thing
+    def _set_text(self, item: Any, text: str) -> None:
+        self._loading, self._described = False, item
         if text != self._text:
             self._text = text
             self._fill()

@@ -15,48 +15,48 @@ from cloudless.ctl.resources.node import device
 from cloudless.ctl.resources.node.resource import NODE
 from cloudless.ctl.resources.workload import describe as workloads
 from cloudless.ctl.resources.workload.resource import WORKLOAD
-from cloudless.ctl.terminal.terminal import harmless
+from cloudless.ctl.terminal.terminal import sanitize
 from cloudless.errors import CloudlessError
 
 
 def text(app: App, resource: Resource, item: Any, replicas: Sequence[Any]) -> str:
     """The full description of a resource. `replicas` are all known replicas. API errors are included in the text, not
     raised."""
-    return harmless("\n".join(_lines(app, resource, item, replicas)))
+    return sanitize("\n".join(_lines(app, resource, item, replicas)))
 
 
 def _lines(app: App, resource: Resource, item: Any, replicas: Sequence[Any]) -> Iterator[str]:
     if resource is WORKLOAD:
         now_ms, namespace, name = app.clock.now_ms(), item.metadata.namespace, item.metadata.name
-        yield from _asked(lambda: placement.lines(name, "", placement.ask(app, namespace, name)))
+        yield from _or_error(lambda: placement.lines(name, "", placement.ask(app, namespace, name)))
         yield ""
-        yield from workloads.workload_itself(item, now_ms)
-        yield from _asked(lambda: workloads.workload_events(workloads.events_of(app, namespace, name), now_ms))
+        yield from workloads.spec_and_status(item, now_ms)
+        yield from _or_error(lambda: workloads.workload_events(workloads.events_of(app, namespace, name), now_ms))
         return
     if resource is NODE:
-        yield from describe.block("More work", more_work(item, replicas))
+        yield from describe.block("Scheduling", scheduling_lines(item, replicas))
         yield ""
-    yield from _asked(lambda: resource.describe(app, item))
+    yield from _or_error(lambda: resource.describe(app, item))
 
 
-def _asked(lines: Any) -> Iterator[str]:
+def _or_error(lines: Any) -> Iterator[str]:
     try:
         yield from list(lines())
     except CloudlessError as error:
-        yield from refusal(error)
+        yield from error_lines(error)
 
 
-def refusal(error: CloudlessError) -> Iterator[str]:
+def error_lines(error: CloudlessError) -> Iterator[str]:
     """Formats an error and its hint as the other commands do."""
-    yield harmless(f"error: {error.message or error.reason}")
+    yield sanitize(f"error: {error.message or error.reason}")
     if error.remedy:
-        yield harmless(f"hint: {error.remedy}")
+        yield sanitize(f"hint: {error.remedy}")
 
 
-def more_work(view: Any, replicas: Sequence[Any]) -> Iterator[str]:
+def scheduling_lines(view: Any, replicas: Sequence[Any]) -> Iterator[str]:
     """Explains why a node runs no more replicas: whether it accepts work, its free capacity, and the pending replicas
     that do not fit on it."""
-    yield describe.pair("takes new work", "; ".join(_obstacles(view)) or "yes")
+    yield describe.pair("schedulable", "; ".join(_obstacles(view)) or "yes")
     capacity, reserved = view.node.device.capacity, view.reserved
     cpu, memory = (max(getattr(capacity, name) - getattr(reserved, name), 0) for name in ("cpu_millis", "memory_bytes"))
     yield describe.pair(
@@ -66,10 +66,12 @@ def more_work(view: Any, replicas: Sequence[Any]) -> Iterator[str]:
     )
     waiting = sorted((r for r in replicas if not r.node_id and not r.stopping), key=_workload)
     if not waiting:
-        yield describe.pair("waiting", "nothing: every replica has its place")
+        yield describe.pair("waiting", "none: every replica is placed")
     for (namespace, name), group in groupby(waiting, key=_workload):
         several = list(group)
-        yield describe.pair("waiting", f"{namespace}/{name} ({len(several)}): {_why_not(view.node.id, several[0])}")
+        yield describe.pair(
+            "waiting", f"{namespace}/{name} ({len(several)}): {_rejection_reasons(view.node.id, several[0])}"
+        )
 
 
 def _workload(replica: Any) -> tuple[str, str]:
@@ -83,12 +85,12 @@ def _obstacles(view: Any) -> Iterator[str]:
     if node.draining or node.cordoned:
         yield "no: it is being drained" if node.draining else "no: it is cordoned"
     if not device.accepts(node.device):
-        yield f"no: {node.device.owner.not_accepting_reason or 'its owner says so'}"
+        yield f"no: {node.device.owner.not_accepting_reason or 'its owner does not accept work'}"
     if view.usage.pressure:
-        yield f"no: it is short of {', '.join(view.usage.pressure)}"
+        yield f"no: it is low on {', '.join(view.usage.pressure)}"
 
 
-def _why_not(node: str, replica: Any) -> str:
+def _rejection_reasons(node: str, replica: Any) -> str:
     """Why the scheduler rejected this node for the replica."""
     reasons = [rejection.reason for rejection in replica.placement.rejections if node in rejection.node_ids]
-    return "; ".join(reasons) or replica.placement.summary or "no place was looked for yet"
+    return "; ".join(reasons) or replica.placement.summary or "not scheduled yet"

@@ -11,7 +11,7 @@ from textual.markup import escape
 from textual.screen import ModalScreen
 from textual.widgets import Input, Static
 
-from cloudless.ctl.commands.dashboard.details import refusal
+from cloudless.ctl.commands.dashboard.details import error_lines
 from cloudless.errors import CloudlessError
 
 _BOX = """
@@ -37,16 +37,16 @@ class Confirm(ModalScreen[bool]):
             yield Static(f"{self._question}\n\n{self._consequence}", markup=False)
             yield Static(
                 f"[@click=screen.dismiss(True)][b]y[/b] {escape(self._what)}[/]   "
-                "[@click=screen.dismiss(False)][b]n[/b] leave it[/]",
+                "[@click=screen.dismiss(False)][b]n[/b] cancel[/]",
                 classes="keys",
             )
 
 
-class AskCount(ModalScreen[int | None]):
+class CountPrompt(ModalScreen[int | None]):
     """Prompts for a count; the result is None if it is cancelled."""
 
     BINDINGS: ClassVar[list[BindingType]] = [Binding("escape", "dismiss(None)")]
-    DEFAULT_CSS = f"AskCount {{ {_BOX} }}"
+    DEFAULT_CSS = f"CountPrompt {{ {_BOX} }}"
 
     def __init__(self, question: str, count: int, *, most: int) -> None:
         super().__init__()
@@ -57,16 +57,16 @@ class AskCount(ModalScreen[int | None]):
             yield Static(self._question, markup=False)
             yield Input(str(self._count), type="integer", max_length=len(str(self._most)), compact=True)
             yield Static("", id="wrong")
-            yield Static("[b]Enter[/b] scale   [b]Esc[/b] leave it", classes="keys")
+            yield Static("[b]Enter[/b] scale   [b]Esc[/b] cancel", classes="keys")
 
     def on_input_submitted(self, event: Input.Submitted) -> None:
         if event.value.isdecimal() and int(event.value) <= self._most:
             self.dismiss(int(event.value))
         else:
-            self.query_one("#wrong", Static).update(f"a number from 0 to {self._most}")
+            self.query_one("#wrong", Static).update(f"enter a number from 0 to {self._most}")
 
 
-class Say(ModalScreen[None]):
+class MessageDialog(ModalScreen[None]):
     """Shows the help or an error message until it is dismissed."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
@@ -74,15 +74,15 @@ class Say(ModalScreen[None]):
         Binding("j", "scroll(1)"),
         Binding("k", "scroll(-1)"),
     ]
-    DEFAULT_CSS = f"Say {{ {_BOX} }}"
+    DEFAULT_CSS = f"MessageDialog {{ {_BOX} }}"
 
     def __init__(self, text: str) -> None:
         super().__init__()
         self.text = text
 
     @classmethod
-    def refused(cls, what: str, error: CloudlessError) -> Say:
-        return cls("\n".join([f"{what}: not done", "", *refusal(error)]))
+    def refused(cls, what: str, error: CloudlessError) -> MessageDialog:
+        return cls("\n".join([f"{what}: failed", "", *error_lines(error)]))
 
     def compose(self) -> ComposeResult:
         with VerticalScroll(classes="box"):

@@ -19,7 +19,7 @@ from cloudless.ctl.commands.dashboard.board import Key, key_of
 from cloudless.ctl.commands.dashboard.columns import Field
 from cloudless.ctl.commands.dashboard.views import View
 from cloudless.ctl.output import table
-from cloudless.ctl.resources import Moment
+from cloudless.ctl.resources import TableContext
 
 _HEADER = Style(bold=True, dim=True)
 _CURSOR = Style(bold=True, reverse=True)
@@ -48,7 +48,7 @@ class Listing(ScrollView, can_focus=True):
         self.rebuilt = 0  # counts of rebuilds and repaints, which must not grow with the number of changes
         self.repainted = 0
         self._items: list[Any] = []
-        self._at = Moment(0)
+        self._at = TableContext(0)
         self._fields: tuple[Field, ...] = view.fields
         self._needed: list[int] = []
         self._layout: list[tuple[int, int]] = []
@@ -65,7 +65,7 @@ class Listing(ScrollView, can_focus=True):
     # content
 
     def show(
-        self, view: View, items: Sequence[Any], at: Moment, *, words: Sequence[str], scoped: bool, empty: str
+        self, view: View, items: Sequence[Any], at: TableContext, *, words: Sequence[str], scoped: bool, empty: str
     ) -> None:
         """Shows the items whose cells contain all `words`; `!word` excludes. `scoped` means that all items are in one
         namespace. The selection follows its item. `empty` is shown if there are no rows."""
@@ -93,7 +93,7 @@ class Listing(ScrollView, can_focus=True):
         if self._cursor != before:
             self._reveal()
 
-    def repaint(self, at: Moment) -> None:
+    def repaint(self, at: TableContext) -> None:
         """Repaints if the text of a visible cell has changed."""
         self._at = at
         visible = self._visible()
@@ -187,7 +187,7 @@ class Listing(ScrollView, can_focus=True):
 
 
 def _namespace(view: View) -> Field:
-    return Field("NAMESPACE", lambda item, _: view.resource.namespace(item), rank=1, least=8)
+    return Field("NAMESPACE", lambda item, _: view.resource.namespace(item), rank=1, width_min=8)
 
 
 def _matches(line: str, words: Sequence[str]) -> bool:

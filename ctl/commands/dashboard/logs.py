@@ -12,8 +12,8 @@ from textual.binding import Binding, BindingType
 from textual.screen import Screen
 from textual.widgets import Footer, Log, Static
 
-from cloudless.ctl.commands.dashboard.details import refusal
-from cloudless.ctl.commands.logs.command import Reader, request_of
+from cloudless.ctl.commands.dashboard.details import error_lines
+from cloudless.ctl.commands.logs.command import LogReader, request_of
 from cloudless.ctl.output import table
 
 if TYPE_CHECKING:
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 LINES_KEPT: Final = 5_000
 LINES_FIRST: Final = 500  # per replica
-REPLICAS_MOST: Final = 10
+REPLICAS_MAX: Final = 10
 _ESCAPE: Final = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(?:\x07|\x1b\\)?|.)?")
 
 
@@ -49,10 +49,10 @@ class LogScreen(Screen[None]):
 
     def __init__(self, title: str, replicas: list[Any]) -> None:
         super().__init__()
-        more = f" (the first {REPLICAS_MOST} of {len(replicas)})" if len(replicas) > REPLICAS_MOST else ""
+        more = f" (the first {REPLICAS_MAX} of {len(replicas)})" if len(replicas) > REPLICAS_MAX else ""
         self._title = f"Logs of {title}{more}"
-        self._replicas = replicas[:REPLICAS_MOST]
-        self._readers: list[Reader] = []
+        self._replicas = replicas[:REPLICAS_MAX]
+        self._readers: list[LogReader] = []
         self._arrived: deque[str] = deque(maxlen=LINES_KEPT)
 
     def compose(self) -> ComposeResult:
@@ -63,7 +63,7 @@ class LogScreen(Screen[None]):
     def on_mount(self) -> None:
         for replica in self._replicas:
             request = request_of(replica, container="", follow=True, tail=LINES_FIRST)
-            reader = Reader(self.app.ctl, replica, request, note=self._arrived.append)
+            reader = LogReader(self.app.ctl, replica, request, note=self._arrived.append)
             prefix = f"[{replica.id}] " if len(self._replicas) > 1 else ""
             self._readers.append(reader)
             threading.Thread(target=self._read, args=(reader, prefix), daemon=True).start()
@@ -82,7 +82,7 @@ class LogScreen(Screen[None]):
     def action_scroll(self, by: int) -> None:
         self.query_one(Log).scroll_relative(y=by, animate=False)
 
-    def _read(self, reader: Reader, prefix: str) -> None:
+    def _read(self, reader: LogReader, prefix: str) -> None:
         rest = b""
         for data in reader.chunks():
             *lines, rest = (rest + data).split(b"\n")
@@ -90,6 +90,6 @@ class LogScreen(Screen[None]):
         if rest:
             self._arrived.append(prefix + clean(rest))
         if reader.error is not None:
-            self._arrived.extend(prefix + line for line in refusal(reader.error))
+            self._arrived.extend(prefix + line for line in error_lines(reader.error))
         else:
-            self._arrived.append(f"{prefix}-- the log ends here")
+            self._arrived.append(f"{prefix}-- end of log")

@@ -11,19 +11,19 @@ from textual.suggester import SuggestFromList
 from textual.widgets import Footer, Input, Static
 
 from cloudless.ctl import resources
-from cloudless.ctl.commands.dashboard.actions import ActingScreen
+from cloudless.ctl.commands.dashboard.actions import ActionScreen
 from cloudless.ctl.commands.dashboard.board import key_of
-from cloudless.ctl.commands.dashboard.details import refusal
+from cloudless.ctl.commands.dashboard.details import error_lines
 from cloudless.ctl.commands.dashboard.listing import Listing
 from cloudless.ctl.commands.dashboard.views import BY_KIND, NODES, VIEWS, View
-from cloudless.ctl.resources import Moment, Resource
+from cloudless.ctl.resources import Resource, TableContext
 from cloudless.errors import CloudlessError
 
 WIDE: Final = 76  # minimum terminal width for full tab names
 QUIT: Final = ("q", "q!", "quit", "exit")
 
 
-class Overview(ActingScreen):
+class Overview(ActionScreen):
     """The first screen. A filter entered with `/` stays active and visible until it is cleared."""
 
     BINDINGS: ClassVar[list[BindingType]] = [
@@ -78,7 +78,7 @@ class Overview(ActingScreen):
     def tick(self) -> None:
         super().tick()
         board, listing, view = self.app.board, self.query_one(Listing), self._view
-        at = Moment(self.app.ctl.clock.now_ms(), board.away())
+        at = TableContext(self.app.ctl.clock.now_ms(), board.away())
         words = self.query_one("#filter", Input).value.lower().split()
         wanted = (view.resource, board.version(*view.depends), words, self._namespace)
         if wanted != self._shown:
@@ -101,14 +101,14 @@ class Overview(ActingScreen):
         board = self.app.board
         refused = board.refusals.get(view.resource.plural)
         if refused is not None:
-            return "  ".join(refusal(refused))
+            return "  ".join(error_lines(refused))
         if not board.is_complete(view.resource):
             return "" if board.outage else "Loading..."
         if words:
-            return f"No {view.resource.plural} with {' '.join(words)} in their lines. Esc shows all."
+            return f"No {view.resource.plural} match {' '.join(words)}. Esc shows all."
         return view.when_empty
 
-    def _count(self, at: Moment) -> None:
+    def _count(self, at: TableContext) -> None:
         """Updates the tab bar, which shows the healthy and total count of each list."""
         board, wide = self.app.board, self.size.width >= WIDE
         state = (board.version(*(view.resource for view in VIEWS)), wide, self._namespace, self._view.resource.plural)
@@ -119,9 +119,9 @@ class Overview(ActingScreen):
         for number, view in enumerate(VIEWS, 1):
             kind = view.resource
             count = ""
-            if view.is_well is not None:
+            if view.is_healthy is not None:
                 items = [item for item in board.items(kind) if self._is_here(view, item)]
-                count = f" {sum(view.is_well(item, at) for item in items)}/{len(items)}"
+                count = f" {sum(view.is_healthy(item, at) for item in items)}/{len(items)}"
             text = f"{number} {kind.plural if wide else kind.short[0]}{count}"
             look = "reverse bold" if view is self._view else "bold"
             tabs.append(f"[@click=screen.view('{kind.plural}')][{look}]{text}[/][/]")
@@ -188,7 +188,7 @@ class Overview(ActingScreen):
         try:
             kind = resources.find(word).plural
         except CloudlessError as error:
-            self.notify("\n".join(refusal(error)), severity="error", markup=False)
+            self.notify("\n".join(error_lines(error)), severity="error", markup=False)
             return
         if kind in BY_KIND:
             self.action_view(kind)

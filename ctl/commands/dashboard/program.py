@@ -12,7 +12,7 @@ from textual.binding import Binding, BindingType
 
 from cloudless.ctl.app import App
 from cloudless.ctl.commands.dashboard.board import Board
-from cloudless.ctl.commands.dashboard.dialogs import Say
+from cloudless.ctl.commands.dashboard.dialogs import MessageDialog
 from cloudless.ctl.commands.dashboard.feeds import Feeds
 from cloudless.ctl.commands.dashboard.overview import Overview
 from cloudless.ctl.resources import Resource
@@ -33,18 +33,18 @@ Lists
            words; !word: without
   0        all namespaces, or yours
   j k g G  move, as the arrows do
-  Enter    all about it, and why
+  Enter    details
   q Esc    back; in a list q quits
 
 Workloads and replicas
   l  logs
-  s  scale, asks first
-  r  restart, asks first
+  s  scale (prompts)
+  r  restart (confirms)
 
 Nodes
   c  cordon
   u  uncordon
-  r  drain, asks first
+  r  drain (confirms)
 """
 
 
@@ -118,7 +118,7 @@ class Dashboard(Terminal[None]):
         self._done.put(lambda: self._handle_exception(error))
 
     def action_help(self) -> None:
-        self.push_screen(Say(HELP))
+        self.push_screen(MessageDialog(HELP))
 
     def action_leave(self) -> None:
         self.pop_screen()

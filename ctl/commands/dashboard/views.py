@@ -9,7 +9,7 @@ from typing import Any, Final
 from cloudless.ctl.commands.dashboard.columns import Field
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age
-from cloudless.ctl.resources import Moment, Resource
+from cloudless.ctl.resources import Resource, TableContext
 from cloudless.ctl.resources.cells import rough_bytes, rough_cpu
 from cloudless.ctl.resources.event.resource import EVENT
 from cloudless.ctl.resources.node.device import node_status
@@ -22,13 +22,13 @@ from cloudless.ctl.resources.workload.resource import WORKLOAD
 
 @dataclass(frozen=True)
 class View:
-    """`order` sorts the items. `is_well` tests an item's health, if the kind has any. `depends` are the kinds whose
+    """`order` sorts the items. `is_healthy` tests an item's health, if the kind has any. `depends` are the kinds whose
     changes can affect the view."""
 
     resource: Resource
     fields: tuple[Field, ...]
     order: Callable[[Any], Any]
-    is_well: Callable[[Any, Moment], bool] | None
+    is_healthy: Callable[[Any, TableContext], bool] | None
     depends: tuple[Resource, ...]
     when_empty: str
     newest_first: bool = False
@@ -63,8 +63,8 @@ def _why(replica: Any) -> str:
 NODES: Final = View(
     NODE,
     (
-        Field("NAME", lambda v, _: v.node.id, least=12),
-        Field("STATUS", lambda v, _: node_status(v.node), least=11),
+        Field("NAME", lambda v, _: v.node.id, width_min=12),
+        Field("STATUS", lambda v, _: node_status(v.node), width_min=11),
         Field("CLASS", lambda v, _: field_word(v.node.device, "device_class"), rank=4),
         Field("CPU", lambda v, _: _used(v, "cpu_millis", rough_cpu), rank=1),
         Field("MEMORY", lambda v, _: _used(v, "memory_bytes", rough_bytes), rank=2),
@@ -76,35 +76,35 @@ NODES: Final = View(
     lambda v: v.node.id,
     lambda v, _: node_status(v.node) == "Ready",
     (NODE,),
-    "No nodes yet. `cloudlessctl token create` makes a token that lets one join.",
+    "No nodes yet. `cloudlessctl join` prints the command that adds one.",
 )
 
 WORKLOADS: Final = View(
     WORKLOAD,
     (
-        Field("NAME", lambda w, _: w.metadata.name, least=12),
+        Field("NAME", lambda w, _: w.metadata.name, width_min=12),
         Field("READY", lambda w, _: verdicts.ready(w)),
-        Field("STATUS", lambda w, _: "Terminating" if w.deleting else verdicts.status(w), least=11),
+        Field("STATUS", lambda w, _: "Terminating" if w.deleting else verdicts.status(w), width_min=11),
         Field("ROLLOUT", lambda w, _: rollout(w), rank=2),
         Field("AGE", lambda w, at: age(w.created_at_ms, at.now_ms), rank=3),
         Field("TYPE", lambda w, _: field_word(w.spec, "type"), rank=4),
-        Field("MESSAGE", lambda w, _: w.status.message or w.rollout.message, rank=5, least=16),
+        Field("MESSAGE", lambda w, _: w.status.message or w.rollout.message, rank=5, width_min=16),
     ),
     lambda w: (w.metadata.namespace, w.metadata.name),
     lambda w, at: verdicts.is_available(w) and not verdicts.problem(w, at.now_ms),
     (WORKLOAD,),
-    "No workloads yet. `cloudlessctl apply -f FILE` brings one.",
+    "No workloads yet. `cloudlessctl apply -f FILE` creates one.",
 )
 
 REPLICAS: Final = View(
     REPLICA,
     (
-        Field("NAME", lambda r, _: r.id, least=12),
-        Field("STATUS", lambda r, at: replica_status(r, at.away), least=18),
-        Field("NODE", lambda r, _: r.node_id, rank=1, least=10),
+        Field("NAME", lambda r, _: r.id, width_min=12),
+        Field("STATUS", lambda r, at: replica_status(r, at.away), width_min=18),
+        Field("NODE", lambda r, _: r.node_id, rank=1, width_min=10),
         Field("RESTARTS", lambda r, _: str(restarts(r)), rank=4),
         Field("AGE", lambda r, at: age(r.created_at_ms, at.now_ms), rank=3),
-        Field("MESSAGE", lambda r, _: _why(r), rank=5, least=16),
+        Field("MESSAGE", lambda r, _: _why(r), rank=5, width_min=16),
     ),
     lambda r: (r.namespace, r.workload, r.id),
     lambda r, at: replica_status(r, at.away) in ("Ready", "Succeeded"),
@@ -118,13 +118,13 @@ EVENTS: Final = View(
         Field("AGE", lambda e, at: age(e.time_ms, at.now_ms)),
         Field("SEVERITY", lambda e, _: field_word(e, "severity"), rank=4),
         Field("TYPE", lambda e, _: e.type, rank=3),
-        Field("RESOURCE", lambda e, _: e.resource, least=16),
-        Field("DESCRIPTION", lambda e, _: e.description, least=14),
+        Field("RESOURCE", lambda e, _: e.resource, width_min=16),
+        Field("DESCRIPTION", lambda e, _: e.description, width_min=14),
     ),
     lambda e: (-e.index, -e.sequence),
     None,
     (EVENT,),
-    "Nothing has happened yet.",
+    "No events yet.",
     newest_first=True,
 )
 

@@ -11,7 +11,6 @@ from cloudless import build
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl import renewal
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.client.client import gather
@@ -32,7 +31,7 @@ ASK_TIMEOUT_MS: Final = 3_000
 
 
 @dataclass(frozen=True)
-class Asked:
+class StatusReply:
     """What one coordinator answered, or why it did not."""
 
     address: str
@@ -54,10 +53,9 @@ def doctor(app: App, *, format: options.DataOutput = "table") -> int:
     cloudlessctl doctor
     cloudlessctl doctor -o json
     """
-    _check(format)
     app.settings.update({"stale": True})  # so that nodes are reported even without a leader
     asked = ask_all(app)
-    findings = [*_certificate(app), *_own_clock(asked), *_compare(asked), *_set_back(app, asked)]
+    findings = [*_certificate(app), *_own_clock(asked), *_compare(asked), *_log_rollback(app, asked)]
     if statuses := _statuses(asked):
         findings += _fabric(app, statuses)
     return _show(app, [*findings, *_versions(statuses, findings)], format)
@@ -72,31 +70,23 @@ def of_coordinators(app: App, *, format: options.DataOutput = "table") -> int:
     \b
     cloudlessctl cluster doctor
     """
-    _check(format)
     asked = ask_all(app)
     own = findings_of(Facts(app.clock.now_ms(), _statuses(asked)))
-    return _show(app, [*_compare(asked), *own, *_versions(_statuses(asked), own), *_set_back(app, asked)], format)
-
-
-def _check(format: str) -> None:
-    if format not in ("table", "json", "yaml"):
-        raise usage(f"-o: unknown format {format!r}", "use table, json or yaml")
+    return _show(app, [*_compare(asked), *own, *_versions(_statuses(asked), own), *_log_rollback(app, asked)], format)
 
 
 def _show(app: App, findings: list[Finding], format: str) -> int:
     if format == "table":
-        for line in in_words(findings):
-            app.print(line)
+        app.print_lines(in_words(findings))
     else:
-        value = [vars(finding) for finding in findings]
-        app.print(formats.to_json(value) if format == "json" else formats.to_yaml(value).rstrip("\n"))
+        formats.print_data(app, format, [vars(finding) for finding in findings])
     return exit_code(findings)
 
 
 def _certificate(app: App) -> list[Finding]:
     """Checks the context's certificate. Other commands renew it silently before it expires; only this check reports a
     failed renewal."""
-    not_renewed = renewal.renew_or_say_why(app)
+    not_renewed = renewal.renew_or_explain(app)
     expires_at_ms = app.context.expires_at_ms
     left_ms = expires_at_ms - app.clock.now_ms()
     whose = f"the certificate of {app.context.user}"
@@ -111,7 +101,7 @@ def _certificate(app: App) -> list[Finding]:
     return [Finding(OK, "certificate", f"{whose} is valid for another {span(left_ms)}")]
 
 
-def _own_clock(asked: list[Asked]) -> list[Finding]:
+def _own_clock(asked: list[StatusReply]) -> list[Finding]:
     skews_ms = sorted(one.skew_ms for one in asked if one.status is not None)
     if not skews_ms:
         return []
@@ -122,7 +112,7 @@ def _own_clock(asked: list[Asked]) -> list[Finding]:
     return [Finding(OK, "own clock", "agrees with the coordinators")]
 
 
-def _statuses(asked: list[Asked]) -> list[Any]:
+def _statuses(asked: list[StatusReply]) -> list[Any]:
     return [one.status for one in asked if one.status is not None]
 
 
@@ -140,7 +130,7 @@ def _fabric(app: App, statuses: list[Any]) -> list[Finding]:
     return [*findings_of(facts), *failures]
 
 
-def _compare(asked: list[Asked]) -> list[Finding]:
+def _compare(asked: list[StatusReply]) -> list[Finding]:
     """The findings about the coordinators, in a fixed order."""
     answered = [one for one in asked if one.status is not None]
     findings = [*_reachable(asked)]
@@ -151,18 +141,12 @@ def _compare(asked: list[Asked]) -> list[Finding]:
             findings.append(Finding(PROBLEM, "quorum", text, _after_loss("it")))
         return findings
     views = max((one.status for one in answered), key=lambda status: status.term).coordinators
-    return [
-        *findings,
-        *_quorum(answered, views),
-        *_leader(answered),
-        *_log(answered),
-        *_clocks(answered),
-    ]
+    return [*findings, *_quorum(answered, views), *_leader(answered), *_log(answered), *_clocks(answered)]
 
 
-def ask_all(app: App) -> list[Asked]:
+def ask_all(app: App) -> list[StatusReply]:
     """Queries each coordinator that the context or another coordinator knows, once."""
-    done: dict[str, Asked] = {}
+    done: dict[str, StatusReply] = {}
     waiting = list(dict.fromkeys(app.context.coordinators))
     while waiting:
         answers = gather([partial(_ask, app, address) for address in waiting])
@@ -177,7 +161,7 @@ def ask_all(app: App) -> list[Asked]:
         waiting = [addresses[0] for addresses in known if addresses and not set(addresses) & set(done)]
         waiting = list(dict.fromkeys(waiting))
     # Several addresses may belong to one coordinator.
-    found: dict[str, Asked] = {}
+    found: dict[str, StatusReply] = {}
     for one in done.values():
         found.setdefault(one.status.coordinator_id if one.status is not None else one.address, one)
     reached = {address for one in found.values() if one.status for view in one.status.coordinators
@@ -185,19 +169,19 @@ def ask_all(app: App) -> list[Asked]:
     return [one for one in found.values() if one.status is not None or one.address not in reached]
 
 
-def _ask(app: App, address: str) -> Asked:
+def _ask(app: App, address: str) -> StatusReply:
     client = app.client_at((address,), timeout_ms=ASK_TIMEOUT_MS)
     try:
         before_ms = app.clock.now_ms()
         status = client.call("Cluster", "GetStatus", control_pb2.GetStatusRequest())
-        return Asked(address, status, skew_ms=status.wall_clock_ms - (before_ms + app.clock.now_ms()) // 2)
+        return StatusReply(address, status, skew_ms=status.wall_clock_ms - (before_ms + app.clock.now_ms()) // 2)
     except CloudlessError as error:
-        return Asked(address, error=error)
+        return StatusReply(address, error=error)
     finally:
         client.close()
 
 
-def _reachable(asked: list[Asked]) -> list[Finding]:
+def _reachable(asked: list[StatusReply]) -> list[Finding]:
     found = []
     views = [view.coordinator for one in asked if one.status is not None for view in one.status.coordinators]
     ids = {address: known.id for known in views for address in known.api_addresses}
@@ -216,7 +200,7 @@ def _reachable(asked: list[Asked]) -> list[Finding]:
     return found
 
 
-def _quorum(answered: list[Asked], views: Any) -> list[Finding]:
+def _quorum(answered: list[StatusReply], views: Any) -> list[Finding]:
     engine = answered[0].status.store_engine
     if engine != "raft":
         text = f"the engine is {engine}: " + (
@@ -255,7 +239,7 @@ def _after_loss(survivor: str) -> str:
     )
 
 
-def _leader(answered: list[Asked]) -> list[Finding]:
+def _leader(answered: list[StatusReply]) -> list[Finding]:
     leaders = Counter(one.status.leader_id for one in answered)
     named = sorted(name for name in leaders if name)
     if not named:
@@ -266,7 +250,7 @@ def _leader(answered: list[Asked]) -> list[Finding]:
     return [Finding(OK, "leader", f"{named[0]}, term {max(one.status.term for one in answered)}")]
 
 
-def _log(answered: list[Asked]) -> list[Finding]:
+def _log(answered: list[StatusReply]) -> list[Finding]:
     newest = max(one.status.commit_index for one in answered)
     found = []
     for one in answered:
@@ -283,7 +267,7 @@ def _log(answered: list[Asked]) -> list[Finding]:
     return found or [Finding(OK, "log", f"committed up to {newest}, no coordinator is far behind")]
 
 
-def _set_back(app: App, asked: list[Asked]) -> list[Finding]:
+def _log_rollback(app: App, asked: list[StatusReply]) -> list[Finding]:
     """Checks whether nodes have assignments newer than the log. They ignore the log until it passes that index."""
     led = [one.status for one in asked if one.status is not None and one.status.leader_id]
     if not led:
@@ -313,7 +297,7 @@ def _versions(statuses: list[Any], found: list[Finding]) -> list[Finding]:
     return [Finding(OK, "versions", statuses[0].version)] if agree else []
 
 
-def _clocks(answered: list[Asked]) -> list[Finding]:
+def _clocks(answered: list[StatusReply]) -> list[Finding]:
     low, high = min(one.skew_ms for one in answered), max(one.skew_ms for one in answered)
     if high - low > SKEW_MS:
         text = f"the coordinators' clocks differ by {span(high - low)}"

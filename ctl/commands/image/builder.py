@@ -108,7 +108,7 @@ def find(environment: Mapping[str, str]) -> Builder:
             return Builder(Path(program).name, path, environment)
         faults.append(f"{program}: {fault}")
     raise FailedPrecondition(
-        f"there is nothing to build images with ({'; '.join(faults)})",
+        f"no image builder is available ({'; '.join(faults)})",
         reason="NoBuilder",
         remedy="install or start docker, podman or buildah, or push the image to a registry and name it in `image:`",
     )

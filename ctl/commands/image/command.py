@@ -33,13 +33,7 @@ def import_(
         str, typer.Argument(metavar="FILE", click_type=options.PathType(dir_okay=False, allow_dash=True))
     ],
     nodes: Annotated[
-        tuple[str, ...],
-        typer.Option(
-            "--node",
-            metavar="NODE",
-            autocompletion=options.names_of("node"),
-            help="Target node; repeatable.  [default: all ready nodes]",
-        ),
+        tuple[str, ...], options.node("--node", "Target node; repeatable.  [default: all ready nodes]")
     ] = (),
     reference: Annotated[
         str, typer.Option("--reference", metavar="NAME", help="Image name for an archive that has none.")
@@ -55,9 +49,7 @@ def import_(
     cloudlessctl image import - < web.tar.zst
     cloudlessctl image import hello.wasm --reference hello:1 --node phone
     """
-    from cloudless.ctl.commands.image import (
-        source as image_source,  # not at the top: every other command would load the decoders
-    )
+    from cloudless.ctl.commands.image import source as image_source  # loads the decoders
 
     named = [exact_node(app, name).node.id for name in nodes]
     with image_source.opened(archive) as source:
@@ -69,9 +61,7 @@ def import_(
     code = 0
     for node, outcome in zip(wanted, outcomes, strict=True):
         if isinstance(outcome, CloudlessError):
-            app.note(f"error: node/{node}: cannot import {source.name}: {outcome.message}")
-            if outcome.remedy:
-                app.note(f"hint: {outcome.remedy}")
+            app.note_error(outcome, f"node/{node}: cannot import {source.name}: {outcome.message}")
             code = code or outcome.exit_code
             continue
         names = ", ".join(found.reference or found.digest for found in outcome) or "nothing new"
@@ -83,13 +73,8 @@ def import_(
 def list_(
     app: App,
     *,
-    nodes: Annotated[
-        tuple[str, ...],
-        typer.Option(
-            "--node", metavar="NODE", autocompletion=options.names_of("node"), help="Only this node; repeatable."
-        ),
-    ] = (),
-    format: options.Output = "table",
+    nodes: Annotated[tuple[str, ...], options.node("--node", "Only this node; repeatable.")] = (),
+    format: Annotated[str, options.output(*formats.FORMATS)] = "table",
     no_headers: options.NoHeaders = False,
 ) -> int:
     """List the images on nodes.
@@ -97,40 +82,31 @@ def list_(
     \b
     cloudlessctl image list --node pi-1
     """
-    if format not in ("table", "wide", "json", "yaml", "name"):
-        raise usage(f"-o: unknown format {format!r}", "use table, wide, json, yaml or name")
     wanted = [NODE.get(app, name).node.id for name in nodes] or ready_nodes(app)
     answers = gather([lister(app, node) for node in wanted], threads=NODES_AT_ONCE)
     code = 0
     rows: list[dict[str, Any]] = []
     for node, answer in zip(wanted, answers, strict=True):
         if isinstance(answer, CloudlessError):
-            app.note(f"error: node/{node}: {answer.message}")
-            if answer.remedy:
-                app.note(f"hint: {answer.remedy}")
+            app.note_error(answer, f"node/{node}: {answer.message}")
             code = code or answer.exit_code
             continue
         rows += [{"node": node} | formats.plain(found) for found in answer]
     if format == "json":
         app.print(json.dumps({"items": rows}, indent=2))
     elif format == "yaml":
-        app.print("---\n".join(map(formats.to_yaml, rows)), end="")
+        formats.print_documents(app, format, rows)
     elif format == "name":
         for row in rows:
             app.print(row["reference"])
     else:
         wide = format == "wide"
+        header = ["NODE", "IMAGE", "DIGEST", "SIZE", *(["USED"] if wide else [])]
         cells = [
-            [
-                row["node"],
-                row["reference"],
-                row["digest"] if wide else row["digest"][:19],
-                rough_bytes(row["sizeBytes"]),
-            ]
+            [row["node"], row["reference"], row["digest"][: None if wide else 19], rough_bytes(row["sizeBytes"])]
             + ([_last_used(app, row)] if wide else [])
             for row in rows
         ]
-        header = ["NODE", "IMAGE", "DIGEST", "SIZE", *(["USED"] if wide else [])]
         table.show(app, header, cells, show_header=not no_headers)
     return code
 
@@ -142,8 +118,4 @@ def _last_used(app: App, row: dict[str, Any]) -> str:
     return f"{used} (pinned)" if row["pinned"] else used
 
 
-image.add_command(import_)
-image.add_command(list_)
-image.add_command(pull)
-image.add_command(prefetch)
-image.add_command(prune)
+image.add(import_, list_, pull, prefetch, prune)

@@ -30,7 +30,7 @@ _ARCH: Final = "arch"  # the node label
 
 
 @dataclass(frozen=True, slots=True)
-class _Pinned:
+class _PinnedImage:
     reference: str  # with a digest
     architecture: str
 
@@ -44,7 +44,7 @@ def build(app: App, parsed: Parsed) -> Parsed:
             raise
         app.note(f"warning: {error.message}; nodes will pull the images that `image:` names")
         return parsed
-    pinned: dict[str, _Pinned] = {}
+    pinned: dict[str, _PinnedImage] = {}
     for each in parsed.builds:
         if each.image not in pinned:
             app.note(f"building {each.image} with {builder.name}")
@@ -61,7 +61,7 @@ def without_building(app: App, parsed: Parsed) -> Parsed:
     return replace(parsed, manifests=tuple(_using(each, _deployed(app, each, names)) for each in parsed.manifests))
 
 
-def _deployed(app: App, manifest: Manifest, names: set[str]) -> dict[str, _Pinned]:
+def _deployed(app: App, manifest: Manifest, names: set[str]) -> dict[str, _PinnedImage]:
     wanted = {container.name: container.image for container in manifest.spec.containers if container.image in names}
     assert WORKLOAD.stub is not None
     try:
@@ -71,7 +71,7 @@ def _deployed(app: App, manifest: Manifest, names: set[str]) -> dict[str, _Pinne
     if stored is None:
         return {}
     return {
-        wanted[container.name]: _Pinned(container.image, stored.placement.node_selector.get(_ARCH, ""))
+        wanted[container.name]: _PinnedImage(container.image, stored.placement.node_selector.get(_ARCH, ""))
         for container in stored.containers
         if container.name in wanted and container.image.startswith(f"{BUILT_REGISTRY}/")
     }
@@ -79,7 +79,7 @@ def _deployed(app: App, manifest: Manifest, names: set[str]) -> dict[str, _Pinne
 
 def _distribute(
     app: App, builder: builders.Builder, build: ImageBuild, image: builders.BuiltImage, archive: Path
-) -> _Pinned:
+) -> _PinnedImage:
     nodes = ready_nodes(app, architecture=image.architecture)
     repository = _repository(build.image)
     tagged = f"{repository}:{image.id[:16]}"
@@ -93,11 +93,11 @@ def _distribute(
             if not isinstance(outcome, CloudlessError):
                 digests[node] = outcome[0].digest
             elif digests or any(not isinstance(other, CloudlessError) for other in outcomes):
-                app.note(f"warning: node/{node} did not take {build.image}: {outcome.message}")
+                app.note(f"warning: node/{node} did not import {build.image}: {outcome.message}")
             else:
                 raise outcome
     app.note(f"{build.image} is on {len(digests)} of {len(nodes)} ready {image.architecture} nodes")
-    return _Pinned(f"{repository}@{next(iter(digests.values()))}", image.architecture)
+    return _PinnedImage(f"{repository}@{next(iter(digests.values()))}", image.architecture)
 
 
 def _already_there(app: App, nodes: list[str], reference: str) -> dict[str, str]:
@@ -117,7 +117,7 @@ def _repository(image: str) -> str:
     return f"{BUILT_REGISTRY}/{re.sub(r'[^a-z0-9]+', '-', name.lower()).strip('-')}"
 
 
-def _using(manifest: Manifest, pinned: Mapping[str, _Pinned]) -> Manifest:
+def _using(manifest: Manifest, pinned: Mapping[str, _PinnedImage]) -> Manifest:
     spec = manifest.spec
     used = [pinned[container.image] for container in spec.containers if container.image in pinned]
     if not used:

@@ -24,10 +24,7 @@ from cloudless.errors import CloudlessError, FailedPrecondition
 NODES_AT_ONCE: Final = 16
 _WITHOUT_IMAGES: Final = ("process", "wasm")
 
-_Node = Annotated[
-    tuple[str, ...],
-    typer.Option("--node", metavar="NODE", autocompletion=options.names_of("node"), help="Node; repeatable."),
-]
+_Node = Annotated[tuple[str, ...], options.node("--node", "Node; repeatable.")]
 _Selector = Annotated[
     str, typer.Option("-l", "--selector", metavar="SELECTOR", help="Node label selector, such as zone=home.")
 ]
@@ -107,7 +104,7 @@ def prune(
     code = 0
     for node, outcome in zip(wanted, gather(map(pruner, wanted), threads=NODES_AT_ONCE), strict=True):
         if isinstance(outcome, CloudlessError):
-            code = code or _tell_failure(app, node, outcome)
+            code = code or app.note_error(outcome, f"node/{node}: {outcome.message}")
             continue
         for image in outcome:
             app.print(f"node/{node}: removed {image.reference} ({rough_bytes(image.size_bytes)})")
@@ -139,12 +136,12 @@ def _wanted(app: App, nodes: tuple[str, ...], selector: str, all_nodes: bool) ->
 def _pull_on(app: App, images: tuple[str, ...], nodes: list[str]) -> int:
     work = [(node, image) for node in nodes for image in images]
     with Progress(app) as progress:
-        board = _Board(progress, total=len(work))
-        outcomes = gather([_puller(app, node, image, board) for node, image in work], threads=NODES_AT_ONCE)
+        pulls = _PullProgress(progress, total=len(work))
+        outcomes = gather([_puller(app, node, image, pulls) for node, image in work], threads=NODES_AT_ONCE)
     code = 0
     for (node, image), outcome in zip(work, outcomes, strict=True):
         if isinstance(outcome, CloudlessError):
-            code = code or _tell_failure(app, node, outcome, image=image)
+            code = code or app.note_error(outcome, f"node/{node}: {image}: {outcome.message}")
             continue
         size = rough_bytes(outcome.size_bytes)
         where = f", from node {', '.join(outcome.from_nodes)}" if outcome.from_nodes else ""
@@ -152,21 +149,14 @@ def _pull_on(app: App, images: tuple[str, ...], nodes: list[str]) -> int:
     return code
 
 
-def _tell_failure(app: App, node: str, error: CloudlessError, *, image: str = "") -> int:
-    app.note(f"error: node/{node}: {f'{image}: ' if image else ''}{error.message}")
-    if error.remedy:
-        app.note(f"hint: {error.remedy}")
-    return error.exit_code
-
-
-class _Board:
+class _PullProgress:
     """The progress of all pulls, shown in one line."""
 
     def __init__(self, progress: Progress, *, total: int) -> None:
         self._progress, self._total, self._done = progress, total, 0
         self._lock = threading.Lock()
 
-    def tell(self, node: str, message: str) -> None:
+    def show(self, node: str, message: str) -> None:
         with self._lock:
             self._progress.show(f"{self._done} of {self._total} pulled; {node}: {message}")
 
@@ -175,7 +165,7 @@ class _Board:
             self._done += 1
 
 
-def _puller(app: App, node: str, image: str, board: _Board) -> Callable[[], Any]:
+def _puller(app: App, node: str, image: str, pulls: _PullProgress) -> Callable[[], Any]:
     def run() -> Any:
         request = control_pb2.PullImageRequest(node_id=node, image=image)
         messages, cancel = app.client.stream("Image", "PullImage", request)
@@ -185,12 +175,12 @@ def _puller(app: App, node: str, image: str, board: _Board) -> Callable[[], Any]
                 if message.HasField("image"):
                     found = message.image
                 else:
-                    board.tell(node, message.progress.message)
+                    pulls.show(node, message.progress.message)
         finally:
             cancel()
         if found is None:
             raise FailedPrecondition("the node finished the pull without reporting an image", reason="PullIncomplete")
-        board.done()
+        pulls.done()
         return found
 
     return run

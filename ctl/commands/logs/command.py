@@ -17,7 +17,7 @@ from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options, run_options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.logs import merge
-from cloudless.ctl.commands.logs.resume import Tail
+from cloudless.ctl.commands.logs.resume import OverlapFilter
 from cloudless.ctl.resources import kinds
 from cloudless.ctl.resources.replica import lookup
 from cloudless.ctl.resources.replica.resource import REPLICA
@@ -26,7 +26,7 @@ from cloudless.ctl.terminal import terminal
 from cloudless.errors import CloudlessError, NotFound
 
 REPLICAS_MAX: Final = 100  # logs that are followed or read at once
-_STOOD_MS: Final = 2_000  # a stream that lasted this long counts as opened, even without output
+_ESTABLISHED_MS: Final = 2_000  # a stream that lasted this long counts as opened, even without output
 _OVERLAP_MS: Final = 10_000  # overlap to reread after a reconnect, for clock skew
 
 
@@ -62,12 +62,7 @@ def logs(
             "--prefix/--no-prefix", help="Prefix each line with its replica.  [default: for several replicas]"
         ),
     ] = None,
-    attempt: Annotated[
-        int,
-        typer.Option(
-            "--attempt", metavar="N", min=0, max=2**30, show_default=False, help="Of a step.  [default: the last one]"
-        ),
-    ] = 0,
+    attempt: Annotated[int, options.number("--attempt", "Attempt of a step.  [default: the last one]", max=2**30)] = 0,
     token: run_options.Token = 0,
 ) -> int:
     """Print the logs of replicas, or of the job steps of a workflow run.
@@ -126,9 +121,9 @@ def logs(
         request.since_ms, request.previous, request.timestamps = since_ms, previous, timestamps
         label = f"[{replica.id}{f' {name}' if all_containers or (container and several) else ''}] "
         shown = prefix if prefix is not None else several and (all_containers or not single)
-        readers.append(Reader(app, replica, request, prefix=label if shown else ""))
+        readers.append(LogReader(app, replica, request, prefix=label if shown else ""))
     if several:
-        to = _write_harmless if sys.stdout.isatty() else write
+        to = _write_sanitized if sys.stdout.isatty() else write
         merge.together(readers, to, follow=follow, timestamps=timestamps)
     else:
         readers[0].run()
@@ -144,8 +139,8 @@ def _access_logs(app: App, ingress: Any, request: Any, *, prefix: bool | None) -
         asked = control_pb2.LogsRequest(node_id=node)
         asked.MergeFrom(request)
         label = f"[{node}] " if (len(nodes) > 1 if prefix is None else prefix) else ""
-        readers.append(Reader(app, types_pb2.Replica(id=request.ingress, node_id=node), asked, prefix=label))
-    merge.together(readers, _write_harmless if sys.stdout.isatty() else write, follow=request.follow, timestamps=True)
+        readers.append(LogReader(app, types_pb2.Replica(id=request.ingress, node_id=node), asked, prefix=label))
+    merge.together(readers, _write_sanitized if sys.stdout.isatty() else write, follow=request.follow, timestamps=True)
     return _failures(app, readers, single=len(nodes) == 1, noun="nodes")
 
 
@@ -180,7 +175,7 @@ def _containers(app: App, replica: Any, container: str, all_containers: bool) ->
     return names or [""]
 
 
-class Reader:
+class LogReader:
     """Reads the log of one replica. `error` is set if it could not be read to the end. Notices go to `note`, or by
     default to stderr."""
 
@@ -231,7 +226,7 @@ class Reader:
         if not request.follow:
             yield from (message.data for message in self._open(request))
             return
-        tail, position = Tail(timestamps=request.timestamps), 0
+        tail, position = OverlapFilter(timestamps=request.timestamps), 0
         heard_ms, failures = app.clock.monotonic_ms(), 0
         request.timestamps = True
         while True:
@@ -243,18 +238,18 @@ class Reader:
                     if message.missed_bytes:
                         self._note(
                             f"warning: {message.missed_bytes} bytes of the log of {self.replica.id} are missing: they "
-                            "were rotated away during a break"
+                            "were rotated away while the stream was interrupted"
                         )
                     yield tail.new(message.data)
                     if tail.repeats:
                         tail.repeats = False
-                        self._note(f"note: after a break in the log of {self.replica.id}, lines may come twice")
+                        self._note(f"note: the log of {self.replica.id} was interrupted; lines may repeat")
                 yield tail.end()
                 return
             except CloudlessError as error:
-                stood = tail.begun or app.clock.monotonic_ms() - began_ms >= _STOOD_MS
+                established = tail.begun or app.clock.monotonic_ms() - began_ms >= _ESTABLISHED_MS
                 failures += 1
-                if not (stood and log_may_return(error)) or failures > RECONNECT_ATTEMPTS_MAX:
+                if not (established and log_may_return(error)) or failures > RECONNECT_ATTEMPTS_MAX:
                     raise
             if self._stopped:
                 return
@@ -281,11 +276,11 @@ def write(data: bytes) -> None:
     sys.stdout.buffer.flush()
 
 
-def _write_harmless(lines: bytes) -> None:
-    write(terminal.harmless_lines(lines))
+def _write_sanitized(lines: bytes) -> None:
+    write(terminal.sanitize_lines(lines))
 
 
-def _failures(app: App, readers: list[Reader], *, single: bool, noun: str = "replicas") -> int:
+def _failures(app: App, readers: list[LogReader], *, single: bool, noun: str = "replicas") -> int:
     """Reports each unreadable log with its node. Returns the exit status of the first failure, or 0."""
     failed = [(reader.replica, reader.error) for reader in readers if reader.error is not None]
     if not failed:

@@ -55,13 +55,15 @@ def _split(line: bytes, when: bytes) -> Line:
     return (found.group(), line[found.end() :]) if found else (when, line)
 
 
-def _read(source: Source, timestamps: bool, into: Callable[[Line], None], ended: Callable[[], None]) -> None:
+def _read(source: Source, timestamps: bool, put: Callable[[Line | None], None]) -> None:
+    """Passes each line to `put` on another thread, and None at the end."""
+
     def run() -> None:
         try:
             for line in lines(source, timestamps=timestamps):
-                into(line)
+                put(line)
         finally:
-            ended()
+            put(None)
 
     threading.Thread(target=run, daemon=True).start()
 
@@ -69,7 +71,7 @@ def _read(source: Source, timestamps: bool, into: Callable[[Line], None], ended:
 def _merge(sources: Sequence[Source], write: Callable[[bytes], Any], timestamps: bool) -> None:
     queues: list[queue.Queue[Line | None]] = [queue.Queue(LINES_HELD) for _ in sources]
     for source, own in zip(sources, queues, strict=True):
-        _read(source, timestamps, own.put, lambda own=own: own.put(None))  # type: ignore[misc]
+        _read(source, timestamps, own.put)
     heads: list[tuple[bytes, int, bytes]] = []
     held, size = [], 0
 
@@ -92,27 +94,22 @@ def _merge(sources: Sequence[Source], write: Callable[[bytes], Any], timestamps:
 
 
 def _follow(sources: Sequence[Source], write: Callable[[bytes], Any], timestamps: bool) -> None:
-    arrived: queue.Queue[tuple[int, Line | None]] = queue.Queue(_BATCH_LINES)
-    for number, source in enumerate(sources):
-        _read(
-            source,
-            timestamps,
-            lambda line, number=number: arrived.put((number, line)),  # type: ignore[misc]
-            lambda number=number: arrived.put((number, None)),  # type: ignore[misc]
-        )
+    arrived: queue.Queue[Line | None] = queue.Queue(_BATCH_LINES)
+    for source in sources:
+        _read(source, timestamps, arrived.put)
     left = len(sources)
     while left:
-        batch: list[tuple[bytes, int, bytes]] = []
+        batch: list[Line] = []
         until_s = 0.0
         while len(batch) < _BATCH_LINES and left:
             try:
-                number, line = arrived.get(timeout=max(until_s - time.monotonic(), 0) if until_s else None)
+                line = arrived.get(timeout=max(until_s - time.monotonic(), 0) if until_s else None)
             except queue.Empty:
                 break
             until_s = until_s or time.monotonic() + _MOMENT_S
             if line is None:
                 left -= 1
             else:
-                batch.append((line[0], number, line[1]))
+                batch.append(line)
         batch.sort(key=lambda item: item[0])  # stable: lines of one log keep their order
-        write(b"".join(text for _, _, text in batch))
+        write(b"".join(text for _, text in batch))

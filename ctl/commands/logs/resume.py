@@ -14,7 +14,7 @@ _SAME_WITHIN_S: Final = 2.0
 _STAMP: Final = re.compile(rb"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3})Z ")
 
 
-class Tail:
+class OverlapFilter:
     """Takes timestamped lines and returns them with or without timestamps, removing duplicates after a reconnect.
 
     After `resume`, the log is read again from shortly before the break, and lines that match the last ones shown are
@@ -51,10 +51,10 @@ class Tail:
             self._held.append(line)
             self._places = [place + 1 for place in self._places if _same(self._before[place], line)]
             if self._places and self._places[-1] == len(self._before):
-                return self._go_on(lines[number + 1 :])
+                return self._finish_matching(lines[number + 1 :])
             if not self._places:
                 self.repeats = True
-                return self._go_on([*self._held, *lines[number + 1 :]])
+                return self._finish_matching([*self._held, *lines[number + 1 :]])
         return b""
 
     def end(self) -> bytes:
@@ -62,7 +62,7 @@ class Tail:
         rest, self._rest = self._rest, b""
         return self._text(rest)
 
-    def _go_on(self, lines: list[bytes]) -> bytes:
+    def _finish_matching(self, lines: list[bytes]) -> bytes:
         self._matching, self._held, self._before = False, [], []
         return self._show(lines)
 

@@ -30,7 +30,7 @@ class Source:
     label: str = ""
 
 
-class _Notes:
+class _DelayedNote:
     """Delays notes: every job waits briefly before it starts, which is worth reporting only if the wait lasts or
     nothing follows it."""
 
@@ -75,7 +75,7 @@ class StepLogs:
             return 0
         if not jobs:
             history = calls.command(self._app, run.namespace, "workflow", "history", f"run/{run.id}")
-            raise NotFound(f"run/{run.id} has no job step, and others have no logs", remedy=f"see `{history}`")
+            raise NotFound(f"run/{run.id} has no job step, and only job steps have logs", remedy=f"see `{history}`")
         sources = self._started(jobs, attempt)
         if self._follow and not attempt:
             self._follow_all(jobs, sources)
@@ -150,7 +150,7 @@ class StepLogs:
 
     def _write(self, data: bytes) -> None:
         with self._writing:
-            sys.stdout.buffer.write(terminal.harmless_lines(data) if sys.stdout.isatty() else data)
+            sys.stdout.buffer.write(terminal.sanitize_lines(data) if sys.stdout.isatty() else data)
             sys.stdout.buffer.flush()
 
     def _chunks(self, source: Source) -> Iterator[bytes]:
@@ -167,7 +167,7 @@ class StepLogs:
         )
         had = failures = 0
         while True:
-            position, notes = 0, _Notes(self._app, delay_s=_NOTE_DELAY_S if self._follow else 0)
+            position, notes = 0, _DelayedNote(self._app, delay_s=_NOTE_DELAY_S if self._follow else 0)
             messages, cancel = self._app.client.stream("StepJob", "GetStepLogs", request)
             try:
                 for message in messages:
@@ -186,5 +186,5 @@ class StepLogs:
                 cancel()
             if had and request.tail_lines:
                 had = 0
-                self._app.note(f"note: after a break in the log of {source.step}, lines may be missing or come twice")
+                self._app.note(f"note: the log of {source.step} was interrupted; lines may be missing or repeat")
             time.sleep(reconnect_delay_ms(failures) / 1000)

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 import typer
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import positive_duration_ms, usage
+from cloudless.ctl.arguments import positive_duration_ms
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
-from cloudless.ctl.commands.network.ping import pinged, target_of, way
+from cloudless.ctl.commands.network.ping import describe_path, run_ping, target_of
 from cloudless.ctl.output import formats
 from cloudless.findings import OK, Finding, exit_code, in_words
 
@@ -20,22 +20,12 @@ PINGS_MAX: Final = 1000
 network = group("network", "Inspect the network between nodes.")
 
 
-def _checked(format: str) -> str:
-    if format not in ("table", "json", "yaml"):
-        raise usage(f"-o: unknown format {format!r}", "use table, json or yaml")
-    return format
-
-
-def _print(app: App, format: str, value: Any) -> None:
-    app.print(formats.to_json(value) if format == "json" else formats.to_yaml(value).rstrip("\n"))
-
-
 @command("path")
 def path(
     app: App,
     *,
-    source: Annotated[str, typer.Argument(metavar="NODE", autocompletion=options.names_of("node"))],
-    target: Annotated[str, typer.Argument(metavar="NODE", autocompletion=options.names_of("node"))],
+    source: options.Node,
+    target: options.Node,
     format: options.DataOutput = "table",
 ) -> None:
     """Probe and show the path from one node to another.
@@ -43,28 +33,19 @@ def path(
     \b
     cloudlessctl network path pi-1 laptop
     """
-    _checked(format)
     request = control_pb2.GetPathRequest(source=source, target=target)
     answer = app.client.call("Node", "GetPath", request)
-    if format == "table":
-        app.print(_words(answer))
-    else:
-        _print(app, format, formats.plain(answer))
-
-
-def _words(answer: Any) -> str:
     found = answer.path
-    return (
-        f"{answer.source} reaches {answer.target} {way(found)}, "
-        f"{found.rtt_us / 1000:.1f} ms there and back (session begun by {found.begun_by})"
-    )
+    trip = f"{found.rtt_us / 1000:.1f} ms round trip (session opened by {found.begun_by})"
+    text = f"{answer.source} reaches {answer.target} {describe_path(found)}, {trip}"
+    formats.print_result(app, format, formats.plain(answer), text)
 
 
 @command("ping")
 def ping(
     app: App,
     *,
-    source: Annotated[str, typer.Argument(metavar="NODE", autocompletion=options.names_of("node"))],
+    source: options.Node,
     target: Annotated[str, typer.Argument(metavar="TARGET", autocompletion=options.names_of("node"))],
     count: Annotated[
         int, typer.Option("-c", "--count", metavar="COUNT", min=1, max=PINGS_MAX, help="Number of probes.")
@@ -75,14 +56,7 @@ def ping(
     ] = 0,
     port: Annotated[
         int,
-        typer.Option(
-            "--port",
-            metavar="PORT",
-            min=0,
-            max=65535,
-            show_default=False,
-            help="Port of a service or replica; its first port by default.",
-        ),
+        options.number("--port", "Port of a service or replica; its first port by default.", metavar="PORT", max=65535),
     ] = 0,
     format: options.DataOutput = "table",
 ) -> int:
@@ -97,15 +71,11 @@ def ping(
     cloudlessctl network ping pi-1 laptop
     cloudlessctl network ping pi-1 default/web --count 10 --interval 200ms
     """
-    _checked(format)
     request = control_pb2.PingRequest(source=source, count=count, size_bytes=size, port=port)
     request.interval_ms = positive_duration_ms(interval, "--interval")
     target_of(request, target, namespace=app.namespace)
-    summary = pinged(app, request, quiet=format != "table")
-    if format != "table":
-        _print(app, format, summary.data())
-    else:
-        app.print(summary.words())
+    summary = run_ping(app, request, quiet=format != "table")
+    formats.print_result(app, format, summary.data(), summary.words())
     return int(not summary.trips_us)
 
 
@@ -124,7 +94,6 @@ def doctor(
     cloudlessctl network doctor
     cloudlessctl network doctor pi-1
     """
-    _checked(format)
     answers, _ = app.client.stream("Node", "DiagnoseNetwork", control_pb2.DiagnoseNetworkRequest(id=node))
     every: list[tuple[str, Finding]] = []
     for answer in answers:
@@ -132,13 +101,12 @@ def doctor(
         every += [(answer.node_id, finding) for finding in findings]
         if format == "table":
             told = findings if node else [finding for finding in findings if finding.level != OK]
-            app.print(f"{answer.node_id}:" if told else f"{answer.node_id}: all is well")
+            app.print(f"{answer.node_id}:" if told else f"{answer.node_id}: no problems")
             for line in in_words(told):
                 app.print(f"  {line}")
     if format != "table":
-        _print(app, format, [{"node": name, **vars(finding)} for name, finding in every])
+        formats.print_data(app, format, [{"node": name, **vars(finding)} for name, finding in every])
     return exit_code(finding for _, finding in every)
 
 
-for _command in (path, ping, doctor):
-    network.add_command(_command)
+network.add(path, ping, doctor)

@@ -10,10 +10,10 @@ from cloudless.ctl.arguments import usage
 from cloudless.ctl.output.formats import plain
 
 _KINDS: Final = ("node", "service", "replica", "name")
-_WORDS: Final = {"direct": "directly at", "punched": "through an opened NAT at", "relayed": "through the relay at"}
+_WORDS: Final = {"direct": "directly at", "punched": "through NAT traversal at", "relayed": "through the relay at"}
 
 
-def way(path: Any) -> str:
+def describe_path(path: Any) -> str:
     """Describes the path to a node."""
     return f"{_WORDS.get(path.kind, 'at')} {path.relay or path.endpoint}"
 
@@ -36,7 +36,7 @@ def target_of(request: Any, text: str, *, namespace: str) -> None:
 
 
 @dataclass
-class Summary:
+class PingSummary:
     """`trips_us` has the round-trip times of the answered probes."""
 
     source: str = ""
@@ -53,24 +53,24 @@ class Summary:
         counted = f"{self.sent} sent, {len(self.trips_us)} answered, {self.lost_percent} % lost"
         if not self.trips_us:
             return counted
-        least, mean, most = (each / 1000 for each in self._figures())
-        return f"{counted}; {least:.1f}/{mean:.1f}/{most:.1f} ms (least, mean, most)"
+        least, mean, most = (each / 1000 for each in self._min_mean_max())
+        return f"{counted}; {least:.1f}/{mean:.1f}/{most:.1f} ms (min/avg/max)"
 
     def data(self) -> dict[str, Any]:
         found: dict[str, Any] = {"source": self.source, "target": self.target, "sent": self.sent}
         found |= {"received": len(self.trips_us), "lostPercent": self.lost_percent}
         if self.trips_us:
-            found["rttUs"] = dict(zip(("min", "mean", "max"), self._figures(), strict=True))
+            found["rttUs"] = dict(zip(("min", "mean", "max"), self._min_mean_max(), strict=True))
         return found | {"pongs": self.pongs}
 
-    def _figures(self) -> tuple[int, int, int]:
+    def _min_mean_max(self) -> tuple[int, int, int]:
         return min(self.trips_us), round(sum(self.trips_us) / len(self.trips_us)), max(self.trips_us)
 
 
-def pinged(app: App, request: Any, *, quiet: bool) -> Summary:
+def run_ping(app: App, request: Any, *, quiet: bool) -> PingSummary:
     """Runs the ping, printing each reply unless `quiet`. Ctrl-C ends it early."""
     answers, cancel = app.client.stream("Node", "Ping", request)
-    summary = Summary()
+    summary = PingSummary()
     app.flush_lines()
     try:
         for answer in answers:
@@ -89,4 +89,4 @@ def pinged(app: App, request: Any, *, quiet: bool) -> Summary:
 def _line(pong: Any) -> str:
     if pong.lost:
         return str(pong.lost)
-    return f"{pong.rtt_us / 1000:.1f} ms" + (f", {way(pong.path)}" if pong.HasField("path") else "")
+    return f"{pong.rtt_us / 1000:.1f} ms" + (f", {describe_path(pong.path)}" if pong.HasField("path") else "")

@@ -86,11 +86,11 @@ class Target:
         with self._lock:
             if self._replica is None:
                 self._replica = lookup.one(self._app, self._word, verb="port-forward")
-                self._app.note(f"forwarding now to replica {self._replica.id}")
+                self._app.note(f"now forwarding to replica {self._replica.id}")
             return self._replica
 
-    def left(self, replica: Any) -> None:
-        """Marks this replica as failed. If the target is a workload, the next connection selects a replica again."""
+    def mark_failed(self, replica: Any) -> None:
+        """If the target is a workload, the next connection selects a replica again."""
         with self._lock:
             if not self.single and self._replica is replica:
                 self._replica = None
@@ -103,7 +103,7 @@ class Forwarder:
         self._app = app
         self._target = target
         self._listeners: list[tuple[socket.socket, int]] = []
-        self._room = threading.BoundedSemaphore(CONNECTIONS_MAX)
+        self._slots = threading.BoundedSemaphore(CONNECTIONS_MAX)
         self._stopped = threading.Event()
         self._fatal: CloudlessError | None = None
         self._hinted: set[str] = set()
@@ -128,11 +128,11 @@ class Forwarder:
 
     def _accept(self, listener: socket.socket, port: int) -> None:
         while not self._stopped.is_set():
-            self._room.acquire()
+            self._slots.acquire()
             try:
                 accepted, address = listener.accept()
             except OSError:
-                self._room.release()
+                self._slots.release()
                 if self._stopped.wait(0.1):  # if not stopped, file descriptors ran out; wait for connections to close
                     return
                 continue
@@ -142,13 +142,13 @@ class Forwarder:
         try:
             Connection(self._app, self._target, accepted, port).run()
         except CloudlessError as error:
-            self._say(f"{address[0]}:{address[1]}", port, error)
+            self._report(f"{address[0]}:{address[1]}", port, error)
             if isinstance(error, NotFound) and self._target.single:
                 self._fatal = error
         finally:
-            self._room.release()
+            self._slots.release()
 
-    def _say(self, source: str, port: int, error: CloudlessError) -> None:
+    def _report(self, source: str, port: int, error: CloudlessError) -> None:
         self._app.note(f"error: {source} -> {self._target.name}, port {port}: {error.message}")
         if error.remedy and error.reason not in self._hinted:
             self._hinted.add(error.reason)
@@ -156,40 +156,13 @@ class Forwarder:
 
 
 class Connection:
-    """One accepted connection. It closes the socket, with a reset unless the connection ended gracefully."""
+    """One accepted connection and its RPC, which is retried as long as no data has been sent."""
 
     def __init__(self, app: App, target: Target, accepted: socket.socket, port: int) -> None:
         self._app = app
         self._target = target
         self._socket = accepted
         self._port = port
-
-    def run(self) -> None:
-        """Returns when both sides have ended. Raises the error of a failed connection attempt, or Unavailable
-        (`Cut`)."""
-        whole = False
-        try:
-            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            with _Call(self) as call:
-                call.open()
-                whole = call.move()
-        finally:
-            if not whole:
-                with contextlib.suppress(OSError):
-                    self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _ABORT)
-            with contextlib.suppress(OSError):
-                self._socket.shutdown(socket.SHUT_RD)  # wakes the thread that reads it
-            self._socket.close()
-
-
-class _Call:
-    """The RPC for one connection. It is retried as long as no data has been sent."""
-
-    def __init__(self, connection: Connection) -> None:
-        self._connection = connection
-        self._app = connection._app
-        self._target = connection._target
-        self._socket = connection._socket
         self._messages: Iterator[Any] = iter(())
         self._cancel: Any = None
         self._over = threading.Event()
@@ -197,12 +170,23 @@ class _Call:
         self._outgoing: queue.SimpleQueue[Any] = queue.SimpleQueue()
         self._window = Window()
 
-    def __enter__(self) -> _Call:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._end()
-        self._window.close()
+    def run(self) -> None:
+        """Returns when both sides have ended, and closes the socket, with a reset unless they ended gracefully. Raises
+        the error of a failed connection attempt, or Unavailable (`Cut`)."""
+        whole = False
+        try:
+            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            self._open()
+            whole = self._relay()
+        finally:
+            self._end()
+            self._window.close()
+            if not whole:
+                with contextlib.suppress(OSError):
+                    self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _ABORT)
+            with contextlib.suppress(OSError):
+                self._socket.shutdown(socket.SHUT_RD)  # wakes the thread that reads it
+            self._socket.close()
 
     def _end(self) -> None:
         self._over.set()
@@ -211,7 +195,7 @@ class _Call:
             self._cancel()
             self._cancel = None
 
-    def open(self) -> None:
+    def _open(self) -> None:
         """Returns once the replica's side is connected."""
         began_ms = self._app.clock.monotonic_ms()
         while True:
@@ -222,7 +206,7 @@ class _Call:
             except CloudlessError as error:
                 self._end()
                 if replica is not None and error.reason in _OF_THIS_REPLICA:
-                    self._target.left(replica)
+                    self._target.mark_failed(replica)
                 elsewhere = error.reason in _OF_THIS_REPLICA and not self._target.single
                 again = elsewhere or isinstance(error, Unavailable) or error.reason == "NodeNotConnected"
                 if not again or self._app.clock.monotonic_ms() - began_ms >= RETRY_MS:
@@ -230,14 +214,12 @@ class _Call:
             time.sleep(_RETRY_DELAY_S)
 
     def _try(self, replica: Any) -> None:
-        start = control_pb2.PortForwardStart(
-            namespace=replica.namespace, replica_id=replica.id, port=self._connection._port
-        )
+        start = control_pb2.PortForwardStart(namespace=replica.namespace, replica_id=replica.id, port=self._port)
         outgoing: queue.SimpleQueue[Any] = queue.SimpleQueue()
         self._outgoing = outgoing
         self._over = threading.Event()
         outgoing.put(control_pb2.PortForwardRequest(start=start))
-        self._messages, self._cancel = self._app.client.stream("Workload", "PortForward", _all(outgoing))
+        self._messages, self._cancel = self._app.client.stream("Workload", "PortForward", iter(outgoing.get, None))
         for message in self._messages:
             if message.WhichOneof("message") == "connected":
                 return
@@ -277,7 +259,7 @@ class _Call:
                 self._client_left = True
                 self._end()
 
-    def move(self) -> bool:
+    def _relay(self) -> bool:
         """Relays data in both directions until the end. Returns whether both sides closed gracefully."""
         incoming: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         reader = threading.Thread(target=self._read, args=(self._over,), daemon=True)
@@ -310,9 +292,3 @@ class _Call:
         finally:
             incoming.put(None)
         return ended and not self._client_left
-
-
-def _all(outgoing: queue.SimpleQueue[Any]) -> Iterator[Any]:
-    """Consumed by gRPC on a thread of its own. None: the end."""
-    while (request := outgoing.get()) is not None:
-        yield request

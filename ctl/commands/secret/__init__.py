@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import pairs, usage
+from cloudless.ctl.arguments import pairs, read_input, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands import delete as delete_
@@ -22,10 +22,7 @@ from cloudless.ctl.resources.secret.resource import STUB
 from cloudless.errors import InvalidArgument
 
 secret = group("secret", "Manage secrets and their master key.")
-_Names = Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=options.names_of("secret"))]
-_Labels = Annotated[
-    tuple[str, ...], typer.Option("--label", metavar="KEY=VALUE", help="Label of the secret; repeatable.")
-]
+_Labels = Annotated[tuple[str, ...], options.label("secret")]
 _Audiences = Annotated[
     tuple[str, ...],
     typer.Option("--audience", metavar="NAME", help="Workload or token audience that may read it; repeatable."),
@@ -46,13 +43,7 @@ def registry(
         bool, typer.Option("--password-stdin", help="Read the password from stdin instead of prompting.")
     ] = False,
     file: Annotated[
-        str,
-        typer.Option(
-            "--from-file",
-            metavar="FILE",
-            click_type=options.PathType(allow_dash=True),
-            help="Use all credentials in a Docker config.json.",
-        ),
+        str, options.path("--from-file", allow_dash=True, help="Use all credentials in a Docker config.json.")
     ] = "",
     labels: _Labels = (),
     audiences: _Audiences = (),
@@ -73,7 +64,7 @@ def registry(
     if file and (username or password_stdin):
         raise usage("--from-file already provides usernames and passwords", "leave out --username and --password-stdin")
     if file:
-        data = {registries.CONFIG: _read(file)}
+        data = {registries.CONFIG: read_input(file)}
     elif not username:
         raise usage("no username was given", "give --username and --password-stdin, or --from-file")
     else:
@@ -99,7 +90,7 @@ def generic(
         ),
     ] = (),
     lists: Annotated[
-        tuple[str, ...], typer.Option("--from-env-file", metavar="FILE", help="KEY=VALUE lines. Repeatable.")
+        tuple[str, ...], typer.Option("--from-env-file", metavar="FILE", help="KEY=VALUE lines; repeatable.")
     ] = (),
     literals: Annotated[tuple[str, ...], typer.Option("--from-literal", metavar="LITERALS", hidden=True)] = (),
     labels: _Labels = (),
@@ -129,7 +120,7 @@ def generic(
     data = {key: value for file in lists for key, value in _lines(file)}
     for file in files:
         key, _, path = file.rpartition("=")
-        data[key or Path(path).name] = _read(path)
+        data[key or Path(path).name] = read_input(path)
     if not data:
         raise usage("no values were given", "give --from-file or --from-env-file")
     _put(app, name, labels, OPAQUE, data, audiences=audiences, immutable=immutable, expires=expires)
@@ -154,44 +145,16 @@ def tls(
     """
     from cloudless.core.secret import TLS
 
-    _put(
-        app,
-        name,
-        labels,
-        TLS,
-        {"tls.crt": _read(cert), "tls.key": _read(key)},
-        audiences=audiences,
-        immutable=immutable,
-        expires=expires,
-    )
+    data = {"tls.crt": read_input(cert), "tls.key": read_input(key)}
+    _put(app, name, labels, TLS, data, audiences=audiences, immutable=immutable, expires=expires)
 
 
-@command("describe")
-def describe(app: App, *, names: _Names) -> None:
-    """Show the details of secrets, without their values.
-
-    \b
-    cloudlessctl secret describe regcred
-    """
-    describe_.show(app, tuple(f"secret/{name}" for name in names))
-
-
-@command("delete")
-def delete(app: App, *, names: _Names, ignore_not_found: options.IgnoreNotFound = False) -> int:
-    """Delete secrets. Images that were already pulled stay on their nodes.
-
-    \b
-    cloudlessctl secret delete regcred
-    """
-    return delete_.run(app, tuple(f"secret/{name}" for name in names), ignore_not_found=ignore_not_found)
-
-
-for _made in (generic, registry, tls):
-    create.add_command(_made)
-for _command in (create, get_.lister("secrets"), describe, delete):
-    secret.add_command(_command)
-for _command in (*versions.COMMANDS, *access.COMMANDS, *master_key.COMMANDS):
-    secret.add_command(_command)
+_DELETE = "Delete secrets. Images that were already pulled stay on their nodes."
+create.add(generic, registry, tls)
+secret.add(create, get_.lister("secrets"), delete_.deleter("secret", _DELETE, "regcred"))
+secret.add(describe_.describer("secret", "Show the details of secrets, without their values.", "regcred"))
+secret.add(versions.update, versions.history, versions.rollback, master_key.show, master_key.rotate, master_key.migrate)
+secret.add(access.token, access.tokens, access.revoke, access.get)
 
 
 def _put(
@@ -222,7 +185,7 @@ def _put(
 
 def _lines(file: str) -> Iterator[tuple[str, bytes]]:
     """Yields the keys and values of a file in the format of `docker run --env-file`."""
-    for number, line in enumerate(_read(file).splitlines(), 1):
+    for number, line in enumerate(read_input(file).splitlines(), 1):
         if line.strip() and not line.lstrip().startswith(b"#"):
             key, equals, value = line.partition(b"=")
             if not equals:
@@ -241,12 +204,3 @@ def _password(*, from_stdin: bool) -> bytes:
     if not password:
         raise usage("the password is empty")
     return password
-
-
-def _read(name: str) -> bytes:
-    if name == "-":
-        return sys.stdin.buffer.read()
-    try:
-        return Path(name).expanduser().read_bytes()
-    except OSError as error:
-        raise InvalidArgument(f"cannot read {name}: {error.strerror}", remedy="check the path") from None

@@ -14,7 +14,7 @@ from cloudless.ctl.arguments import positive_duration_ms, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.secret.versions import Name
-from cloudless.ctl.output import formats, table
+from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.secret.resource import expiry
 from cloudless.errors import PermissionDenied
@@ -41,18 +41,14 @@ def token(
     \b
     cloudlessctl secret token db --audience billing --ttl 1h --max-uses 1 > db.token
     """
-    formats.check_data(format)
     ttl_ms = positive_duration_ms(ttl, "--ttl")
     if not 0 < ttl_ms < 2**63:
-        raise usage("--ttl: an access token lives from 1s to 24h")
+        raise usage("--ttl: an access token's lifetime is 1s to 24h")
     request = secret_pb2.GenerateAccessTokenRequest(
         namespace=app.namespace, name=name, audience=audience, ttl_ms=ttl_ms, max_uses=max_uses
     )
     answer = app.client.call("Secret", "GenerateAccessToken", request, write=True)
-    if format == "table":
-        app.print(answer.token)
-    else:
-        formats.print_data(app, format, {"token": answer.token, **formats.plain(answer.record)})
+    formats.print_result(app, format, {"token": answer.token, **formats.plain(answer.record)}, answer.token)
 
 
 @command("tokens")
@@ -62,12 +58,8 @@ def tokens(app: App, *, name: Name, format: options.DataOutput = "table") -> Non
     \b
     cloudlessctl secret tokens db
     """
-    formats.check_data(format)
     request = secret_pb2.ListAccessTokensRequest(namespace=app.namespace, name=name)
     found, now_ms = app.client.call("Secret", "ListAccessTokens", request).tokens, app.clock.now_ms()
-    if format != "table":
-        formats.print_data(app, format, {"items": [formats.plain(each) for each in found]})
-        return
     rows = [
         (
             each.id,
@@ -80,7 +72,8 @@ def tokens(app: App, *, name: Name, format: options.DataOutput = "table") -> Non
         )
         for each in found
     ]
-    table.show(app, ("ID", "AUDIENCE", "STATUS", "USES", "EXPIRES", "CREATOR", "AGE"), rows)
+    header = ("ID", "AUDIENCE", "STATUS", "USES", "EXPIRES", "CREATOR", "AGE")
+    formats.print_list(app, format, map(formats.plain, found), header, rows)
 
 
 @command("revoke")
@@ -148,9 +141,6 @@ def get(
     else:
         sys.stdout.buffer.write(answer.data[key])
         sys.stdout.buffer.flush()
-
-
-COMMANDS: Final = (token, tokens, revoke, get)
 
 
 def _status(token: Any) -> str:

@@ -27,7 +27,6 @@ def show(app: App, *, format: options.DataOutput = "table") -> None:
     \b
     cloudlessctl secret master-key
     """
-    formats.check_data(format)
     info = _info(app)
     if format != "table":
         formats.print_data(app, format, formats.plain(info))
@@ -66,7 +65,7 @@ def rotate(app: App) -> None:
 def migrate(
     app: App,
     *,
-    wait: Annotated[str, typer.Option("--wait", metavar="DURATION", help="How long to wait for the end.")] = "10m",
+    wait: Annotated[str, typer.Option("--wait", metavar="DURATION", help="How long to wait for completion.")] = "10m",
     delete_backups: Annotated[
         bool, typer.Option("--delete-backups", help="Delete the earlier scheduled backups in the data directories.")
     ] = False,
@@ -84,7 +83,6 @@ def migrate(
     \b
     cloudlessctl secret migrate-master-key
     """
-    formats.check_data(format)
     deadline_ms = app.clock.monotonic_ms() + duration_ms(wait, "--wait")
     request = secret_pb2.MigrateMasterKeyRequest(delete_backups=delete_backups)
     begun = app.client.call("Secret", "MigrateMasterKey", request, write=True, timeout_ms=_SLOW_CALL_MS).begun
@@ -114,6 +112,3 @@ def _progress(info: Any) -> str:
     if info.rotating:
         return f"{info.stale_versions} versions are still under an earlier master key"
     return f"waiting for {', '.join(info.unpurged_coordinators)} to purge" if info.unpurged_coordinators else ""
-
-
-COMMANDS: Final = (show, rotate, migrate)

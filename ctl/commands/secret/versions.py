@@ -13,7 +13,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import label_changes, usage
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
-from cloudless.ctl.output import formats, table
+from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.secret.resource import expiry, size
 
@@ -71,12 +71,8 @@ def history(app: App, *, name: Name, format: options.DataOutput = "table") -> No
     \b
     cloudlessctl secret history db
     """
-    formats.check_data(format)
     request = secret_pb2.ListSecretVersionsRequest(namespace=app.namespace, name=name)
     versions, now_ms = app.client.call("Secret", "ListSecretVersions", request).versions, app.clock.now_ms()
-    if format != "table":
-        formats.print_data(app, format, {"items": [formats.plain(each) for each in versions]})
-        return
     rows = [
         (
             each.version,
@@ -89,7 +85,8 @@ def history(app: App, *, name: Name, format: options.DataOutput = "table") -> No
         )
         for each in versions
     ]
-    table.show(app, ("VERSION", "CHANGED", "KEYS", "SIZE", "AUDIENCES", "EXPIRES", "RESTORES"), rows)
+    header = ("VERSION", "CHANGED", "KEYS", "SIZE", "AUDIENCES", "EXPIRES", "RESTORES")
+    formats.print_list(app, format, map(formats.plain, versions), header, rows)
 
 
 @command("rollback")
@@ -112,9 +109,6 @@ def rollback(
     request = secret_pb2.RollbackSecretRequest(namespace=app.namespace, name=name, version=version)
     secret = app.client.call("Secret", "RollbackSecret", request, write=True).secret
     app.print(f"secret/{name} rolled back: version {secret.version} restores version {secret.restored_version}")
-
-
-COMMANDS: Final = (update, history, rollback)
 
 
 def expiry_ms(app: App, text: str) -> int:

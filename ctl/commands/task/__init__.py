@@ -37,9 +37,10 @@ def list_(
     *,
     workflow: run_options.Workflow = "",
     run: Annotated[
-        str, typer.Option("--run", metavar="RUN", autocompletion=options.names_of("run"), help="Only of this run.")
+        str,
+        typer.Option("--run", metavar="RUN", autocompletion=options.names_of("run"), help="Only tasks of this run."),
     ] = "",
-    mine: Annotated[bool, typer.Option("--mine", help="Only those that you may complete.")] = False,
+    mine: Annotated[bool, typer.Option("--mine", help="Only tasks that you may complete.")] = False,
     all_namespaces: options.AllNamespaces = False,
     format: options.DataOutput = "table",
     no_headers: options.NoHeaders = False,
@@ -50,7 +51,6 @@ def list_(
     cloudlessctl task list --mine -A
     cloudlessctl task list orders -o json
     """
-    formats.check_data(format)
     if "/" in (workflow := run_options.workflow_name(workflow)):
         workflow, run = "", workflow
     request = task_pb2.ListHumanTasksRequest(
@@ -61,14 +61,11 @@ def list_(
         mine=mine,
     )
     found, _ = app.client.pages("HumanTask", "ListHumanTasks", request, "tasks")
-    if format != "table":
-        formats.print_data(app, format, {"items": [calls.data(each) for each in found]})
-    elif not found:
-        app.note("no open tasks" + ("" if all_namespaces else f" in namespace {app.namespace}"))
-    else:
-        first, now_ms = 0 if all_namespaces else 1, app.clock.now_ms()
-        header = ["NAMESPACE", "RUN", "STEP", "TOKEN", "TYPE", "WORKFLOW", "FOR", "AGE", "DUE IN", "TITLE"]
-        table.show(app, header[first:], [_cells(each, now_ms)[first:] for each in found], show_header=not no_headers)
+    first, now_ms = 0 if all_namespaces else 1, app.clock.now_ms()
+    header = ["NAMESPACE", "RUN", "STEP", "TOKEN", "TYPE", "WORKFLOW", "FOR", "AGE", "DUE IN", "TITLE"][first:]
+    cells = [_cells(each, now_ms)[first:] for each in found]
+    empty = "no open tasks" + ("" if all_namespaces else f" in namespace {app.namespace}")
+    formats.print_list(app, format, map(calls.data, found), header, cells, empty=empty, no_headers=no_headers)
 
 
 def _cells(each: Any, now_ms: int) -> list[object]:
@@ -95,13 +92,12 @@ def show(
     token: run_options.Token = 0,
     format: options.DataOutput = "table",
 ) -> None:
-    """Show a task: what it is about, and the fields of its form.
+    """Show a task's details and the fields of its form.
 
     \b
     cloudlessctl task show run/12
     cloudlessctl task show run/12 review -o json
     """
-    formats.check_data(format)
     found = _call(app, "GetHumanTask", run, step, token).task
     if format != "table":
         formats.print_data(app, format, calls.data(found))
@@ -121,8 +117,7 @@ def show(
         lines += block("Fields", rows(["NAME", "TYPE", "REQUIRED", "DESCRIPTION"], cells))
     chosen = (found.step, *(("--token", token) if token else ()))
     answer = calls.command(app, found.namespace, "task", verb, f"run/{found.run_id}", *chosen)
-    for line in (*lines, pair("Next", answer + (" (or reject)" if verb == "approve" else ""))):
-        app.print(line)
+    app.print_lines((*lines, pair("Next", answer + (" (or reject)" if verb == "approve" else ""))))
 
 
 def _input(found: Any) -> list[str]:
@@ -153,7 +148,6 @@ def claim(
     cloudlessctl task claim run/12 review
     cloudlessctl task claim run/12 review --for user/alice --force
     """
-    formats.check_data(format)
     found = _call(app, "ClaimHumanTask", run, step, token, assignee=assignee, force=force).task
     _report(app, run, found, f"is assigned to {found.assignee}", format)
 
@@ -167,12 +161,11 @@ def release(
     token: run_options.Token = 0,
     format: options.DataOutput = "table",
 ) -> None:
-    """Give a claimed task back to its candidates.
+    """Return a claimed task to its candidates.
 
     \b
     cloudlessctl task release run/12 review
     """
-    formats.check_data(format)
     _report(app, run, _call(app, "ReleaseHumanTask", run, step, token).task, "released", format)
 
 
@@ -198,7 +191,6 @@ def complete(
     cloudlessctl task complete run/12 address --set city=Turku --set floor=3
     cloudlessctl task complete run/12 -f answer.json
     """
-    formats.check_data(format)
     found = _call(app, "GetHumanTask", run, step, token).task
     schema = _schema(found)
     if sets or file:
@@ -213,7 +205,7 @@ def complete(
         answer = form.ask(app, fields)
     else:
         names = table.safe(", ".join(field.name for field in fields))
-        raise usage("there is no terminal on which to ask for the form's fields", f"use --set or -f; it has: {names}")
+        raise usage("cannot prompt for the form's fields without a terminal", f"use --set or -f; it has: {names}")
     text = json_values.checked(answer, "the answer")
     # By its key: while the user typed, a loop may have opened another task at the same step.
     done = _call(app, "CompleteHumanTask", run, "", found.token, key=found.key, output_json=text, comment=comment)
@@ -235,10 +227,8 @@ def approve(
     \b
     cloudlessctl task approve run/12 -m "within budget"
     """
-    formats.check_data(format)
-    _report(
-        app, run, _call(app, "DecideHumanTask", run, step, token, approved=True, comment=comment), "approved", format
-    )
+    done = _call(app, "DecideHumanTask", run, step, token, approved=True, comment=comment)
+    _report(app, run, done, "approved", format)
 
 
 @command("reject")
@@ -256,10 +246,8 @@ def reject(
     \b
     cloudlessctl task reject run/12 review -m "the figures are last month's"
     """
-    formats.check_data(format)
-    _report(
-        app, run, _call(app, "DecideHumanTask", run, step, token, approved=False, comment=comment), "rejected", format
-    )
+    done = _call(app, "DecideHumanTask", run, step, token, approved=False, comment=comment)
+    _report(app, run, done, "rejected", format)
 
 
 def _call(app: App, method: str, run: str, step: str, token: int, **fields: Any) -> Any:
@@ -269,11 +257,7 @@ def _call(app: App, method: str, run: str, step: str, token: int, **fields: Any)
 
 
 def _report(app: App, run: str, result: Any, what: str, format: str) -> None:
-    if format == "table":
-        app.print(table.safe(f"run/{calls.id_of(run)} {result.step} {what}"))
-    else:
-        formats.print_data(app, format, calls.data(result))
+    formats.print_result(app, format, calls.data(result), table.safe(f"run/{calls.id_of(run)} {result.step} {what}"))
 
 
-for _command in (list_, show, claim, release, complete, approve, reject):
-    task.add_command(_command)
+task.add(list_, show, claim, release, complete, approve, reject)

@@ -9,18 +9,17 @@ import typer
 from cloudless.api.v1 import volume_pb2
 from cloudless.core.syntax import quantity
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import pairs
+from cloudless.ctl.arguments import pairs, positive
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command, group
 from cloudless.ctl.commands import delete as delete_
 from cloudless.ctl.commands import describe as describe_
 from cloudless.ctl.commands import get as get_
 from cloudless.ctl.commands.volume import snapshots, transfers
-from cloudless.ctl.resources.volume.resource import STUB, size_of
+from cloudless.ctl.resources.volume.resource import STUB
 from cloudless.errors import AlreadyExists, Conflict, FailedPrecondition
 
 volume = group("volume", "Manage persistent volumes.")
-_Names = Annotated[tuple[str, ...], typer.Argument(metavar="NAME...", autocompletion=options.names_of("volume"))]
 
 
 @command("create")
@@ -34,9 +33,7 @@ def create(
     node: Annotated[
         str, typer.Option("--node", metavar="NODE", help="Create it there now.  [default: with its first replica]")
     ] = "",
-    labels: Annotated[
-        tuple[str, ...], typer.Option("--label", metavar="KEY=VALUE", help="Label of the volume; repeatable.")
-    ] = (),
+    labels: Annotated[tuple[str, ...], options.label("volume")] = (),
 ) -> None:
     """Create a volume.
 
@@ -51,7 +48,7 @@ def create(
     from cloudless.resources.volume.manifest import VolumeManifest
     from cloudless.resources.volume.model import VolumeSpec
 
-    spec = VolumeSpec(size_of(size, "--size") if size else 0, node)
+    spec = VolumeSpec(positive(quantity.parse_bytes, size, "--size"), node)
     document = VolumeManifest("", 0, Metadata(name, app.namespace, pairs(labels, "--label")), spec)
     try:
         STUB.put(app, document, expected_revision=0)
@@ -77,7 +74,7 @@ def resize(
     \b
     cloudlessctl volume resize pgdata 20Gi
     """
-    size_bytes = size_of(size, "SIZE")
+    size_bytes = positive(quantity.parse_bytes, size, "SIZE")
     record = STUB.get(app, app.namespace, name)
     if record.status.node_id and size_bytes < record.status.size_bytes:
         raise FailedPrecondition(
@@ -92,29 +89,8 @@ def resize(
     app.print(f"volume/{name} resized to {quantity.format_bytes(size_bytes)}")
 
 
-@command("describe")
-def describe(app: App, *, names: _Names) -> None:
-    """Show the node, size, use, users, snapshots and latest move of volumes.
-
-    \b
-    cloudlessctl volume describe pgdata
-    """
-    describe_.show(app, tuple(f"volume/{name}" for name in names))
-
-
-@command("delete")
-def delete(app: App, *, names: _Names, ignore_not_found: options.IgnoreNotFound = False) -> int:
-    """Delete volumes and destroy their data. A volume that a workload uses is refused.
-
-    \b
-    cloudlessctl volume delete pgdata
-    """
-    return delete_.run(app, tuple(f"volume/{name}" for name in names), ignore_not_found=ignore_not_found)
-
-
-for _command in (create, get_.lister("volumes"), describe, resize, delete):
-    volume.add_command(_command)
-for _command in (snapshots.snapshot, snapshots.snapshots, transfers.restore, snapshots.clone):
-    volume.add_command(_command)
-for _command in (transfers.move, transfers.failover, transfers.cancel):
-    volume.add_command(_command)
+_DESCRIBE = "Show the node, size, usage, workloads, snapshots and latest move of volumes."
+_DELETE = "Delete volumes and destroy their data. A volume that a workload uses is refused."
+volume.add(create, get_.lister("volumes"), resize, snapshots.snapshot, snapshots.snapshots, snapshots.clone)
+volume.add(describe_.describer("volume", _DESCRIBE, "pgdata"), delete_.deleter("volume", _DELETE, "pgdata"))
+volume.add(transfers.move, transfers.restore, transfers.failover, transfers.cancel)

@@ -27,7 +27,7 @@ def follow(app: App, name: str, *, read: Callable[[], Any], doing: Callable[[Any
         while activity := doing(record := read()):
             if app.clock.monotonic_ms() >= end_ms:
                 raise DeadlineExceeded(
-                    f"{name} is not finished: {activity}", remedy=f"it goes on; see `cloudlessctl describe {name}`"
+                    f"{name} is not finished: {activity}", remedy=f"it continues; see `cloudlessctl describe {name}`"
                 )
             line.show(f"{name}: {activity}")
             time.sleep(_POLL_S)

@@ -9,8 +9,9 @@ from typing import Annotated, Any
 import typer
 
 from cloudless.api.v1 import spec_pb2, volume_pb2, volumesnapshot_pb2
+from cloudless.core.syntax.quantity import parse_bytes
 from cloudless.ctl.app import App
-from cloudless.ctl.arguments import duration_ms, pairs
+from cloudless.ctl.arguments import duration_ms, pairs, positive
 from cloudless.ctl.cli import options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands import get as get_
@@ -37,9 +38,7 @@ def snapshot(
     *,
     volume: Volume,
     name: Annotated[str, typer.Option("--name", metavar="NAME", help="Name.  [default: VOLUME.DATE-TIME]")] = "",
-    labels: Annotated[
-        tuple[str, ...], typer.Option("--label", metavar="KEY=VALUE", help="Label of the snapshot; repeatable.")
-    ] = (),
+    labels: Annotated[tuple[str, ...], options.label("snapshot")] = (),
     wait: Wait = True,
     timeout: options.Timeout = TIMEOUT,
     format: options.DataOutput = "table",
@@ -53,7 +52,6 @@ def snapshot(
     cloudlessctl volume snapshot pgdata --name before-upgrade
     cloudlessctl delete volumesnapshot before-upgrade
     """
-    formats.check_data(format)
     timeout_ms = duration_ms(timeout, "--timeout")
     record = _ask(app, volume, name, pairs(labels, "--label"))
     if wait:
@@ -78,12 +76,11 @@ def snapshots(
     all_namespaces: options.AllNamespaces = False,
     no_headers: options.NoHeaders = False,
 ) -> None:
-    """List the snapshots of one volume or of all, from the oldest.
+    """List the snapshots of one volume or of all, oldest first.
 
     \b
     cloudlessctl volume snapshots pgdata -o wide
     """
-    formats.check(format)
     query = Query("" if all_namespaces else app.namespace, all_namespaces, selector)
     get_.show_items(app, VOLUMESNAPSHOT, snapshots_of(app, query, volume), query, format=format, no_headers=no_headers)
 
@@ -113,8 +110,7 @@ def clone(
     cloudlessctl volume clone before-upgrade pgdata-test
     cloudlessctl volume clone volume/pgdata pgdata-test --node nas
     """
-    formats.check_data(format)
-    timeout_ms, size_bytes = duration_ms(timeout, "--timeout"), volumes.size_of(size, "--size") if size else 0
+    timeout_ms, size_bytes = duration_ms(timeout, "--timeout"), positive(parse_bytes, size, "--size")
     if source.startswith("volume/"):
         source = _taken(app, _ask(app, source.removeprefix("volume/"), "", {}), timeout_ms).metadata.name
         app.note(f"note: volumesnapshot/{source} is kept until you delete it")
@@ -133,10 +129,8 @@ def clone(
         ) from None
     if wait and node:
         record = _filled(app, name, timeout_ms)
-    if format != "table":
-        formats.print_data(app, format, volumes.VOLUME.data(record))
-    else:
-        app.print(f"volume/{name} created from snapshot {origin.snapshot}")
+    text = f"volume/{name} created from snapshot {origin.snapshot}"
+    formats.print_result(app, format, volumes.VOLUME.data(record), text)
     if not node:
         app.note("note: it is filled on the node of its first replica")
 
@@ -201,6 +195,6 @@ def _filled(app: App, name: str, timeout_ms: int) -> Any:
         raise FailedPrecondition(
             f"volume/{name} was not filled: {record.status.fill.failure or 'it is ' + volumes.phase(record)}",
             reason="RestoreFailed",
-            remedy=f"its node tries again; see `cloudlessctl describe volume {name}`",
+            remedy=f"its node retries; see `cloudlessctl describe volume {name}`",
         )
     return record

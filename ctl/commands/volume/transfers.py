@@ -20,13 +20,8 @@ from cloudless.ctl.resources.volume.transfer import activity, is_running, kind_o
 from cloudless.ctl.resources.volumesnapshot.resource import STUB as SNAPSHOTS
 from cloudless.errors import FailedPrecondition
 
-_To = Annotated[
-    str,
-    typer.Option(
-        "--to", metavar="NODE", help="The node.  [default: the best that fits]", autocompletion=options.names_of("node")
-    ),
-]
-_Yes = Annotated[bool, typer.Option("-y", "--yes", help="Confirm the loss. Without it, the loss is only stated.")]
+_To = Annotated[str, options.node("--to", "Target node.  [default: the best that fits]")]
+_Yes = Annotated[bool, typer.Option("-y", "--yes", help="Confirm the data loss. Without it, nothing changes.")]
 
 
 @command("move")
@@ -58,7 +53,7 @@ def restore(
     name: Volume,
     snapshot: Annotated[str, typer.Argument(metavar="SNAPSHOT", autocompletion=options.names_of("volumesnapshot"))],
     to: Annotated[
-        str, typer.Option("--to", metavar="NODE", help="The node.  [default: its own, if it has the space]")
+        str, typer.Option("--to", metavar="NODE", help="Target node.  [default: its own, if it has the space]")
     ] = "",
     yes: _Yes = False,
     wait: Wait = True,
@@ -67,8 +62,8 @@ def restore(
 ) -> None:
     """Replace the contents of a volume with a snapshot.
 
-    Its replicas stop meanwhile. The present data is deleted only when the restore is complete, so the volume needs its
-    size a second time. To keep the present data, take a snapshot first, or use `volume clone`.
+    Its replicas stop meanwhile. The current data is deleted only when the restore is complete, so the volume needs its
+    size a second time. To keep the current data, take a snapshot first, or use `volume clone`.
 
     \b
     cloudlessctl volume restore pgdata before-upgrade --yes
@@ -95,9 +90,9 @@ def failover(
     timeout: options.Timeout = TIMEOUT,
     format: options.DataOutput = "table",
 ) -> None:
-    """Continue from a snapshot on another node, when a volume's node is away.
+    """Fail over a volume whose node is unreachable to another node, from a snapshot.
 
-    What was written after the snapshot is missing from then on. If the node returns, its copy is kept as a separate
+    Data written after the snapshot is lost. If the node returns, its copy is kept as a separate
     volume until you delete it. To fail over automatically, set the volume's spec.failover.
 
     \b
@@ -111,7 +106,7 @@ def failover(
 
 @command("cancel")
 def cancel(app: App, *, name: Volume) -> None:
-    """Cancel a move, restore or failover that you began. The volume stays as it was.
+    """Cancel a move, restore or failover that you started. The volume is unchanged.
 
     \b
     cloudlessctl volume cancel pgdata
@@ -122,7 +117,6 @@ def cancel(app: App, *, name: Volume) -> None:
 
 
 def _run(app: App, request: Any, *, confirmed: bool, wait: bool, timeout: str, format: str) -> None:
-    formats.check_data(format)
     timeout_ms = duration_ms(timeout, "--timeout")
     request.namespace, request.dry_run = app.namespace, not confirmed
     members = list(app.client.call("VolumeTransfer", "TransferVolume", request, write=confirmed).volumes)
@@ -161,7 +155,7 @@ def _announce(app: App, name: str, members: list[Any]) -> None:
     if transfer.wait_ms:
         app.note(f"waiting: {span(transfer.wait_ms)}, until the replicas on {transfer.from_node} must have stopped")
     elif kind_of(transfer) == "failover" and members[0].status.attachments:
-        app.note(f"warning: if {transfer.from_node} is only cut off, its replicas go on running on the old copy")
+        app.note(f"warning: if {transfer.from_node} is only partitioned, its replicas keep running on the old copy")
 
 
 def _ended(app: App, started: Any, timeout_ms: int) -> Any:

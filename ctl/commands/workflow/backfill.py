@@ -14,7 +14,7 @@ from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options, run_options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.workflow.triggering import Workflow
-from cloudless.ctl.output import formats, table
+from cloudless.ctl.output import formats
 from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.run import calls, values
@@ -37,23 +37,21 @@ def backfill(
         typer.Option("--reprocess", help="Which due times that already have a run get another."),
     ] = "none",
     parallel: Annotated[
-        int, typer.Option("--max-active-runs", metavar="COUNT", min=1, max=100, help="Runs at a time.")
+        int, typer.Option("--max-active-runs", metavar="COUNT", min=1, max=100, help="Maximum concurrent runs.")
     ] = 1,
     file: run_options.File = "",
     sets: run_options.Sets = (),
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only print the due times that would get a run.")] = False,
-    wait: Annotated[bool, typer.Option("--wait", help="Wait for the end; fail if a run fails.")] = False,
+    wait: Annotated[bool, typer.Option("--wait", help="Wait for all runs; fail if one fails.")] = False,
     timeout: run_options.Timeout = "",
     listing: Annotated[bool, typer.Option("--list", help="List the workflow's backfills.")] = False,
-    cancel: Annotated[
-        int, typer.Option("--cancel", metavar="ID", min=0, max=2**62, show_default=False, help="Cancel a backfill.")
-    ] = 0,
+    cancel: Annotated[int, options.number("--cancel", "Cancel a backfill.", metavar="ID")] = 0,
     format: options.DataOutput = "table",
 ) -> None:
     """Start a run for each past due time of a workflow's schedule, oldest first.
 
     Both ends are included, and dates are in the schedule's time zone. Each run sees its due time as `run.date` and
-    `run.time`, and gets the input of -f and --set. To cancel a backfill also cancels its unfinished runs.
+    `run.time`, and gets the input of -f and --set. Cancelling a backfill also cancels its unfinished runs.
 
     \b
     cloudlessctl workflow backfill orders --from 2026-01-01 --to 2026-01-31 --wait
@@ -61,7 +59,6 @@ def backfill(
     cloudlessctl workflow backfill orders --list
     cloudlessctl workflow backfill orders --cancel 2
     """
-    formats.check_data(format)
     name, timeout_ms = run_options.workflow_name(workflow), run_options.timeout_ms(timeout, wait=wait)
     creates = any((start, end, file, sets, dry_run, wait, reprocess != "none", parallel != 1))
     if creates + listing + bool(cancel) != 1 or (creates and not (start and end)) or (dry_run and wait):
@@ -103,12 +100,8 @@ def _listed(app: App, name: str) -> Sequence[Any]:
 
 
 def _show(app: App, backfills: Sequence[Any], format: str) -> None:
-    if format != "table":
-        formats.print_data(app, format, {"items": [formats.plain(each) for each in backfills]})
-    elif backfills:
-        table.show(app, _HEADER, [_row(each) for each in backfills])
-    else:
-        app.note("the workflow has no backfills")
+    values, rows = map(formats.plain, backfills), [_row(each) for each in backfills]
+    formats.print_list(app, format, values, _HEADER, rows, empty="the workflow has no backfills")
 
 
 def _row(each: Any) -> tuple[object, ...]:
@@ -122,10 +115,7 @@ def _summary(each: Any) -> str:
 
 
 def _report(app: App, found: Any, format: str) -> None:
-    if format == "table":
-        app.print(_summary(found))
-    else:
-        formats.print_data(app, format, formats.plain(found))
+    formats.print_result(app, format, formats.plain(found), _summary(found))
 
 
 def _wait(app: App, found: Any, timeout_ms: int | None) -> Any:
@@ -135,7 +125,7 @@ def _wait(app: App, found: Any, timeout_ms: int | None) -> Any:
             progress.show(_summary(found))
             if timeout_ms is not None and app.clock.monotonic_ms() - began_ms >= timeout_ms:
                 hint = calls.command(app, app.namespace, "workflow", "backfill", found.workflow, "--list")
-                raise DeadlineExceeded(_summary(found), reason="Timeout", remedy=f"it goes on; see: {hint}")
+                raise DeadlineExceeded(_summary(found), reason="Timeout", remedy=f"it continues; see: {hint}")
             time.sleep(_POLL_S)
             found = next((each for each in _listed(app, found.workflow) if each.id == number), None)
             if found is None:

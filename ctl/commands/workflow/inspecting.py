@@ -14,7 +14,7 @@ from cloudless.ctl.arguments import duration_ms, usage
 from cloudless.ctl.cli import options, run_options
 from cloudless.ctl.cli.tree import command
 from cloudless.ctl.commands.get import show_items
-from cloudless.ctl.output import formats, table
+from cloudless.ctl.output import formats
 from cloudless.ctl.output.times import age, instant
 from cloudless.ctl.resources import Query
 from cloudless.ctl.resources.run import calls, status
@@ -45,7 +45,6 @@ def runs(
     cloudlessctl workflow runs orders --status Failed --since 24h
     cloudlessctl workflow runs -A --limit 1000 -o json
     """
-    formats.check(format)
     wanted = [word.capitalize() for each in phases for word in each.split(",")]
     if unknown := [each for each in wanted if each not in _PHASES]:
         raise usage(f"--status: unknown status {unknown[0]!r}", f"use {', '.join(_PHASES)}, or `workflow incidents`")
@@ -73,7 +72,7 @@ def history(
     format: options.DataOutput = "table",
     no_headers: options.NoHeaders = False,
 ) -> None:
-    """List what happened to a run or to one of its steps, oldest first.
+    """List the history of a run or of one of its steps, oldest first.
 
     The table shortens values; -o json has them in full.
 
@@ -81,7 +80,6 @@ def history(
     cloudlessctl workflow history run/12
     cloudlessctl workflow history run/12 charge -o json
     """
-    formats.check_data(format)
     records = calls.history(app, calls.id_of(run), step)
     header = ("TIME", "EVENT", "STEP", "TOKEN", "ATTEMPT", "BY", "DETAIL")
     _list(app, records, header, _record, format=format, no_headers=no_headers, none="no history")
@@ -111,7 +109,6 @@ def context(
     cloudlessctl workflow context run/12
     cloudlessctl workflow context run/12 -o json
     """
-    formats.check_data(format)
     response = calls.call(app, "GetWorkflowRunContext", calls.id_of(run), token=token)
     formats.print_data(app, "json" if format == "json" else "yaml", calls.data(response))
 
@@ -131,7 +128,6 @@ def incidents(
     cloudlessctl workflow incidents
     cloudlessctl workflow incidents orders -o json
     """
-    formats.check_data(format)
     request = run_pb2.ListIncidentsRequest(
         namespace="" if all_namespaces else app.namespace,
         all_namespaces=all_namespaces,
@@ -153,10 +149,7 @@ def versions(
     app: App,
     *,
     workflow: Annotated[str, typer.Argument(metavar="WORKFLOW", autocompletion=options.names_of("workflow"))],
-    generation: Annotated[
-        int,
-        typer.Option("--generation", metavar="N", min=0, max=2**62, show_default=False, help="Print its manifest."),
-    ] = 0,
+    generation: Annotated[int, options.number("--generation", "Print its manifest.")] = 0,
     format: options.DataOutput = "table",
     no_headers: options.NoHeaders = False,
 ) -> None:
@@ -170,7 +163,6 @@ def versions(
     """
     from cloudless.api.v1 import workflow_pb2
 
-    formats.check_data(format)
     name = run_options.workflow_name(workflow)
     if generation:
         formats.print_data(app, "json" if format == "json" else "yaml", _manifest(app, name, generation))
@@ -210,10 +202,6 @@ def _list(
     no_headers: bool,
     none: str,
 ) -> None:
-    if format != "table":
-        values = [{key: value for key, value in calls.data(each).items() if key != "graph"} for each in items]
-        formats.print_data(app, format, {"items": values})
-    elif items:
-        table.show(app, header, [[cell or "-" for cell in cells(each)] for each in items], show_header=not no_headers)
-    else:
-        app.note(none)
+    values = ({key: value for key, value in calls.data(each).items() if key != "graph"} for each in items)
+    rows = [[cell or "-" for cell in cells(each)] for each in items]
+    formats.print_list(app, format, values, header, rows, empty=none, no_headers=no_headers)

@@ -10,7 +10,6 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.cli import options, run_options
 from cloudless.ctl.cli.tree import command
-from cloudless.ctl.output import formats
 from cloudless.ctl.resources.run import calls, values
 from cloudless.ctl.resources.run import wait as waiting
 from cloudless.workflow.engine.values import json_values
@@ -33,8 +32,8 @@ def cancel(
     \b
     cloudlessctl workflow cancel run/12 --reason "ordered twice"
     """
-    formats.check(format)
-    _report(app, calls.call(app, "CancelWorkflowRun", calls.id_of(run), write=True, reason=reason), "cancelled", format)
+    response = calls.call(app, "CancelWorkflowRun", calls.id_of(run), write=True, reason=reason)
+    waiting.report(app, response.run, "cancelled", format)
 
 
 @command("rerun")
@@ -57,10 +56,9 @@ def rerun(
     cloudlessctl workflow rerun run/12 --wait
     cloudlessctl workflow rerun run/12 --from load
     """
-    formats.check(format)
     timeout_ms = run_options.timeout_ms(timeout, wait=wait)
     response = calls.call(app, "RerunWorkflowRun", calls.id_of(run), write=True, steps=steps, only=only)
-    _report(app, response, "runs again", format, wait=wait, timeout_ms=timeout_ms)
+    waiting.report(app, response.run, "runs again", format, wait=wait, timeout_ms=timeout_ms)
 
 
 @command("resolve")
@@ -71,14 +69,14 @@ def resolve(
     step: run_options.Step = "",
     action: Annotated[
         Literal["retry", "skip", "fail"],
-        typer.Option("--action", help="Repeat what failed, skip the step, or fail it."),
+        typer.Option("--action", help="Retry the step, skip it, or fail it."),
     ] = "retry",
     token: run_options.Token = 0,
     wait: run_options.Wait = False,
     timeout: run_options.Timeout = "",
     format: options.Output = "table",
 ) -> None:
-    """End the incidents of a run, or of one step.
+    """Resolve the incidents of a run, or of one step.
 
     Fix the cause first, for example with `workflow set`; otherwise a retry raises the incident again.
 
@@ -86,13 +84,12 @@ def resolve(
     cloudlessctl workflow resolve run/12 --wait
     cloudlessctl workflow resolve run/12 notify --action skip
     """
-    formats.check(format)
     timeout_ms = run_options.timeout_ms(timeout, wait=wait)
     response = calls.call(app, "ResolveIncident", calls.id_of(run), write=True, step=step, token=token, action=action)
     said = f"had {response.resolved} incident{'s' * (response.resolved != 1)} resolved"
     if left := response.run.incidents:
         said += f", and has {left} open"
-    _report(app, response, said, format, wait=wait, timeout_ms=timeout_ms)
+    waiting.report(app, response.run, said, format, wait=wait, timeout_ms=timeout_ms)
 
 
 @command("set")
@@ -110,20 +107,19 @@ def set_(
 ) -> None:
     """Set variables of a live run. Each is replaced as a whole.
 
-    A value is JSON, or else text. `workflow context` shows the present values.
+    A value is JSON, or else text. `workflow context` shows the current values.
 
     \b
     cloudlessctl workflow set run/12 limit=500 'address={"city": "Turku"}'
     cloudlessctl workflow set run/12 -f variables.json
     """
-    formats.check(format)
     if not variables and not file:
         raise usage("no variable was given", "write NAME=VALUE, or give a file with -f")
     text = _variables(variables, file)
     response = calls.call(
         app, "SetWorkflowRunVariables", calls.id_of(run), write=True, variables_json=text, token=token, local=local
     )
-    _report(app, response, "variables set", format)
+    waiting.report(app, response.run, "variables set", format)
 
 
 @command("move")
@@ -136,12 +132,7 @@ def move(
     tokens: Annotated[
         tuple[int, ...], typer.Option("--token", metavar="N", min=1, max=2**62, help="Token to cancel; repeatable.")
     ] = (),
-    scope: Annotated[
-        int,
-        typer.Option(
-            "--scope", metavar="N", min=0, max=2**62, show_default=False, help="Token of the scope in which to start."
-        ),
-    ] = 0,
+    scope: Annotated[int, options.number("--scope", "Token of the scope in which to start.")] = 0,
     sets: run_options.Sets = (),
     format: options.Output = "table",
 ) -> None:
@@ -152,7 +143,6 @@ def move(
     \b
     cloudlessctl workflow move run/12 --from review --to ship --set approved=true
     """
-    formats.check(format)
     if not (sources or targets or tokens):
         raise usage("nothing to move", "name steps with --from and --to")
     response = calls.call(
@@ -166,7 +156,9 @@ def move(
         scope=scope,
         variables_json=_variables(sets, "") if sets else "",
     )
-    _report(app, response, "moved" if response.run.phase == "Running" else f"moved; it is {response.run.phase}", format)
+    waiting.report(
+        app, response.run, "moved" if response.run.phase == "Running" else f"moved; it is {response.run.phase}", format
+    )
 
 
 def _variables(sets: tuple[str, ...], file: str) -> str:
@@ -175,16 +167,3 @@ def _variables(sets: tuple[str, ...], file: str) -> str:
             whole = name.partition(".")[0]
             raise usage(f"cannot set {name}: a variable is replaced as a whole", f"write '{whole}={{...}}'")
     return json_values.checked(values.build("the file", file=file, sets=sets, schema=lambda: None), "the variables")
-
-
-def _report(
-    app: App, response: Any, what: str, format: str, *, wait: bool = False, timeout_ms: int | None = None
-) -> None:
-    run = response.run
-    if wait:
-        app.note(f"run/{run.id} {what}")
-        waiting.outcome(app, run.id, timeout_ms, format)
-    elif format in ("table", "wide"):
-        app.print(f"run/{run.id} {what}")
-    else:
-        waiting.show(app, run, format)

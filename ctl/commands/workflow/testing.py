@@ -29,19 +29,11 @@ def run_tests(
     app: App,
     *,
     paths: Annotated[tuple[str, ...], typer.Argument(metavar="FILE...", click_type=options.PathType(allow_dash=True))],
-    stubs: Annotated[
-        str,
-        typer.Option(
-            "--stubs", metavar="FILE", click_type=options.PathType(), help="Tests: input, stubs and expectations."
-        ),
-    ] = "",
+    stubs: Annotated[str, options.path("--stubs", help="Tests: input, stubs and expectations.")] = "",
     against: Annotated[
         str,
-        typer.Option(
-            "--against",
-            metavar="FILE",
-            click_type=options.PathType(),
-            help="Compare outputs with a result saved by -o json, or with another version of the workflow.",
+        options.path(
+            "--against", help="Compare outputs with a result saved by -o json, or with another version of the workflow."
         ),
     ] = "",
     ignore: Annotated[
@@ -68,7 +60,6 @@ def run_tests(
     """
     from cloudless.client._authoring import scenario
 
-    formats.check_data(format)
     if ignore and not against:
         raise usage("--ignore needs --against")
     suite = _suite(app, paths)

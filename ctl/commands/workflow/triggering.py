@@ -21,9 +21,9 @@ Workflow = Annotated[str, typer.Argument(metavar="WORKFLOW", autocompletion=opti
 
 @command("pause")
 def pause(app: App, *, workflow: Workflow, format: options.DataOutput = "table") -> None:
-    """Stop a workflow's schedule and its timer start events.
+    """Pause a workflow's schedule and its timer start events.
 
-    Live runs and backfills go on, and users and messages still start runs. `apply` does not end the pause.
+    Live runs and backfills continue, and users and messages still start runs. `apply` does not end the pause.
 
     \b
     cloudlessctl workflow pause orders
@@ -36,7 +36,7 @@ def pause(app: App, *, workflow: Workflow, format: options.DataOutput = "table")
 
 @command("resume")
 def resume(app: App, *, workflow: Workflow, format: options.DataOutput = "table") -> None:
-    """End a pause. The due times that passed during it get no run; `workflow backfill` starts them.
+    """Resume a schedule. Due times that passed during the pause get no run; `workflow backfill` starts them.
 
     \b
     cloudlessctl workflow resume orders
@@ -51,7 +51,6 @@ def resume(app: App, *, workflow: Workflow, format: options.DataOutput = "table"
 
 
 def _call(app: App, method: str, workflow: str, format: str) -> tuple[str, Any]:
-    formats.check_data(format)
     name = run_options.workflow_name(workflow)
     request = getattr(pb, f"{method}Request")(namespace=app.namespace, workflow=name)
     response = app.client.call("Trigger", method, request, write=True)
@@ -70,7 +69,7 @@ def send(
     file: run_options.File = "",
     sets: run_options.Sets = (),
     ttl: Annotated[str, typer.Option("--ttl", metavar="DURATION", help="Keep it for runs that wait later.")] = "",
-    id: Annotated[str, typer.Option("--id", metavar="TEXT", help="A repeat with the same id has no effect.")] = "",
+    id: Annotated[str, typer.Option("--id", metavar="TEXT", help="Message ID; duplicates are ignored.")] = "",
     format: options.DataOutput = "table",
 ) -> None:
     """Send a message to the runs that wait for it, and start the workflows that start on it.
@@ -81,7 +80,6 @@ def send(
     cloudlessctl workflow send paid --key order-17 --set amount=120
     cloudlessctl workflow send paid --key order-18 -f payment.json --ttl 1h --id payment-9041
     """
-    formats.check_data(format)
     value = values.build("the payload", text=text, file=file, sets=sets, schema=lambda: None)
     ttl_ms = duration_ms(ttl, "--ttl") if ttl else 0
     if id and not ttl_ms:

@@ -46,7 +46,6 @@ def validate(
     from cloudless.resources.workflow.manifest import WorkflowManifest
     from cloudless.workflow.engine.graph import Graph
 
-    formats.check_data(format)
     if not paths and not files:
         raise usage("no file was given", "name files or directories, or - for stdin")
     found = manifests.read_all(app, (*files, *paths), recursive=recursive).of(WorkflowManifest)

@@ -10,10 +10,10 @@ from cloudless.api.v1 import autoscaler_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import plain
 from cloudless.ctl.output.times import age, span
-from cloudless.ctl.resources.describe import block, labels, pair
+from cloudless.ctl.resources.describe import block, metadata_lines, pair
 from cloudless.ctl.resources.event.describe import event_lines, recent_events
 from cloudless.ctl.resources.resource import Column
-from cloudless.ctl.resources.standard import standard
+from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
@@ -39,9 +39,7 @@ def _rules(rules: Any) -> str:
 
 def _describe(app: App, autoscaler: Any) -> Iterator[str]:
     metadata, spec, status, now_ms = autoscaler.metadata, autoscaler.spec, autoscaler.status, app.clock.now_ms()
-    yield pair("Name", metadata.name)
-    yield pair("Namespace", metadata.namespace)
-    yield pair("Labels", labels(metadata.labels))
+    yield from metadata_lines(autoscaler)
     yield pair("Workload", spec.workload)
     yield pair("Replicas", f"{_replicas(autoscaler) or '?'}, from {spec.min_replicas or 1} to {spec.max_replicas}")
     yield pair("Targets", _targets(autoscaler))
@@ -57,13 +55,13 @@ def _describe(app: App, autoscaler: Any) -> Iterator[str]:
 AUTOSCALER: Final = standard(
     Stub(registered("Autoscaler"), "Autoscaler", autoscaler_pb2),
     (
-        Column("NAME", lambda autoscaler, _: autoscaler.metadata.name),
+        NAME_COLUMN,
         Column("WORKLOAD", lambda autoscaler, _: autoscaler.spec.workload),
         Column("TARGETS", lambda autoscaler, _: _targets(autoscaler)),
         Column("MIN", lambda autoscaler, _: str(autoscaler.spec.min_replicas or 1)),
         Column("MAX", lambda autoscaler, _: str(autoscaler.spec.max_replicas)),
         Column("REPLICAS", lambda autoscaler, _: _replicas(autoscaler)),
-        Column("AGE", lambda autoscaler, at: age(autoscaler.created_at_ms, at.now_ms)),
+        AGE_COLUMN,
         Column("MESSAGE", lambda autoscaler, _: autoscaler.status.message),
     ),
     describe=_describe,

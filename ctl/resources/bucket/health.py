@@ -10,7 +10,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.describe import pair
 from cloudless.problems.rules.storage import survival
-from cloudless.wording import counted as counted
+from cloudless.wording import counted
 
 
 def condition(health: Any) -> str:
@@ -37,6 +37,6 @@ def describe_health(app: App, namespace: str, name: str) -> Iterator[str]:
     if health.pending:
         yield pair("Repair", f"working on {counted(health.pending, 'chunk')}")
     else:
-        yield pair("Repair", "waiting; `cloudlessctl storage status` shows for what" if health.degraded else "idle")
+        yield pair("Repair", "waiting; `cloudlessctl storage status` shows why" if health.degraded else "idle")
     if answer.surveyed_at_ms and not answer.current:
         yield pair("", f"as of {age(answer.surveyed_at_ms, app.clock.now_ms())} ago; later changes are being counted")

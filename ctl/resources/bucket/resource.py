@@ -5,17 +5,18 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from cloudless.api.v1 import bucket_pb2, control_pb2
+from cloudless.api.v1 import bucket_pb2
 from cloudless.core.syntax.quantity import format_age
 from cloudless.ctl.app import App
 from cloudless.ctl.output.table import safe
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.bucket.health import describe_health
 from cloudless.ctl.resources.cells import rough_bytes
-from cloudless.ctl.resources.describe import block, labels, pair
+from cloudless.ctl.resources.describe import block, labels, metadata_lines, pair
+from cloudless.ctl.resources.replica.calls import list_workloads
 from cloudless.ctl.resources.resource import Column
-from cloudless.ctl.resources.standard import standard
-from cloudless.ctl.resources.stub import Query, Stub
+from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
+from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
 STUB: Final = Stub(registered("Bucket"), "Bucket", bucket_pb2)
@@ -49,9 +50,7 @@ def _status(bucket: Any) -> dict[str, Any]:
 
 def _describe(app: App, bucket: Any) -> Iterator[str]:
     namespace, name, spec, status = bucket.metadata.namespace, bucket.metadata.name, bucket.spec, bucket.status
-    yield pair("Name", name)
-    yield pair("Namespace", namespace)
-    yield pair("Labels", labels(bucket.metadata.labels))
+    yield from metadata_lines(bucket)
     yield pair("Class", spec.storage_class)
     yield pair("Copies", _copies(bucket))
     if _is_degraded(bucket):
@@ -60,9 +59,7 @@ def _describe(app: App, bucket: Any) -> Iterator[str]:
     yield pair("Versioning", spec.versioning or "off")
     yield pair("Size", _size(bucket))
     yield pair("Objects", f"{status.objects}; {status.versions} earlier versions, {status.uploads} incomplete uploads")
-    request = control_pb2.ListWorkloadsRequest(options=Query(namespace).options())
-    workloads, _ = app.client.pages("Workload", "ListWorkloads", request, "workloads")
-    users = [each.metadata.name for each in workloads if each.spec.bucket.name == name]
+    users = [each.metadata.name for each in list_workloads(app, namespace) if each.spec.bucket.name == name]
     yield pair("Workloads", ", ".join(users) or "none")
     yield pair("Tags", labels({tag.key: tag.value for tag in spec.tags}))
     yield pair("Created", f"{age(bucket.created_at_ms, app.clock.now_ms())} ago")
@@ -78,12 +75,12 @@ def _expiry(rule: Any) -> str:
 
 
 _COLUMNS: Final = (
-    Column("NAME", lambda bucket, _: bucket.metadata.name),
+    NAME_COLUMN,
     Column("CLASS", lambda bucket, _: bucket.spec.storage_class),
     Column("COPIES", lambda bucket, _: _copies(bucket)),
     Column("OBJECTS", lambda bucket, _: str(bucket.status.objects)),
     Column("SIZE", lambda bucket, _: _size(bucket)),
-    Column("AGE", lambda bucket, at: age(bucket.created_at_ms, at.now_ms)),
+    AGE_COLUMN,
     Column("VERSIONING", lambda bucket, _: bucket.spec.versioning or "off", wide=True),
 )
 BUCKET: Final = standard(STUB, _COLUMNS, describe=_describe, status=_status)

@@ -10,9 +10,9 @@ from cloudless.api.v1 import configmap_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources import cells
-from cloudless.ctl.resources.describe import block, labels, pair, rows
+from cloudless.ctl.resources.describe import block, metadata_lines, pair, rows
 from cloudless.ctl.resources.resource import Column
-from cloudless.ctl.resources.standard import standard
+from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
@@ -27,9 +27,7 @@ def _preview(text: str) -> str:
 
 def _describe(app: App, config_map: Any) -> Iterator[str]:
     spec = config_map.spec
-    yield pair("Name", config_map.metadata.name)
-    yield pair("Namespace", config_map.metadata.namespace)
-    yield pair("Labels", labels(config_map.metadata.labels))
+    yield from metadata_lines(config_map)
     yield pair("Immutable", "yes" if spec.immutable else "no")
     yield pair("Changed", f"{age(config_map.updated_at_ms, app.clock.now_ms())} ago")
     entries = [(key, f"{len(text.encode())} bytes", _preview(text)) for key, text in spec.data.items()]
@@ -45,10 +43,10 @@ STUB: Final = Stub(registered("ConfigMap"), "ConfigMap", configmap_pb2)
 CONFIGMAP: Final = standard(
     STUB,
     (
-        Column("NAME", lambda each, _: each.metadata.name),
+        NAME_COLUMN,
         Column("KEYS", lambda each, _: str(len(each.spec.data) + len(each.spec.binary_data))),
         Column("SIZE", lambda each, _: _size(each.size_bytes)),
-        Column("AGE", lambda each, at: age(each.created_at_ms, at.now_ms)),
+        AGE_COLUMN,
         Column("IMMUTABLE", lambda each, _: "yes" if each.spec.immutable else "no", wide=True),
         Column("LABELS", lambda each, _: cells.labels(each.metadata.labels), wide=True),
     ),

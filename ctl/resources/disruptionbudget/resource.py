@@ -8,33 +8,25 @@ from typing import Any, Final
 from cloudless.api.v1 import disruptionbudget_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import plain
-from cloudless.ctl.output.times import age
-from cloudless.ctl.resources.describe import labels, pair
+from cloudless.ctl.resources.describe import metadata_lines, pair, selector
 from cloudless.ctl.resources.resource import Column
-from cloudless.ctl.resources.standard import standard
+from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
 
 def _selector(budget: Any) -> str:
-    from cloudless.core.syntax.label_matching import describe_requirements
-
-    selector = budget.spec.selector
-    parts = [f"{key}={value}" for key, value in sorted(selector.match_labels.items())]
-    return ",".join(filter(None, (*parts, describe_requirements(selector.match_expressions)))) or "all replicas"
+    return selector(budget.spec.selector) or "all replicas"
 
 
 def _describe(_app: App, budget: Any) -> Iterator[str]:
     spec, status = budget.spec, budget.status
-    yield pair("Name", budget.metadata.name)
-    yield pair("Namespace", budget.metadata.namespace)
-    yield pair("Labels", labels(budget.metadata.labels))
+    yield from metadata_lines(budget)
     yield pair("Selector", _selector(budget))
-    yield (
-        pair("Min available", spec.min_available)
-        if spec.min_available
-        else pair("Max unavailable", spec.max_unavailable)
-    )
+    if spec.min_available:
+        yield pair("Min available", spec.min_available)
+    else:
+        yield pair("Max unavailable", spec.max_unavailable)
     yield pair("Replicas", f"{status.expected} desired, {status.healthy} ready, {status.required} must stay ready")
     yield pair("Allowed", f"{status.allowed} more may be stopped")
     if status.held:
@@ -44,12 +36,12 @@ def _describe(_app: App, budget: Any) -> Iterator[str]:
 DISRUPTIONBUDGET: Final = standard(
     Stub(registered("DisruptionBudget"), "DisruptionBudget", disruptionbudget_pb2),
     (
-        Column("NAME", lambda budget, _: budget.metadata.name),
+        NAME_COLUMN,
         Column("MIN AVAILABLE", lambda budget, _: budget.spec.min_available),
         Column("MAX UNAVAILABLE", lambda budget, _: budget.spec.max_unavailable),
         Column("READY", lambda budget, _: f"{budget.status.healthy}/{budget.status.expected}"),
         Column("ALLOWED", lambda budget, _: str(budget.status.allowed)),
-        Column("AGE", lambda budget, at: age(budget.created_at_ms, at.now_ms)),
+        AGE_COLUMN,
         Column("SELECTOR", lambda budget, _: _selector(budget), wide=True),
     ),
     describe=_describe,

@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import ingress_pb2
 from cloudless.ctl.app import App
+from cloudless.ctl.client.client import gather_all
 from cloudless.ctl.output.formats import plain
-from cloudless.ctl.output.times import age, instant
-from cloudless.ctl.resources.describe import block, labels, pair, rows
+from cloudless.ctl.output.times import instant
+from cloudless.ctl.resources.describe import block, metadata_lines, pair, rows
 from cloudless.ctl.resources.resource import Column
-from cloudless.ctl.resources.standard import standard
+from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
-from cloudless.errors import CloudlessError
 from cloudless.resources import registered
 
 if TYPE_CHECKING:
@@ -89,9 +89,7 @@ def _describe(_app: App, ingress: Any) -> Iterator[str]:
     from cloudless.ctl.resources.ingress.dns import REMEDY, misdirected
 
     spec, status = ingress.spec, ingress.status
-    yield pair("Name", ingress.metadata.name)
-    yield pair("Namespace", ingress.metadata.namespace)
-    yield pair("Labels", labels(ingress.metadata.labels))
+    yield from metadata_lines(ingress)
     yield pair("Status", _verdict(ingress))
     yield pair("HTTP", ", ".join(status.addresses))
     yield pair("HTTPS", ", ".join(status.https_addresses))
@@ -118,27 +116,23 @@ def _describe(_app: App, ingress: Any) -> Iterator[str]:
 
 def _put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[Any]:
     """Writes one rank after another. Many ingresses of one rank are written concurrently, to share the log's syncs."""
-    from cloudless.ctl.client.client import gather
 
     answers = []
     for _, group in groupby(documents, key=lambda document: document.rank()):
         puts = [partial(STUB.put, app, document, dry_run=dry_run) for document in group]
-        answers += gather(puts) if len(puts) > _IN_ORDER_MAX else [put() for put in puts]
-        for answer in answers:
-            if isinstance(answer, CloudlessError):
-                raise answer
+        answers += gather_all(puts) if len(puts) > _IN_ORDER_MAX else [put() for put in puts]
     return answers
 
 
 _STANDARD: Final = standard(
     STUB,
     (
-        Column("NAME", lambda ingress, _: ingress.metadata.name),
+        NAME_COLUMN,
         Column("HOSTS", lambda ingress, _: some(hosts(ingress))),
         Column("ADDRESSES", lambda ingress, _: some(ingress.status.addresses)),
         Column("TLS", lambda ingress, _: _tls(ingress)),
         Column("STATUS", lambda ingress, _: _verdict(ingress)),
-        Column("AGE", lambda ingress, at: age(ingress.created_at_ms, at.now_ms)),
+        AGE_COLUMN,
         Column("HTTPS", lambda ingress, _: some(ingress.status.https_addresses), wide=True),
         Column("SERVICES", lambda ingress, _: some(_services(ingress)), wide=True),
     ),

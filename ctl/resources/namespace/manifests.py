@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING, Final
 
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
-from cloudless.ctl.client.client import gather
+from cloudless.ctl.client.client import gather_all
 from cloudless.ctl.resources import Query, kinds
-from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.errors import FailedPrecondition
+from cloudless.wording import listed
 
 if TYPE_CHECKING:
     from cloudless.manifest import NamespaceManifest
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
 _NAMED: Final = 10
 
 
-def told(app: App, manifests: Iterable[NamespaceManifest]) -> None:
+def note_no_action(app: App, manifests: Iterable[NamespaceManifest]) -> None:
     """Notes that Namespace manifests need no action, and that their labels and annotations are not stored."""
     lost: dict[str, bool] = {}
     for each in manifests:
@@ -29,7 +30,9 @@ def told(app: App, manifests: Iterable[NamespaceManifest]) -> None:
         app.note(line + ("; its labels and annotations are not kept" if more else ""))
 
 
-def ended(app: App, manifests: Sequence[NamespaceManifest], *, kept: Collection[tuple[str, str]] = ()) -> int:
+def report_remaining(
+    app: App, manifests: Sequence[NamespaceManifest], *, kept: Collection[tuple[str, str]] = ()
+) -> int:
     """Reports whether each namespace is empty after the resources in the same files were deleted. Unlike in Kubernetes,
     other resources in it are kept, and listed. Returns the exit status: 0 if only the deliberately `kept` resources
     remain, given as (namespace, TYPE/NAME)."""
@@ -42,10 +45,8 @@ def ended(app: App, manifests: Sequence[NamespaceManifest], *, kept: Collection[
         if all((name, each) in kept for each in left):
             app.note(f"namespace/{name} remains, because it holds {', '.join(left[:_NAMED])}")
             continue
-        named = left[:_NAMED]
-        more = f" and {len(left) - _NAMED} more" if len(left) > _NAMED else ""
-        app.note(f"error: namespace/{name} was not deleted: it still holds {', '.join(named)}{more}")
-        app.note(f"hint: to delete them: cloudlessctl -n {name} delete {' '.join(named)}")
+        app.note(f"error: namespace/{name} was not deleted: it still holds {listed(left, _NAMED)}")
+        app.note(f"hint: to delete them: cloudlessctl -n {name} delete {' '.join(left[:_NAMED])}")
         code = FailedPrecondition.exit_code
     return code
 
@@ -55,10 +56,7 @@ def _left(app: App, namespace: str) -> list[str]:
     query = Query(namespace)
     held = [resources.load(kind) for kind in kinds.APPLIED if kind.namespaced]
     found = []
-    for kind, answer in zip(held, gather([partial(kind.items, app, query) for kind in held]), strict=True):
-        if isinstance(answer, CloudlessError):
-            raise answer
-        items, _ = answer
+    for kind, (items, _) in zip(held, gather_all([partial(kind.items, app, query) for kind in held]), strict=True):
         found += [
             kind.full_name(item)
             for item in items

@@ -9,20 +9,17 @@ from cloudless.api.v1 import networkpolicy_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age
-from cloudless.ctl.resources.describe import block, labels, pair, rows
+from cloudless.ctl.resources.describe import block, metadata_lines, pair, rows, selector
 from cloudless.ctl.resources.resource import Column
-from cloudless.ctl.resources.standard import standard
+from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
 _DIRECTIONS: Final = ("ingress", "egress")
 
 
-def _selector(selector: Any) -> str:
-    from cloudless.core.syntax.label_matching import describe_requirements
-
-    terms = [f"{key}={value}" for key, value in sorted(selector.match_labels.items())]
-    return ",".join(filter(None, (*terms, describe_requirements(selector.match_expressions)))) or "all"
+def _selector(message: Any) -> str:
+    return selector(message) or "all"
 
 
 def _peer(peer: Any) -> str:
@@ -48,9 +45,7 @@ def _status(policy: Any) -> dict[str, Any]:
 
 
 def _describe(app: App, policy: Any) -> Iterator[str]:
-    yield pair("Name", policy.metadata.name)
-    yield pair("Namespace", policy.metadata.namespace)
-    yield pair("Labels", labels(policy.metadata.labels))
+    yield from metadata_lines(policy)
     yield pair("Selector", _selector(policy.spec.selector))
     yield pair("Enforced on", f"{_enforced(policy)} replicas")
     yield pair("Revision", f"{policy.revision}, changed {age(policy.updated_at_ms, app.clock.now_ms())} ago")
@@ -70,11 +65,11 @@ def _describe(app: App, policy: Any) -> Iterator[str]:
 NETWORKPOLICY: Final = standard(
     Stub(registered("NetworkPolicy"), "NetworkPolicy", networkpolicy_pb2),
     (
-        Column("NAME", lambda policy, _: policy.metadata.name),
+        NAME_COLUMN,
         Column("SELECTOR", lambda policy, _: _selector(policy.spec.selector)),
         Column("RESTRICTS", lambda policy, _: ",".join(filter(policy.spec.HasField, _DIRECTIONS))),
         Column("ENFORCED", lambda policy, _: _enforced(policy)),
-        Column("AGE", lambda policy, at: age(policy.created_at_ms, at.now_ms)),
+        AGE_COLUMN,
     ),
     describe=_describe,
     status=_status,

@@ -57,7 +57,7 @@ def wait_until_moved(app: App, node: Any, *, timeout_ms: int) -> Any:
     return health
 
 
-def stake(health: Any) -> str:
+def describe_chunks(health: Any) -> str:
     """What the object store loses with the node."""
     sole = f", of which {health.sole:,} cannot be read without it" if health.sole else ""
     return f"copies of {health.chunks:,} chunks of the object store{sole}"
@@ -68,7 +68,7 @@ def refuse_last_copy(name: str, health: Any) -> None:
     this."""
     if health is not None and health.sole:
         raise FailedPrecondition(
-            f"it holds {stake(health)}",
+            f"it holds {describe_chunks(health)}",
             reason="NodeHoldsObjects",
             remedy=f"`cloudlessctl drain {name}` moves them; `node remove --abandon-objects` accepts their loss",
         )

@@ -11,7 +11,7 @@ from cloudless.ctl.app import App
 from cloudless.ctl.resources.cells import rough_bytes
 from cloudless.ctl.resources.describe import rows
 from cloudless.ctl.resources.disruptionbudget.resource import DISRUPTIONBUDGET
-from cloudless.ctl.resources.replica.calls import list_replicas
+from cloudless.ctl.resources.replica.calls import list_replicas, list_workloads
 from cloudless.ctl.resources.resource import Query, Resource
 from cloudless.ctl.resources.volume import resource as volumes
 from cloudless.errors import CloudlessError
@@ -51,7 +51,7 @@ def volumes_on(app: App, node: Any) -> list[HeldVolume]:
         for each in _all(app, volumes.VOLUME, node)
         if each.status.node_id == node.id and volumes.phase(each) != "Lost" and not each.status.copy_of
     ]
-    workloads = {namespace: volumes.workloads_in(app, namespace) for namespace in {v.metadata.namespace for v in found}}
+    workloads = {namespace: list_workloads(app, namespace) for namespace in {v.metadata.namespace for v in found}}
     return [
         HeldVolume(
             each.metadata.namespace,

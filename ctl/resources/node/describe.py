@@ -8,12 +8,12 @@ from typing import Any, Final
 from cloudless.core.syntax import quantity
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word
-from cloudless.ctl.output.times import age, instant, span
+from cloudless.ctl.output.times import age, instant, instant_and_age, span
 from cloudless.ctl.resources.cells import rough_bytes, rough_cpu
 from cloudless.ctl.resources.describe import amounts, block, labels, pair, rows
 from cloudless.ctl.resources.event.describe import event_lines, recent_events
 from cloudless.ctl.resources.node import device as device_words
-from cloudless.ctl.resources.node.data import HeldVolume, volume_rows, volumes_on
+from cloudless.ctl.resources.node.data import volume_rows, volumes_on
 from cloudless.ctl.resources.node.device import node_status
 from cloudless.ctl.resources.replica.calls import list_replicas
 from cloudless.ctl.resources.replica.status import replica_status
@@ -22,19 +22,12 @@ _CONFLICT: Final = "security.identity_conflict"
 
 
 def describe(app: App, view: Any) -> Iterator[str]:
-    now_ms, name = app.clock.now_ms(), view.node.id
-    return _lines(
-        view, list_replicas(app, node=name), recent_events(app, "", f"node/{name}"), now_ms, volumes_on(app, view.node)
-    )
-
-
-def _lines(
-    view: Any, replicas: Sequence[Any], events: Sequence[Any], now_ms: int, volumes: Sequence[HeldVolume] = ()
-) -> Iterator[str]:
-    item, device = view.node, view.node.device
+    item, device, now_ms = view.node, view.node.device, app.clock.now_ms()
+    replicas, events = list_replicas(app, node=item.id), recent_events(app, "", f"node/{item.id}")
+    volumes = volumes_on(app, item)
     yield pair("Name", item.id)
     yield pair("Status", node_status(item) + (f" ({item.state_reason})" if item.state_reason else ""))
-    yield pair("Since", f"{instant(item.state_since_ms)} ({age(item.state_since_ms, now_ms)} ago)")
+    yield pair("Since", instant_and_age(item.state_since_ms, now_ms))
     connected = f"heartbeat {view.heartbeat_age_ms} ms ago" if view.heartbeat_age_ms >= 0 else "no"
     if view.heartbeat_interval_ms:
         connected += f", due every {view.heartbeat_interval_ms / 1000:g} s"
@@ -84,8 +77,8 @@ def network(place: Any) -> Iterator[str]:
     """Describes a node's overlay subnets and endpoints."""
     yield pair("subnets", ", ".join(place.subnets) or "none")
     if place.relays:
-        yield pair("relays", "between nodes that have no direct way")
-    yield pair("reached at", ", ".join(place.endpoints) or "nowhere: it takes no part in the overlay network")
+        yield pair("relays", "between nodes that have no direct path")
+    yield pair("endpoints", ", ".join(place.endpoints) or "none: it is not in the overlay network")
     if place.refused:
         yield pair("refused", place.refused)
 

@@ -37,20 +37,20 @@ def node_status(node: Any) -> str:
 def owner(device: Any) -> Pairs:
     """The owner's terms, each a label and its words."""
     if not device.HasField("owner"):
-        yield "accepting", "yes; its agent tells no terms"
+        yield "accepting", "yes; its agent reports no terms"
         return
     terms = device.owner
     if terms.accepting:
         yield "accepting", "yes"
     else:
-        leaving = "; what runs there must leave" if terms.evicting else ""
-        yield "accepting", f"no: {terms.not_accepting_reason or 'its owner says so'}{leaving}"
+        leaving = "; its replicas are evicted" if terms.evicting else ""
+        yield "accepting", f"no: {terms.not_accepting_reason or 'its owner does not accept work'}{leaving}"
     yield "share", f"{terms.share_percent} % of CPU and memory" if terms.share_percent else "not stated"
     yield "hours", ", ".join(terms.hours) + " (its local time)" if terms.hours else "always"
     if terms.battery_floor_percent:
         again = max(terms.battery_resume_percent, terms.battery_floor_percent)
-        yield "battery", f"nothing below {terms.battery_floor_percent} %, again from {again} %"
-    yield "metered link", "new work, too" if terms.allow_metered else "no new work"
+        yield "battery", f"stops below {terms.battery_floor_percent} %, resumes at {again} %"
+    yield "metered link", "accepts new work" if terms.allow_metered else "no new work"
     yield "namespaces", ", ".join(terms.namespaces) or "all"
     if terms.host_paths:
         yield "host paths", ", ".join(terms.host_paths)
@@ -65,21 +65,21 @@ def percent(permille: int) -> str:
 
 def reliability(node: Any, now_ms: int) -> str:
     if not node.HasField("reliability"):
-        return "nothing is known yet"
+        return "no data yet"
     seen = node.reliability
     words = [f"{percent(seen.available_permille)} available"]
     words += [f"{seen.losses_milli / 1000:.1f} losses", f"{seen.failed_starts_milli / 1000:.1f} failed starts"]
     since = f"; first ready {age(seen.first_ready_at_ms, now_ms)} ago" if seen.first_ready_at_ms else ""
     if count := seen.short_absences_milli:
         since += f"; {count / 1000:.1f} short absences of up to {seen.short_absence_ms / 1000:.0f}s (halved daily)"
-    return f"{', '.join(words)} (a week halves what was before){since}"
+    return f"{', '.join(words)} (halved weekly){since}"
 
 
 def presence(node: Any) -> str:
     """`Mon-Fri 08-23, Sat-Sun all day (UTC)`: the hours of the week at which it is online more often than not."""
     hours = list(node.presence.online_permille) if node.HasField("presence") else []
     if len(hours) != WEEK_HOURS or max(hours) < 0:
-        return "nothing is known yet"
+        return "no data yet"
     seen = sum(permille >= 0 for permille in hours)
     rest = f"; {seen} of {WEEK_HOURS} hours seen so far" if seen < WEEK_HOURS else ""
     if all(permille >= USUALLY_PERMILLE or permille < 0 for permille in hours) and seen == WEEK_HOURS:
@@ -87,10 +87,10 @@ def presence(node: Any) -> str:
     days = [_spans(hours[day * DAY_HOURS : (day + 1) * DAY_HOURS]) for day in range(len(DAYS))]
     alike = list(_days_alike(days))
     if not alike:
-        return f"seldom at any hour{rest}"
+        return f"rarely online{rest}"
     if len(alike) > SPANS_MAX:
         average = sum(permille for permille in hours if permille >= 0) // seen
-        return f"at no regular hours, {percent(average)} of the time{rest}"
+        return f"irregular hours, {percent(average)} of the time{rest}"
     return ", ".join(alike) + f" (UTC){rest}"
 
 

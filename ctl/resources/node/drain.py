@@ -10,12 +10,12 @@ from cloudless.ctl.output.formats import plain
 from cloudless.ctl.resources.node import chunks
 from cloudless.ctl.resources.node import wait as waiting
 from cloudless.ctl.resources.node.data import budget_holds, volumes_on
-from cloudless.ctl.resources.node.moves import Moves
+from cloudless.ctl.resources.node.moves import VolumeMoves
 from cloudless.errors import DeadlineExceeded
+from cloudless.wording import listed
 
 # longer than a drain waits for capacity elsewhere, so that a budget is then the cause
 _BUDGETS_EVERY_MS: Final = 15_000
-_NAMED_MAX: Final = 10
 
 
 class Drain:
@@ -28,7 +28,7 @@ class Drain:
         self._erased = erased
         self._quiet = quiet
         self._volumes = volumes_on(app, node)
-        self._moves = Moves(app, node, self._volumes)
+        self._moves = VolumeMoves(app, node, self._volumes)
         self._chunks = chunks.held_chunks(app, node)  # None: it is no holder
         self._moved: int | None = None  # None: not drained yet
         self._stopped: dict[waiting.Key, int] = {}
@@ -36,25 +36,27 @@ class Drain:
     def announce(self) -> None:
         self._print(f"node/{self._node.id} draining")
         for volume in self._volumes:
-            self._app.note(f"note: volume {volume} {self._moves.fate(volume)}")
+            self._app.note(f"note: volume {volume} {self._moves.forecast(volume)}")
         if self._chunks is not None and self._chunks.chunks:
-            self._app.note(f"note: {self._node.id} holds {chunks.stake(self._chunks)}; they move where they can")
+            held = chunks.describe_chunks(self._chunks)
+            self._app.note(f"note: {self._node.id} holds {held}; they move if another holder can take them")
         if self._erased:
-            named = ", ".join(f"{each.name} of {each.replica_id}" for each in self._erased[:_NAMED_MAX])
-            more = f" and {len(self._erased) - _NAMED_MAX} more" if len(self._erased) > _NAMED_MAX else ""
-            self._app.note(f"warning: erased with the replicas that move: {named}{more}")
+            named = listed([f"{each.name} of {each.replica_id}" for each in self._erased])
+            self._app.note(f"warning: erased with the replicas that move: {named}")
 
     def finish(self, *, timeout_ms: int) -> None:
         """Waits until no replica runs on the node, and its volumes and chunks have moved. Raises DeadlineExceeded."""
         end_ms = self._app.clock.monotonic_ms() + timeout_ms
-        left = self._moves.wait(end_ms, say=self._print)
+        left = self._moves.wait(end_ms, report=self._print)
         name, left = self._node.id, self._wait(end_ms, left)
         if self._chunks is not None:
             left_ms = end_ms - self._app.clock.monotonic_ms()
             self._chunks = chunks.wait_until_moved(self._app, self._node, timeout_ms=left_ms)
         if self._chunks is not None and self._chunks.chunks:
-            self._app.note(f"warning: {name} keeps {chunks.stake(self._chunks)}: no other node can take them now")
-        self._stopped = waiting.nowhere(self._app, left)
+            self._app.note(
+                f"warning: {name} keeps {chunks.describe_chunks(self._chunks)}: no other node can take them now"
+            )
+        self._stopped = waiting.unplaced(self._app, left)
         pinned = {key for key in left.values() if self._is_pinned(key)}  # their successors may not be on record yet
         self._stopped |= {key: list(left.values()).count(key) for key in sorted(pinned)}
         self._moved = len(left) - sum(self._stopped.values())

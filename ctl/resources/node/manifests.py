@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 _EVERYWHERE: Final = "*"
 
 
-class Change:
+class NodeChange:
     """The difference between a manifest and its node. It is applied in two steps, before and after the workloads:
     taints that block new replicas already apply to those workloads, and their tolerations exist before a taint evicts
     replicas."""
@@ -42,8 +42,8 @@ class Change:
                 self._first.set_labels[key] = value
         for taint in manifest.spec.taints:
             if self._taints.get((taint.key, taint.effect)) != taint:
-                drives_out = taint.effect is TaintEffect.NO_EXECUTE
-                fill(taint, (self._last if drives_out else self._first).set_taints.add())
+                evicts = taint.effect is TaintEffect.NO_EXECUTE
+                fill(taint, (self._last if evicts else self._first).set_taints.add())
 
     @property
     def is_due(self) -> bool:
@@ -85,7 +85,7 @@ class Change:
         )
 
 
-def changes(app: App, manifests: Sequence[NodeManifest], *, consequence: str = "") -> list[Change]:
+def changes(app: App, manifests: Sequence[NodeManifest], *, consequence: str = "") -> list[NodeChange]:
     """The change for each manifest, in order. Raises NotFound, with `consequence` appended, for the first node that is
     not a member: a manifest cannot create a node."""
 
@@ -107,7 +107,7 @@ def changes(app: App, manifests: Sequence[NodeManifest], *, consequence: str = "
                 reason="NodeNotFound",
                 remedy="a device becomes a node by joining: cloudlessctl join",
             )
-        found.append(Change(app, manifest, answer.node.node))
+        found.append(NodeChange(app, manifest, answer.node.node))
     return found
 
 

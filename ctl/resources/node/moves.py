@@ -13,6 +13,7 @@ from cloudless.ctl.output.formats import field_word, plain
 from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.resources.node.data import HeldVolume
 from cloudless.ctl.resources.replica.calls import list_replicas
+from cloudless.ctl.resources.replica.status import ENDED
 from cloudless.ctl.resources.resource import Query
 from cloudless.ctl.resources.volume import resource as volumes
 from cloudless.ctl.resources.volume.transfer import activity, is_running, outcome
@@ -25,7 +26,7 @@ _BEGIN_MS: Final = 60_000  # if no move starts in this time, the coordinators ar
 Key = tuple[str, str]
 
 
-class Moves:
+class VolumeMoves:
     """Tracks the volumes that a draining node held when the drain began."""
 
     def __init__(self, app: App, node: Any, held: Sequence[HeldVolume]) -> None:
@@ -33,9 +34,9 @@ class Moves:
         self._node = node
         self._leaving = [(each.namespace, each.name) for each in held if not self._obstacle(each)]
         self._seen: dict[Key, Any] = {}
-        self._told: set[str] = set()
+        self._noted: set[str] = set()
 
-    def fate(self, volume: HeldVolume) -> str:
+    def forecast(self, volume: HeldVolume) -> str:
         why = self._obstacle(volume)
         return f"stays on {self._node.id}: {why}" if why else "moves to another node"
 
@@ -48,20 +49,19 @@ class Moves:
         transfer = {"transfer": plain(record.status.transfer)} if record and record.status.transfer.id else {}
         return {"moved": self.has_moved(volume), **transfer}
 
-    def wait(self, end_ms: int, *, say: Callable[[str], None]) -> dict[str, Key]:
+    def wait(self, end_ms: int, *, report: Callable[[str], None]) -> dict[str, Key]:
         """Until each volume has moved or cannot. Returns the replicas that were on the node, each with its workload.
         Raises DeadlineExceeded."""
         app, waiting = self._app, list(self._leaving)
         replicas = list_replicas(app, node=self._node.id) if waiting else []
-        ended = ("Succeeded", "Failed", "Lost")
-        left = {r.id: (r.namespace, r.workload) for r in replicas if field_word(r.status, "phase") not in ended}
+        left = {r.id: (r.namespace, r.workload) for r in replicas if field_word(r.status, "phase") not in ENDED}
         begin_by_ms: int | None = app.clock.monotonic_ms() + _BEGIN_MS
         with Progress(app) as line:
             while waiting:
                 listed = volumes.VOLUME.items(app, Query(all_namespaces=True))[0]
                 self._seen = {(each.metadata.namespace, each.metadata.name): each for each in listed}
                 line.clear()
-                waiting = [key for key in waiting if self._goes_on(key, say)]
+                waiting = [key for key in waiting if self._is_pending(key, report)]
                 transfers = [(key, self._seen[key].status.transfer) for key in waiting]
                 doing = [
                     f"volume {'/'.join(key)}: {activity(t, app.clock.now_ms())}"
@@ -70,7 +70,7 @@ class Moves:
                 ]
                 begin_by_ms = None if doing else begin_by_ms
                 if waiting and begin_by_ms is not None and app.clock.monotonic_ms() >= begin_by_ms:
-                    app.note("warning: no volume has begun to move; are all coordinators upgraded?")
+                    app.note("warning: no volume has started to move; are all coordinators upgraded?")
                     break
                 if waiting and app.clock.monotonic_ms() >= end_ms:
                     raise DeadlineExceeded(
@@ -82,7 +82,7 @@ class Moves:
                 time.sleep(_POLL_S if waiting else 0)
         return left
 
-    def _goes_on(self, key: Key, say: Callable[[str], None]) -> bool:
+    def _is_pending(self, key: Key, report: Callable[[str], None]) -> bool:
         volume, name = self._seen.get(key), "/".join(key)
         if volume is None or volumes.phase(volume) != "Ready":
             return False
@@ -92,18 +92,18 @@ class Moves:
                 self._note_once(f"waiting: volume {name}: {transfer.message}")
             return True
         if volume.status.node_id != self._node.id:
-            say(f"volume/{name} {outcome(transfer)}")
+            report(f"volume/{name} {outcome(transfer)}")
             return False
         if transfer.kind == volume_pb2.TRANSFER_KIND_MOVE and transfer.failures >= FAILURES_MAX:
             self._app.note(f"warning: volume {name} stays on {self._node.id}: {transfer.message}")
             return False
         if transfer.failures:
-            self._note_once(f"warning: volume {name}: {outcome(transfer)}; trying again")
+            self._note_once(f"warning: volume {name}: {outcome(transfer)}; retrying")
         return bool(volume.spec.on_drain != "stay")
 
     def _note_once(self, text: str) -> None:
-        if text not in self._told:
-            self._told.add(text)
+        if text not in self._noted:
+            self._noted.add(text)
             self._app.note(text)
 
     def _obstacle(self, volume: HeldVolume) -> str:

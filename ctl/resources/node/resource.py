@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final
 
@@ -55,8 +56,8 @@ def _runtimes(view: Any) -> str:
     return ",".join(runtime.name for runtime in view.node.device.runtimes if runtime.available)
 
 
-def _share(used: str, capacity: str) -> str:
-    return f"{used}/{capacity}"
+def _reserved(view: Any, amount: str, write: Callable[[int], str]) -> str:
+    return f"{write(getattr(view.reserved, amount))}/{write(getattr(view.node.device.capacity, amount))}"
 
 
 NODE: Final = Resource(
@@ -66,14 +67,8 @@ NODE: Final = Resource(
         Column("STATUS", lambda v, _: node_status(v.node)),
         Column("CLASS", lambda v, _: field_word(v.node.device, "device_class")),
         Column("ZONE", lambda v, _: v.node.zone),
-        Column(
-            "CPU",
-            lambda v, _: _share(rough_cpu(v.reserved.cpu_millis), rough_cpu(v.node.device.capacity.cpu_millis)),
-        ),
-        Column(
-            "MEMORY",
-            lambda v, _: _share(rough_bytes(v.reserved.memory_bytes), rough_bytes(v.node.device.capacity.memory_bytes)),
-        ),
+        Column("CPU", lambda v, _: _reserved(v, "cpu_millis", rough_cpu)),
+        Column("MEMORY", lambda v, _: _reserved(v, "memory_bytes", rough_bytes)),
         Column("REPLICAS", lambda v, _: str(v.replicas)),
         Column("AGE", lambda v, at: age(v.node.enrolled_at_ms, at.now_ms)),
         Column("RELIABILITY", lambda v, _: _reliability(v), wide=True),

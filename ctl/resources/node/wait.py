@@ -13,9 +13,10 @@ from cloudless.ctl.client.watch import follow
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.progress import Progress
 from cloudless.ctl.resources.node.data import volumes_on
-from cloudless.ctl.resources.node.moves import Moves
+from cloudless.ctl.resources.node.moves import VolumeMoves
 from cloudless.ctl.resources.node.resource import exact_node
-from cloudless.ctl.resources.replica.calls import WatchedReplicas
+from cloudless.ctl.resources.replica.calls import WatchedReplicas, list_replicas
+from cloudless.ctl.resources.replica.status import ENDED
 from cloudless.errors import DeadlineExceeded, FailedPrecondition
 from cloudless.identity.channel import LINEARIZABLE
 
@@ -34,8 +35,8 @@ def node_drained(app: App, name: str, *, timeout_ms: int) -> None:
             remedy=f"drain it: `cloudlessctl drain {name}`",
         )
     end_ms = app.clock.monotonic_ms() + timeout_ms
-    moves = Moves(app, node, volumes_on(app, node) if node.draining else ())
-    moves.wait(end_ms, say=lambda _: None)
+    moves = VolumeMoves(app, node, volumes_on(app, node) if node.draining else ())
+    moves.wait(end_ms, report=lambda _: None)
     node_empty(app, name, timeout_ms=max(1, end_ms - app.clock.monotonic_ms()))
 
 
@@ -55,11 +56,11 @@ def node_empty(app: App, node: str, *, timeout_ms: int, left: dict[str, Key] | N
         try:
             left_ms = deadline(app.clock, timeout_ms)
             for message in follow(
-                app.client, "Workload", "WatchReplicas", request, left_ms=left_ms, lists_anew=there.forget
+                app.client, "Workload", "WatchReplicas", request, left_ms=left_ms, on_relist=there.forget
             ):
                 if message.HasField("replica"):
                     replica = message.replica
-                    if replica.node_id == node and not _ended(replica):
+                    if replica.node_id == node and field_word(replica.status, "phase") not in ENDED:
                         there.replicas[replica.id] = replica
                         left[replica.id] = (replica.namespace, replica.workload)
                     else:
@@ -81,18 +82,12 @@ def node_empty(app: App, node: str, *, timeout_ms: int, left: dict[str, Key] | N
     return left
 
 
-def nowhere(app: App, replicas: Mapping[str, Key]) -> dict[Key, int]:
+def unplaced(app: App, replicas: Mapping[str, Key]) -> dict[Key, int]:
     """For each workload whose replicas left a node, the number of unplaced replicas, capped at the number that left."""
     wanted = Counter(replicas.values())
-    options = control_pb2.ListOptions(all_namespaces=True)
-    request = control_pb2.ListReplicasRequest(options=options)
-    every = app.client.pages("Workload", "ListReplicas", request, "replicas")[0] if wanted else []
+    every = list_replicas(app) if wanted else []
     pending = Counter((r.namespace, r.workload) for r in every if not r.node_id and not r.stopping)
     return {key: min(count, pending[key]) for key, count in sorted(wanted.items()) if pending[key]}
-
-
-def _ended(replica: Any) -> bool:
-    return field_word(replica.status, "phase") in ("Succeeded", "Failed", "Lost")
 
 
 def node_ready(app: App, name: str, *, timeout_ms: int) -> None:

@@ -12,7 +12,7 @@ from cloudless.ctl.output.formats import field_word, to_yaml
 from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.describe import block, labels, pair, rows
 from cloudless.ctl.resources.resource import Column
-from cloudless.ctl.resources.standard import standard, to_manifest
+from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard, to_manifest
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
@@ -62,12 +62,12 @@ def _describe(app: App, policy: Any) -> Iterator[str]:
 
 
 _COLUMNS: Final = (
-    Column("NAME", lambda p, _: p.metadata.name),
+    NAME_COLUMN,
     Column("SCOPE", lambda p, _: scope(p)),
     Column("PRIORITY", lambda p, _: str(p.spec.priority)),
     Column("RULES", lambda p, _: str(len(p.spec.rules))),
     Column("EFFECTS", lambda p, _: effects(p)),
-    Column("AGE", lambda p, at: age(p.created_at_ms, at.now_ms)),
+    AGE_COLUMN,
     Column("TYPES", lambda p, _: ",".join(sorted({condition(r) for r in p.spec.rules})), wide=True),
     Column("DESCRIPTION", lambda p, _: p.spec.description, wide=True),
 )

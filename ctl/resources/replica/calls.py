@@ -1,19 +1,36 @@
-"""Lists and tracks replicas, and reads the workload that owns one."""
+"""Lists and tracks replicas, and reads their workloads and nodes."""
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Any
 
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
+from cloudless.ctl.output.formats import field_word
+from cloudless.errors import CloudlessError
 
 
 def list_replicas(app: App, *, namespace: str = "", workload: str = "", node: str = "") -> list[Any]:
     """The replicas that match every given filter."""
     query = control_pb2.ListOptions(namespace=namespace, all_namespaces=not namespace)
     request = control_pb2.ListReplicasRequest(options=query, workload=workload, node_id=node)
-    items, _ = app.client.pages("Workload", "ListReplicas", request, "replicas")
-    return items
+    return app.client.pages("Workload", "ListReplicas", request, "replicas")[0]
+
+
+def list_workloads(app: App, namespace: str) -> list[Any]:
+    request = control_pb2.ListWorkloadsRequest(options=control_pb2.ListOptions(namespace=namespace))
+    return app.client.pages("Workload", "ListWorkloads", request, "workloads")[0]
+
+
+def unready_nodes(app: App, names: Collection[str]) -> dict[str, str]:
+    """The state of each of these nodes that is not ready. Empty if the nodes cannot be listed."""
+    try:
+        views = app.client.pages("Node", "ListNodes", control_pb2.ListNodesRequest(), "nodes")[0] if names else []
+    except CloudlessError:
+        return {}
+    states = {view.node.id: field_word(view.node, "state") for view in views}
+    return {node: state for node, state in states.items() if node in names and state != "Ready"}
 
 
 def get_workload(app: App, namespace: str, name: str) -> Any:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from cloudless.core.ordinals import ordinal_name
 from cloudless.ctl.app import App
-from cloudless.ctl.output.times import age, instant, span
+from cloudless.ctl.output.times import age, instant, instant_and_age, span
 from cloudless.ctl.resources.describe import amounts, block, command, pair
 from cloudless.ctl.resources.event.describe import event_lines, recent_events
 from cloudless.ctl.resources.replica.calls import get_workload
@@ -19,29 +19,14 @@ from cloudless.errors import NotFound
 def describe(app: App, item: Any) -> Iterator[str]:
     now_ms = app.clock.now_ms()
     events = recent_events(app, item.namespace, f"replica/{item.id}")
-    return _lines(item, _spec(app, item), events, now_ms, away(app, [item]))
-
-
-def _spec(app: App, replica: Any) -> Any | None:
-    """The workload's spec, if the replica runs its current generation."""
-    try:
-        workload = get_workload(app, replica.namespace, replica.workload)
-    except NotFound:
-        return None
-    return workload.spec if workload.generation == replica.generation else None
-
-
-def _lines(
-    item: Any, spec: Any | None, events: Sequence[Any], now_ms: int, unreachable: Mapping[str, str]
-) -> Iterator[str]:
-    status = item.status
+    spec, unreachable, status = _spec(app, item), away(app, [item]), item.status
     yield pair("Name", item.id)
     yield pair("Namespace", item.namespace)
     yield pair("Workload", f"{item.workload} (generation {item.generation})")
     if item.HasField("ordinal"):
         yield pair("Ordinal", f"{item.ordinal} ({ordinal_name(item.workload, item.ordinal)})")
     shown, heard = replica_status(item, unreachable), replica_status(item)
-    yield pair("Status", shown if shown == heard else f"{shown}; last heard: {heard}")
+    yield pair("Status", shown if shown == heard else f"{shown}; last reported: {heard}")
     if status.message:
         yield pair("Message", status.message)
     if item.stopping:
@@ -56,7 +41,7 @@ def _lines(
     yield pair("Restarts", restarts(item))
     if item.attempt:
         yield pair("Attempt", f"{item.attempt + 1} (the {item.attempt} before it failed)")
-    yield pair("Created", f"{instant(item.created_at_ms)} ({age(item.created_at_ms, now_ms)} ago)")
+    yield pair("Created", instant_and_age(item.created_at_ms, now_ms))
     first = {container.name for container in spec.init_containers} if spec is not None else set()
     if first:
         yield from block(
@@ -65,6 +50,15 @@ def _lines(
     yield from block("Containers", _containers([c for c in status.containers if c.name not in first], spec, now_ms))
     yield from block("Placement", placement(item.placement))
     yield from block("Events", event_lines(events, now_ms))
+
+
+def _spec(app: App, replica: Any) -> Any | None:
+    """The workload's spec, if the replica runs its current generation."""
+    try:
+        workload = get_workload(app, replica.namespace, replica.workload)
+    except NotFound:
+        return None
+    return workload.spec if workload.generation == replica.generation else None
 
 
 def _containers(statuses: Sequence[Any], spec: Any | None, now_ms: int) -> Iterator[str]:
@@ -96,7 +90,7 @@ def _containers(statuses: Sequence[Any], spec: Any | None, now_ms: int) -> Itera
             yield pair("ready", "yes" if status.ready else "no", 2)
         yield pair("restarts", status.restart_count, 2)
         if status.last_reason:
-            yield pair("last ended", f"{status.last_reason}, exit code {status.last_exit_code}", 2)
+            yield pair("last exit", f"{status.last_reason}, exit code {status.last_exit_code}", 2)
 
 
 def sources(container: Any) -> Iterator[str]:

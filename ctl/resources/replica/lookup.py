@@ -35,7 +35,8 @@ def of(app: App, word: str, *, verb: str, selector: str = "") -> tuple[list[Any]
             raise
         except InvalidArgument as ambiguous:
             if _is_workload(app, word):
-                ambiguous.remedy = f"`cloudlessctl {verb} workload/{word}` means the workload; else give more of the id"
+                command = f"cloudlessctl {verb} workload/{word}"
+                ambiguous.remedy = f"`{command}` selects the workload; for a replica, give a longer ID prefix"
             raise
     resource = resources.find(kind)
     if resource is REPLICA:

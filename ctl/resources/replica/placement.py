@@ -11,6 +11,7 @@ from cloudless.ctl.output import table
 from cloudless.ctl.output.times import instant
 from cloudless.ctl.resources.cells import rough_bytes, rough_cpu
 from cloudless.ctl.resources.describe import pair
+from cloudless.wording import counted
 
 NODES_SHOWN: Final = 8
 
@@ -19,7 +20,9 @@ def placement(decision: Any) -> Iterator[str]:
     """The decision in one line, each candidate's score by its terms, and what ruled the other nodes out."""
     yield pair("decision", decision.summary or (f"on {decision.node_id}" if decision.node_id else "none yet"))
     if decision.decided_at_ms:
-        yield pair("decided", f"{instant(decision.decided_at_ms)}, {nodes(decision.nodes_considered)} considered")
+        yield pair(
+            "decided", f"{instant(decision.decided_at_ms)}, {counted(decision.nodes_considered, 'node')} considered"
+        )
     terms = list(dict.fromkeys(term.name for candidate in decision.candidates for term in candidate.terms))
     if decision.candidates:
         yield "scores (each term is value x weight; a penalty is subtracted):"
@@ -39,7 +42,7 @@ def placement(decision: Any) -> Iterator[str]:
             shown = ", ".join(rejection.node_ids[:NODES_SHOWN])
             count = max(rejection.node_count, len(rejection.node_ids))
             more = f" and {count - NODES_SHOWN} more" if count > NODES_SHOWN else ""
-            yield f"  {rejection.filter}: {_rough(rejection.reason)} ({nodes(count)}: {shown}{more})"
+            yield f"  {rejection.filter}: {_rough(rejection.reason)} ({counted(count, 'node')}: {shown}{more})"
 
 
 def _rough(text: str) -> str:
@@ -55,7 +58,3 @@ def _rough_quantity(text: str) -> str:
 
 def _term(term: Any) -> str:
     return f"{term.value:.2f}x{term.weight:.2f}" if term is not None else "-"
-
-
-def nodes(count: int) -> str:
-    return f"{count} node" if count == 1 else f"{count} nodes"

@@ -5,35 +5,27 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word
-from cloudless.errors import CloudlessError
+from cloudless.ctl.resources.replica.calls import unready_nodes
 
-_ENDED: Final = ("Succeeded", "Failed", "Lost")
+ENDED: Final = ("Succeeded", "Failed", "Lost")
 
 
 def away(app: App, replicas: Sequence[Any]) -> dict[str, str]:
     """The state of each node of these replicas that is not ready. The status of a replica there is only the last one
     reported. Empty if the nodes cannot be listed."""
-    used = {r.node_id for r in replicas if r.node_id and field_word(r.status, "phase") not in _ENDED}
-    if not used:
-        return {}
-    try:
-        views, _ = app.client.pages("Node", "ListNodes", control_pb2.ListNodesRequest(), "nodes")
-    except CloudlessError:
-        return {}
-    states = {view.node.id: field_word(view.node, "state") for view in views}
-    return {node: states[node] for node in sorted(used & set(states)) if states[node] != "Ready"}
+    used = {r.node_id for r in replicas if r.node_id and field_word(r.status, "phase") not in ENDED}
+    return unready_nodes(app, used)
 
 
 def replica_status(replica: Any, away: Mapping[str, str] | None = None) -> str:
     """The phase, and in brackets what explains it, as in `Starting (ImageMissing)`. If the replica's node is in `away`
     (see `away()`), it is `Unknown (node unreachable)`."""
     phase = field_word(replica.status, "phase")
-    if away and replica.node_id in away and phase not in _ENDED:
+    if away and replica.node_id in away and phase not in ENDED:
         return f"Unknown (node {away[replica.node_id].lower()})"
-    if replica.stopping and phase not in _ENDED:
+    if replica.stopping and phase not in ENDED:
         phase = "Stopping"
     waiting = [c.reason for c in replica.status.containers if c.state != "running" and c.reason]
     reason = replica.status.reason or (waiting[0] if waiting else "")

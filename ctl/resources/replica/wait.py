@@ -22,7 +22,7 @@ def gone(app: App, namespace: str, name: str, *, timeout_ms: int) -> None:
     there, left_ms = WatchedReplicas(), deadline(app.clock, timeout_ms)
     try:
         for message in follow(
-            app.client, "Workload", "WatchReplicas", request, left_ms=left_ms, lists_anew=there.forget
+            app.client, "Workload", "WatchReplicas", request, left_ms=left_ms, on_relist=there.forget
         ):
             if message.replica.id == name:
                 there.replicas[name] = message.replica

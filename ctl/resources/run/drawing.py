@@ -10,7 +10,7 @@ from typing import Any, Final
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.ctl.output import rails, table
 from cloudless.ctl.resources.run import status
-from cloudless.wording import counted
+from cloudless.wording import counted, listed
 from cloudless.workflow.engine.graph import ROOT, Executor, Graph, Join, Language, Node, Split, Trigger, Value, Wait
 
 _NAME_CHARS: Final = 48
@@ -68,7 +68,7 @@ def _scope(graph: Graph, scope: Node, indent: str) -> Iterator[Line]:
             yield Line(None, indent + row.cells)
             continue
         node = members[row.node]
-        notes = [f"after {_some(sources[node.id])}"] if node.id in sources else []
+        notes = [f"after {listed(sources[node.id], _NAMES_SHOWN)}"] if node.id in sources else []
         notes += [*_entering(graph, node), *_doing(node), *_leaving(graph, node, forward[node.id])]
         cells = row.cells.replace("■", "↺") if successors[node.id] else row.cells  # it only leads back
         yield Line(node, f"{indent}{cells} {_label(node)}", status.cut("; ".join(notes), _DETAIL_CHARS))
@@ -89,11 +89,6 @@ def _label(node: Node) -> str:
     """Commands take the id; a BPMN element also has a name."""
     named = node.name and node.name != _short(node)
     return _short(node) + (f' "{status.cut(node.name, _NAME_CHARS)}"' if named else "")
-
-
-def _some(names: Sequence[str]) -> str:
-    more = f" and {len(names) - _NAMES_SHOWN} more" if len(names) > _NAMES_SHOWN else ""
-    return ", ".join(names[:_NAMES_SHOWN]) + more
 
 
 def _text(value: Value | None) -> str:
@@ -142,7 +137,7 @@ def _doing(node: Node) -> Iterator[str]:
     if node.timeout_ms:
         yield f"timeout {format_duration(node.timeout_ms)}"
     if node.checks:
-        yield f"checks {_some([check.name for check in node.checks])}"
+        yield f"checks {listed([check.name for check in node.checks], _NAMES_SHOWN)}"
 
 
 def _wait(wait: Wait) -> str:
@@ -161,5 +156,5 @@ def _leaving(graph: Graph, node: Node, forward: Sequence[str]) -> Iterator[str]:
         elif edge.default or edge.to not in forward:
             yield arrow(edge.to) + (" otherwise" if edge.default else "")
     for catch in node.catches:
-        codes = "any error" if "*" in catch.codes else _some(catch.codes)
+        codes = "any error" if "*" in catch.codes else listed(catch.codes, _NAMES_SHOWN)
         yield f"{arrow(catch.to)} on {codes}" if catch.to else f"catches {codes}"

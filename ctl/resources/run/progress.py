@@ -19,7 +19,7 @@ _OBSTACLES_PERIOD_S: Final = 5
 _STATE_COLUMN: Final = 2
 
 
-class View:
+class ProgressView:
     """A thread draws it again every second: times advance, and jobs get stuck, without a change of the run."""
 
     def __init__(self, app: App) -> None:
@@ -62,7 +62,7 @@ class View:
         raise NotImplementedError
 
 
-class Lines(View):
+class LineView(ProgressView):
     def __init__(self, app: App) -> None:
         self._steps: dict[str, str] = {}
         self._hints: list[str] = []
@@ -90,7 +90,7 @@ class Lines(View):
         self._hints = hints
 
 
-class Live(View):
+class LiveView(ProgressView):
     def __init__(self, app: App) -> None:
         self._drawn: Sequence[Any] = ()
         self._shown: list[str] = []
@@ -143,5 +143,5 @@ def _fitted(line: str, columns: int) -> str:
     return line
 
 
-def on_stderr(app: App) -> View:
-    return Live(app) if sys.stderr.isatty() and app.environment.get("TERM") != "dumb" else Lines(app)
+def on_stderr(app: App) -> ProgressView:
+    return LiveView(app) if sys.stderr.isatty() and app.environment.get("TERM") != "dumb" else LineView(app)

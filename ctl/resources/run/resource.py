@@ -75,7 +75,7 @@ def _describe(app: App, run: Any) -> Iterator[str]:
     for label, text in (("Input", run.input_json), ("Output", run.output_json)):
         if text not in ("", "null"):
             yield pair(
-                label, text if len(text) <= _VALUE_CHARS else text[:_VALUE_CHARS] + "... (-o json of `get` has all)"
+                label, text if len(text) <= _VALUE_CHARS else text[:_VALUE_CHARS] + "... (`get -o json` shows all)"
             )
     yield pair("Steps", status.tally(run))
     drawn = drawing.lines(calls.graph_of(app, run.namespace, run.workflow, run.version))
@@ -86,7 +86,7 @@ def _describe(app: App, run: Any) -> Iterator[str]:
     if run.undelivered:
         yield from block("Not delivered", status.undelivered(run))
     if found := obstacles.of(app, run):
-        yield from block("Held up", map(table.safe, found))
+        yield from block("Blocked", map(table.safe, found))
     if hints := status.hints(app, run):
         yield from block("Next", map(table.safe, hints))
 
@@ -100,7 +100,7 @@ RUN: Final = Resource(
         Column("CAUSE", lambda r, _: r.cause),
         Column("TOOK", lambda r, at: status.took(r, at.now_ms)),
         Column("AGE", lambda r, at: age(r.created_ms, at.now_ms)),
-        Column("ERROR", lambda r, _: status.trouble(r)),
+        Column("ERROR", lambda r, _: status.error_cell(r)),
         Column("DATE", lambda r, _: instant(r.date_ms), wide=True),
         Column("GENERATION", lambda r, _: str(r.generation), wide=True),
         Column("WARNINGS", lambda r, _: str(r.warnings), wide=True),

@@ -46,7 +46,7 @@ def error(failure: Any) -> str:
     return ": ".join(part for part in (failure.code, failure.message) if part)
 
 
-def trouble(run: Any) -> str:
+def error_cell(run: Any) -> str:
     """For the column ERROR."""
     return str(run.error.code) if run.phase == "Failed" else "NotDelivered" if run.undelivered else ""
 
@@ -111,7 +111,9 @@ def hints(app: App, run: Any) -> list[str]:
     """What users can do now: one text for each open task and incident."""
     found = list(dict.fromkeys(_hints(app, run)))
     return (
-        found if len(found) <= _HINTS_MAX else [*found[:_HINTS_MAX], "more wait: see `task list`, `workflow incidents`"]
+        found
+        if len(found) <= _HINTS_MAX
+        else [*found[:_HINTS_MAX], "more steps are waiting: see `task list`, `workflow incidents`"]
     )
 
 

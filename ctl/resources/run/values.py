@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import codecs
 import json
-import sys
 from collections.abc import Callable, Sequence
-from pathlib import Path
 from typing import Any, Final
 
-from cloudless.ctl.arguments import usage
+from cloudless.ctl.arguments import read_input, usage
 from cloudless.errors import InvalidArgument
 from cloudless.workflow.engine.limits import VALUE_BYTES_MAX
 
@@ -23,7 +21,7 @@ def build(what: str, *, text: str = "", file: str = "", sets: Sequence[str] = ()
     value = _parse(text, "--input") if text else _read(file) if file else None
     if sets:
         if value is not None and not isinstance(value, dict):
-            raise usage(f"--set needs an object, but {what} is none")
+            raise usage(f"--set needs an object, but {what} is not one")
         value, known = value or {}, schema()
         for assignment in sets:
             _set(value, assignment, known)
@@ -48,7 +46,10 @@ def _set(value: dict[str, Any], assignment: str, schema: Any) -> None:
     path, equals, text = assignment.partition("=")
     *outer, last = names = path.strip().split(".")
     if not equals or not all(names):
-        raise usage(f"--set: {assignment[:60]!r} is not of the form NAME=VALUE", "a dot nests, as in customer.id=7")
+        raise usage(
+            f"--set: {assignment[:60]!r} is not of the form NAME=VALUE",
+            "a dot selects a nested field, as in customer.id=7",
+        )
     for name in names:
         properties = schema.get("properties") if isinstance(schema, dict) else None
         schema = properties.get(name) if isinstance(properties, dict) else None
@@ -61,14 +62,7 @@ def _set(value: dict[str, Any], assignment: str, schema: Any) -> None:
 
 def _read(file: str) -> Any:
     name = "stdin" if file == "-" else file
-    try:
-        if file == "-":
-            data = sys.stdin.buffer.read(FILE_BYTES_MAX + 1)
-        else:
-            with Path(file).open("rb") as opened:
-                data = opened.read(FILE_BYTES_MAX + 1)
-    except OSError as error:
-        raise usage(f"cannot read {name}: {error.strerror}", "-f takes a JSON or YAML file, or - for stdin") from None
+    data = read_input(file, FILE_BYTES_MAX + 1, "-f takes a JSON or YAML file, or - for stdin")
     if len(data) > FILE_BYTES_MAX:
         limit = f"{name} is too large: a value may have {VALUE_BYTES_MAX // 1024} KiB"
         raise InvalidArgument(limit, reason="ValueTooLarge", remedy="put large data into a bucket, and pass its key")
@@ -119,7 +113,7 @@ def _json(text: str) -> Any:
         return found
 
     def refuse(constant: str) -> None:
-        raise ValueError(f"{constant} is no number")
+        raise ValueError(f"{constant} is not a valid number")
 
     return json.loads(text, object_pairs_hook=unique, parse_constant=refuse)
 

@@ -59,15 +59,23 @@ def outcome(app: App, id: int, timeout_ms: int | None, format: str = "table") ->
         raise _unsuccessful(app, run)
 
 
+def report(app: App, run: Any, what: str, format: str, *, wait: bool = False, timeout_ms: int | None = None) -> None:
+    """Prints what a command did to a run, or with `wait` its outcome."""
+    if wait:
+        app.note(f"run/{run.id} {what}")
+        outcome(app, run.id, timeout_ms, format)
+    elif format in ("table", "wide"):
+        app.print(f"run/{run.id} {what}")
+    else:
+        show(app, run, format)
+
+
 def condition(app: App, id: int, name: str, timeout_ms: int, format: str) -> None:
     what, holds = CONDITIONS[name]
     run = follow(app, id, timeout_ms, holds)
     if not holds(run):
         raise FailedPrecondition(f"run/{id} ended without {what}: {run.phase}", reason="RunFinished")
-    if format in ("table", "wide"):
-        app.print(f"run/{id} has {what}")
-    else:
-        show(app, run, format)
+    report(app, run, f"has {what}", format)
 
 
 def show(app: App, run: Any, format: str) -> None:

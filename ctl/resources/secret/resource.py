@@ -10,9 +10,9 @@ from cloudless.api.v1 import secret_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.times import age, instant, span
 from cloudless.ctl.resources import cells
-from cloudless.ctl.resources.describe import block, labels, pair, rows
+from cloudless.ctl.resources.describe import block, metadata_lines, pair, rows
 from cloudless.ctl.resources.resource import Column
-from cloudless.ctl.resources.standard import standard, with_revision
+from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard, with_revision
 from cloudless.ctl.resources.stub import Stub
 from cloudless.resources import registered
 
@@ -54,9 +54,7 @@ def size(secret: Any) -> str:
 
 
 def _describe(app: App, secret: Any) -> Iterator[str]:
-    yield pair("Name", secret.metadata.name)
-    yield pair("Namespace", secret.metadata.namespace)
-    yield pair("Labels", labels(secret.metadata.labels))
+    yield from metadata_lines(secret)
     yield pair("Type", secret.type)
     yield pair("Version", f"{secret.version}, changed {age(secret.updated_at_ms, app.clock.now_ms())} ago")
     yield pair("Audiences", ", ".join(secret.audiences) or "none (every workload of the namespace, and no token)")
@@ -68,11 +66,11 @@ def _describe(app: App, secret: Any) -> Iterator[str]:
 
 
 _COLUMNS: Final = (
-    Column("NAME", lambda s, _: s.metadata.name),
+    NAME_COLUMN,
     Column("TYPE", lambda s, _: s.type),
     Column("KEYS", lambda s, _: str(len(s.entries))),
     Column("VERSION", lambda s, _: str(s.version)),
-    Column("AGE", lambda s, at: age(s.created_at_ms, at.now_ms)),
+    AGE_COLUMN,
     Column("LABELS", lambda s, _: cells.labels(s.metadata.labels), wide=True),
     Column("AUDIENCES", lambda s, _: ",".join(s.audiences) or "-", wide=True),
     Column("EXPIRES", lambda s, at: expiry(s.expires_at_ms, at.now_ms), wide=True),

@@ -9,15 +9,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import discovery_pb2
 from cloudless.ctl.app import App
-from cloudless.ctl.client.client import gather
+from cloudless.ctl.client.client import gather_all
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age
-from cloudless.ctl.resources.describe import block, labels, pair, rows
+from cloudless.ctl.resources.describe import block, metadata_lines, pair, rows
 from cloudless.ctl.resources.resource import Column
 from cloudless.ctl.resources.service.published import host_port, published_ports
-from cloudless.ctl.resources.standard import standard
+from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
-from cloudless.errors import CloudlessError
 from cloudless.resources import registered
 from cloudless.resources.service.publication import closed_ports, ports_of, summary_of
 
@@ -31,11 +30,7 @@ _STUB: Final = Stub(registered("Service"), "Discovery", discovery_pb2)
 
 def _put(app: App, documents: Sequence[Document], *, dry_run: bool) -> list[Any]:
     """Services do not depend on each other, so they are written concurrently."""
-    answers = gather([partial(_STUB.put, app, document, dry_run=dry_run) for document in documents])
-    for answer in answers:
-        if isinstance(answer, CloudlessError):
-            raise answer
-    return answers
+    return gather_all([partial(_STUB.put, app, document, dry_run=dry_run) for document in documents])
 
 
 def _status(service: Any) -> dict[str, Any]:
@@ -92,9 +87,7 @@ def _selected(spec: Any) -> str:
 
 
 def _describe(app: App, service: Any) -> Iterator[str]:
-    yield pair("Name", service.metadata.name)
-    yield pair("Namespace", service.metadata.namespace)
-    yield pair("Labels", labels(service.metadata.labels))
+    yield from metadata_lines(service)
     yield pair("DNS name", name(service))
     if service.spec.aliases:
         yield pair("Aliases", ", ".join(service.spec.aliases))
@@ -106,10 +99,10 @@ def _describe(app: App, service: Any) -> Iterator[str]:
         yield pair("Other ports", "forwarded to the same port of a replica")
     if service.spec.publish_not_ready:
         yield pair("Not ready", "replicas are endpoints before they are ready")
-    yield pair("Names have", ", ".join(service.spec.ip_families) or "IPv4")
+    yield pair("IP families", ", ".join(service.spec.ip_families) or "IPv4")
     yield pair("Serves", selects(service))
     yield pair("Session affinity", field_word(service.spec, "session_affinity"))
-    yield pair("Leads to", "what is close" if service.spec.prefer_close else "all alike")
+    yield pair("Routes to", "the closest endpoints" if service.spec.prefer_close else "all endpoints equally")
     yield pair("Allowed from", ", ".join([service.metadata.namespace, *service.spec.allow_from]))
     yield pair("Revision", f"{service.revision}, changed {age(service.updated_at_ms, app.clock.now_ms())} ago")
     cells = [
@@ -138,11 +131,11 @@ def _targets(service: Any, endpoint: Any) -> str:
 
 
 _COLUMNS: Final = (
-    Column("NAME", lambda s, _: s.metadata.name),
+    NAME_COLUMN,
     Column("VIRTUAL IP", lambda s, _: s.virtual_ip or "None"),
     Column("PORTS", lambda s, _: _ports(s)),
     Column("ENDPOINTS", lambda s, _: str(len(s.endpoints))),
-    Column("AGE", lambda s, at: age(s.created_at_ms, at.now_ms)),
+    AGE_COLUMN,
     Column("PUBLISHED", lambda s, _: summary_of(s) or "-"),
     Column("SERVES", lambda s, _: selects(s), wide=True),
     Column("DNS NAME", lambda s, _: name(s), wide=True),

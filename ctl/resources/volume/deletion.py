@@ -10,8 +10,10 @@ from cloudless.ctl.app import App
 from cloudless.ctl.arguments import usage
 from cloudless.ctl.resources import Query, Resource, kinds
 from cloudless.ctl.resources.cells import rough_bytes
-from cloudless.ctl.resources.volume.resource import VOLUME, holds_data, uses, workloads_in
+from cloudless.ctl.resources.replica.calls import list_workloads
+from cloudless.ctl.resources.volume.resource import VOLUME, holds_data, uses
 from cloudless.errors import CloudlessError
+from cloudless.wording import listed
 
 Target = tuple[Resource, str, str]  # type, namespace, name
 _NAMED: Final = 10
@@ -32,7 +34,7 @@ class Deletion:
     def kept_notes(self) -> Iterator[str]:
         for namespace in sorted({volume.metadata.namespace for volume in self.kept}):
             names = [volume.metadata.name for volume in self.kept if volume.metadata.namespace == namespace]
-            yield f"{_listed([f'volume/{name}' for name in names])} {'is' if len(names) == 1 else 'are'} kept"
+            yield f"{listed([f'volume/{name}' for name in names])} {'is' if len(names) == 1 else 'are'} kept"
             yield f"hint: to destroy the data: cloudlessctl -n {namespace} delete volume {' '.join(names[:_NAMED])}"
 
 
@@ -48,7 +50,7 @@ def plan(
     for namespace in sorted({target[1] for target in named} | {key[0] for key in workloads}):
         try:
             present, _ = VOLUME.items(app, Query(namespace))
-            going = workloads_in(app, namespace) if present and workloads else []
+            going = list_workloads(app, namespace) if present and workloads else []
         except CloudlessError:
             if with_volumes or (named and by_selector):
                 raise
@@ -67,14 +69,10 @@ def plan(
                 deletion.kept.append(volume)
     at_stake = [volume for target in named if (volume := deletion.records.get(target)) and holds_data(volume)]
     if by_selector and at_stake and not (confirmed or with_volumes):
-        listed = _listed([f"volume/{volume.metadata.name} ({_used(volume)})" for volume in at_stake])
-        raise usage(f"nothing was deleted: this would destroy the data of {listed}", "add --yes to confirm")
+        names = listed([f"volume/{volume.metadata.name} ({_used(volume)})" for volume in at_stake])
+        raise usage(f"nothing was deleted: this would destroy the data of {names}", "add --yes to confirm")
     return deletion
 
 
 def _used(volume: Any) -> str:
     return f"{rough_bytes(volume.status.used_bytes)} used"
-
-
-def _listed(names: Sequence[str]) -> str:
-    return ", ".join(names[:_NAMED]) + (f" and {len(names) - _NAMED} more" if len(names) > _NAMED else "")

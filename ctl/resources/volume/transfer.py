@@ -8,7 +8,7 @@ from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.times import age, span
 from cloudless.ctl.resources.volumesnapshot.resource import pause, progress
 
-_DOING = {"Copying": "copying ahead", "Stopping": "stopping its replicas", "Starting": "starting its replicas"}
+_DOING = {"Copying": "pre-copying", "Stopping": "stopping its replicas", "Starting": "starting its replicas"}
 
 
 def kind_of(transfer: Any) -> str:
@@ -28,8 +28,8 @@ def activity(transfer: Any, now_ms: int) -> str:
     phase, kind = field_word(transfer, "phase"), kind_of(transfer)
     if phase == "Waiting":
         left = span(max(0, transfer.started_at_ms + transfer.wait_ms - now_ms))
-        return transfer.message or f"fails over in {left} unless {transfer.from_node} has it again"
-    doing = _DOING.get(phase) or ("sending the rest" if kind == "move" else f"restoring {transfer.snapshot}")
+        return transfer.message or f"fails over in {left} unless {transfer.from_node} returns with it"
+    doing = _DOING.get(phase) or ("sending the last changes" if kind == "move" else f"restoring {transfer.snapshot}")
     detail = transfer.message or progress(transfer.progress)
     return f"{kind} to {transfer.to_node}: {doing}" + (f" ({detail})" if detail else "")
 
@@ -38,7 +38,7 @@ def outcome(transfer: Any) -> str:
     """Of a transfer that has ended."""
     kind = kind_of(transfer)
     if field_word(transfer, "phase") == "Failed":
-        return f"{kind} {'failed' if transfer.to_node else 'did not begin'}: {transfer.message}"
+        return f"{kind} {'failed' if transfer.to_node else 'did not start'}: {transfer.message}"
     done = {
         "move": f"moved from {transfer.from_node} to {transfer.to_node}",
         "restore": f"restored from snapshot {transfer.snapshot}",

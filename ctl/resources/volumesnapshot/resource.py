@@ -11,9 +11,9 @@ from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word, plain
 from cloudless.ctl.output.times import age, instant
 from cloudless.ctl.resources.cells import rough_bytes
-from cloudless.ctl.resources.describe import labels, pair
+from cloudless.ctl.resources.describe import metadata_lines, pair
 from cloudless.ctl.resources.resource import Column
-from cloudless.ctl.resources.standard import standard
+from cloudless.ctl.resources.standard import NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Query, Stub
 from cloudless.resources import registered
 
@@ -54,9 +54,7 @@ def _if_ready(snapshot: Any, text: str) -> str:
 
 def _describe(app: App, snapshot: Any) -> Iterator[str]:
     status = snapshot.status
-    yield pair("Name", snapshot.metadata.name)
-    yield pair("Namespace", snapshot.metadata.namespace)
-    yield pair("Labels", labels(snapshot.metadata.labels))
+    yield from metadata_lines(snapshot)
     yield pair("Volume", snapshot.spec.volume)
     yield pair("Phase", phase(snapshot))
     if message(snapshot):
@@ -74,7 +72,7 @@ def _describe(app: App, snapshot: Any) -> Iterator[str]:
 
 
 _COLUMNS: Final = (
-    Column("NAME", lambda each, _: each.metadata.name),
+    NAME_COLUMN,
     Column("VOLUME", lambda each, _: each.spec.volume),
     Column("PHASE", lambda each, _: phase(each)),
     Column("TRIGGER", lambda each, _: field_word(each.status, "trigger")),

@@ -9,8 +9,8 @@ from cloudless.core.syntax.quantity import format_duration
 from cloudless.ctl.app import App
 from cloudless.ctl.output import table
 from cloudless.ctl.output.times import instant
-from cloudless.ctl.resources.describe import block, labels, pair
-from cloudless.ctl.resources.resource import Moment
+from cloudless.ctl.resources.describe import block, metadata_lines, pair
+from cloudless.ctl.resources.resource import TableContext
 
 _RUNS_SHOWN: Final = 5
 
@@ -21,9 +21,7 @@ def describe(app: App, workflow: Any) -> Iterator[str]:
     from cloudless.ctl.resources.run.resource import RUN
 
     metadata, spec = workflow.metadata, workflow.spec
-    yield pair("Name", metadata.name)
-    yield pair("Namespace", metadata.namespace)
-    yield pair("Labels", labels(metadata.labels))
+    yield from metadata_lines(workflow)
     yield pair("Generation", f"{workflow.generation}, updated {instant(workflow.updated_at_ms)}")
     wanted = trigger_pb2.GetTriggersRequest(namespace=metadata.namespace, workflow=metadata.name)
     triggers = app.client.call("Trigger", "GetTriggers", wanted).triggers
@@ -46,5 +44,5 @@ def describe(app: App, workflow: Any) -> Iterator[str]:
     yield from block("Steps", drawing.of_workflow(graph))
     request = run_pb2.ListWorkflowRunsRequest(namespace=metadata.namespace, workflow=metadata.name)
     runs, _ = calls.newest(app, request, _RUNS_SHOWN)
-    header, rows = RUN.table(runs, Moment(app.clock.now_ms()), wide=False, with_namespace=False)
+    header, rows = RUN.table(runs, TableContext(app.clock.now_ms()), wide=False, with_namespace=False)
     yield from block("Last runs", table.layout(header, rows) if runs else ())

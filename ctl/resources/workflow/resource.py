@@ -8,9 +8,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from cloudless.api.v1 import workflow_pb2
 from cloudless.ctl.app import App
-from cloudless.ctl.output.times import age
 from cloudless.ctl.resources.resource import Column
-from cloudless.ctl.resources.standard import standard
+from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard
 from cloudless.ctl.resources.stub import Stub
 from cloudless.ctl.resources.workflow.describe import describe
 from cloudless.resources import registered
@@ -34,11 +33,11 @@ WORKFLOW: Final = dataclasses.replace(
     standard(
         _STUB,
         (
-            Column("NAME", lambda each, _: each.metadata.name),
+            NAME_COLUMN,
             Column("GENERATION", lambda each, _: str(each.generation)),
             Column("STEPS", lambda each, _: "BPMN" if each.spec.HasField("bpmn") else str(len(each.spec.steps))),
             Column("SCHEDULE", lambda each, _: each.spec.schedule.cron or "-"),
-            Column("AGE", lambda each, at: age(each.created_at_ms, at.now_ms)),
+            AGE_COLUMN,
         ),
         describe=describe,
         status=lambda each: {"generation": each.generation, "version": each.version},

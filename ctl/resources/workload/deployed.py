@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -12,12 +13,12 @@ from cloudless.api.v1 import control_pb2
 from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.ctl import resources
 from cloudless.ctl.app import App
-from cloudless.ctl.client.client import gather
+from cloudless.ctl.client.client import gather_all
 from cloudless.ctl.resources import Query
 from cloudless.ctl.resources.workload.resource import WORKLOAD
 from cloudless.deployed.compose_projects import check_projects
 from cloudless.deployed.compose_routes import former_routes
-from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
+from cloudless.errors import FailedPrecondition, NotFound
 from cloudless.resources import registered
 
 if TYPE_CHECKING:
@@ -26,9 +27,9 @@ if TYPE_CHECKING:
 _REPLACED: Final = "compose.cloudless.dev/replaced"  # an annotation that no stored spec has
 
 
+@dataclass(frozen=True)
 class DeployedResources:
-    def __init__(self, app: App) -> None:
-        self._app = app
+    _app: App
 
     def listed(self, kind: str, keys: Iterable[tuple[str, str]], label: str) -> Iterator[Any]:
         spaces = sorted({namespace for namespace, _ in keys})
@@ -36,10 +37,8 @@ class DeployedResources:
             return
         resource = WORKLOAD if kind == "Workload" else resources.load(registered(kind))
         asked = [partial(resource.items, self._app, Query(namespace, selector=label)) for namespace in spaces]
-        for answer in gather(asked):
-            if isinstance(answer, CloudlessError):
-                raise answer
-            yield from answer[0]
+        for items, _ in gather_all(asked):
+            yield from items
 
     def note(self, text: str) -> None:
         self._app.note(text)
@@ -74,18 +73,19 @@ class DeployedResources:
 
     def remove(self, config_maps: list[tuple[str, str]]) -> None:
         for namespace, name in config_maps:
-            delete = resources.load(registered("ConfigMap")).delete
-            assert delete is not None
             with suppress(NotFound):
-                delete(self._app, namespace, name, False)
+                self._delete("ConfigMap", namespace, name)
 
     def remove_former_routes(self, read: Parsed) -> None:
         for kind, namespace, name in former_routes(self, read):
-            delete = resources.load(registered(kind)).delete
-            assert delete is not None
             with suppress(NotFound):
-                delete(self._app, namespace, name, False)
-                self.note(f"note: {kind.lower()}/{name} is deleted, because no label states its route any more")
+                self._delete(kind, namespace, name)
+                self.note(f"note: {kind.lower()}/{name} is deleted, because no label defines its route any more")
+
+    def _delete(self, kind: str, namespace: str, name: str) -> None:
+        stub = resources.load(registered(kind)).stub
+        assert stub is not None
+        stub.delete(self._app, namespace, name)
 
 
 def _are_two_directories(one: str, other: str) -> bool:

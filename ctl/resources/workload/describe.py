@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from cloudless.core.syntax import quantity
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word
-from cloudless.ctl.output.times import age, instant, span
-from cloudless.ctl.resources.describe import amounts, block, command, labels, pair, rows
+from cloudless.ctl.output.times import age, instant, instant_and_age, span
+from cloudless.ctl.resources.describe import amounts, block, command, labels, metadata_lines, pair, rows
 from cloudless.ctl.resources.event.describe import EVENTS_SHOWN, recent_events
 from cloudless.ctl.resources.replica.calls import list_replicas
 from cloudless.ctl.resources.replica.describe import sources
@@ -24,7 +24,17 @@ REPLICA_EVENTS_READ: Final = 1000  # of a namespace, to find those of one worklo
 def describe(app: App, item: Any) -> Iterator[str]:
     now_ms, namespace, name = app.clock.now_ms(), item.metadata.namespace, item.metadata.name
     replicas = list_replicas(app, namespace=namespace, workload=name)
-    return _lines(item, replicas, events_of(app, namespace, name), now_ms, away(app, replicas))
+    events, unreachable = events_of(app, namespace, name), away(app, replicas)
+    yield from spec_and_status(item, now_ms)
+    cells = [
+        [r.id, replica_status(r, unreachable), r.node_id, restarts(r), age(r.created_at_ms, now_ms)] for r in replicas
+    ]
+    yield from block("Replicas", rows(["NAME", "STATUS", "NODE", "RESTARTS", "AGE"], cells))
+    nowhere = [r for r in replicas if not r.node_id and not r.stopping]
+    if nowhere:
+        more = f" (and {len(nowhere) - 1} more like it)" if len(nowhere) > 1 else ""
+        yield from block(f"Why {nowhere[0].id} is not placed{more}", placement(nowhere[0].placement))
+    yield from workload_events(events, now_ms)
 
 
 def events_of(app: App, namespace: str, name: str) -> list[Any]:
@@ -39,28 +49,10 @@ def events_of(app: App, namespace: str, name: str) -> list[Any]:
     return sorted(found, key=lambda event: (event.index, event.sequence))[-EVENTS_SHOWN:]
 
 
-def _lines(
-    item: Any, replicas: Sequence[Any], events: Sequence[Any], now_ms: int, unreachable: Mapping[str, str]
-) -> Iterator[str]:
-    """`events` are its own and those of its replicas."""
-    yield from workload_itself(item, now_ms)
-    cells = [
-        [r.id, replica_status(r, unreachable), r.node_id, restarts(r), age(r.created_at_ms, now_ms)] for r in replicas
-    ]
-    yield from block("Replicas", rows(["NAME", "STATUS", "NODE", "RESTARTS", "AGE"], cells))
-    nowhere = [r for r in replicas if not r.node_id and not r.stopping]
-    if nowhere:
-        more = f" (and {len(nowhere) - 1} more like it)" if len(nowhere) > 1 else ""
-        yield from block(f"Why {nowhere[0].id} is nowhere{more}", placement(nowhere[0].placement))
-    yield from workload_events(events, now_ms)
-
-
-def workload_itself(item: Any, now_ms: int) -> Iterator[str]:
+def spec_and_status(item: Any, now_ms: int) -> Iterator[str]:
     """Describes the workload's spec and status, without its replicas."""
     spec, status = item.spec, item.status
-    yield pair("Name", item.metadata.name)
-    yield pair("Namespace", item.metadata.namespace)
-    yield pair("Labels", labels(item.metadata.labels))
+    yield from metadata_lines(item)
     if item.metadata.annotations:
         yield pair("Annotations", labels(item.metadata.annotations))
     yield pair("Type", field_word(spec, "type"))
@@ -70,12 +62,12 @@ def workload_itself(item: Any, now_ms: int) -> Iterator[str]:
     yield pair(
         "Replicas",
         f"{status.desired} desired, {status.ready} ready, {status.running} running, {status.pending} pending, "
-        f"{status.updated} of the present generation",
+        f"{status.updated} of the current generation",
     )
     yield pair("Priority", spec.priority)
     yield pair("Generation", item.generation)
-    yield pair("Created", f"{instant(item.created_at_ms)} ({age(item.created_at_ms, now_ms)} ago)")
-    yield pair("Updated", f"{instant(item.updated_at_ms)} ({age(item.updated_at_ms, now_ms)} ago)")
+    yield pair("Created", instant_and_age(item.created_at_ms, now_ms))
+    yield pair("Updated", instant_and_age(item.updated_at_ms, now_ms))
     if verdicts.has_runs(item):
         yield from _when(spec)
     else:
@@ -85,9 +77,8 @@ def workload_itself(item: Any, now_ms: int) -> Iterator[str]:
     if spec.restart_policy.keep_finished:
         yield pair("Finished", f"{status.completed} completed, {status.failed} failed; these are not replaced")
     for term in spec.placement.node_affinity:
-        from cloudless.core.syntax.label_matching import (
-            describe_requirements,  # loads the spec classes, which `get` avoids
-        )
+        # It loads the spec classes, which `get` avoids.
+        from cloudless.core.syntax.label_matching import describe_requirements
 
         strength = "required" if term.required else f"weight {term.weight or 100}"
         yield pair("Node affinity", f"{describe_requirements(term.match_expressions)} ({strength})")
@@ -118,12 +109,12 @@ def _rollout(item: Any, now_ms: int) -> Iterator[str]:
         return
     text = f"{phase}, generation {progress.generation}"
     if progress.stable_generation and progress.stable_generation != progress.generation:
-        text += f"; {progress.stable_generation} was the last that was complete"
+        text += f"; {progress.stable_generation} was the last complete generation"
     yield pair("Rollout", text)
     if progress.message:
         yield pair("", progress.message)
     if phase in ("Progressing", "Paused", "AwaitingPromotion", "Failed"):
-        yield pair("Began", f"{age(progress.started_at_ms, now_ms)} ago")
+        yield pair("Started", f"{age(progress.started_at_ms, now_ms)} ago")
         yield pair("Last progress", f"{age(progress.progressed_at_ms, now_ms)} ago")
     steps = item.spec.rollout.canary.steps
     if steps and phase != "Complete":
@@ -138,7 +129,7 @@ def _runs(item: Any, now_ms: int) -> Iterator[str]:
         [
             run.number,
             field_word(run, "phase") + (f" ({run.reason})" if run.reason else ""),
-            instant(run.scheduled_at_ms) if run.scheduled_at_ms else "by hand" if run.manual else "-",
+            instant(run.scheduled_at_ms) if run.scheduled_at_ms else "manual" if run.manual else "-",
             age(run.started_at_ms, now_ms),
             span(run.finished_at_ms - run.started_at_ms) if run.finished_at_ms and run.started_at_ms else "-",
             f"{run.succeeded} succeeded, {run.failed} failed",
@@ -157,16 +148,16 @@ def _when(spec: Any) -> Iterator[str]:
         yield pair("Schedule", f"{schedule.cron}{zone}" + (", suspended" if schedule.suspend else ""))
         rules = field_word(schedule, "concurrency"), field_word(schedule, "missed")
         yield pair("Concurrency", f"{rules[0] or '-'}; missed runs: {rules[1] or '-'}")
-    text = f"{max(1, completion.completions)} completed, {max(1, completion.parallelism)} at a time"
+    text = f"{max(1, completion.completions)} per run, {max(1, completion.parallelism)} at a time"
     if completion.active_deadline_ms:
         text += f", within {span(completion.active_deadline_ms)}"
-    yield pair("A run is", text)
+    yield pair("Completions", text)
 
 
 def _strategy(rollout: Any) -> str:
     text = field_word(rollout, "strategy")
     if text == "RollingUpdate":
-        text += f", {rollout.max_surge} more and {rollout.max_unavailable} fewer at a time"
+        text += f", max surge {rollout.max_surge}, max unavailable {rollout.max_unavailable}"
     if rollout.min_available:
         text += f", at least {rollout.min_available} available"
     return text

@@ -8,10 +8,9 @@ from typing import Any, Final
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.app import App
 from cloudless.ctl.output.formats import field_word, plain
-from cloudless.ctl.output.times import age
 from cloudless.ctl.resources import kinds
 from cloudless.ctl.resources.resource import Column, Query, Resource
-from cloudless.ctl.resources.standard import standard, to_manifest, with_revision
+from cloudless.ctl.resources.standard import AGE_COLUMN, NAME_COLUMN, standard, to_manifest, with_revision
 from cloudless.ctl.resources.stub import Stub
 from cloudless.ctl.resources.workload import status
 from cloudless.ctl.resources.workload.describe import describe
@@ -34,11 +33,11 @@ def _data(workload: Any) -> dict[str, Any]:
 
 
 _COLUMNS: Final = (
-    Column("NAME", lambda w, _: w.metadata.name),
+    NAME_COLUMN,
     Column("READY", lambda w, _: status.ready(w)),
     Column("STATUS", lambda w, _: status.status(w)),
     Column("UPDATED", lambda w, _: "-" if status.has_runs(w) else str(w.status.updated)),
-    Column("AGE", lambda w, at: age(w.created_at_ms, at.now_ms)),
+    AGE_COLUMN,
     Column("TYPE", lambda w, _: field_word(w.spec, "type"), wide=True),
     Column("IMAGES", lambda w, _: ",".join(map(source, w.spec.containers)), wide=True),
     Column("GENERATION", lambda w, _: str(w.generation), wide=True),

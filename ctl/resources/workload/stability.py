@@ -18,20 +18,22 @@ _UP: Final = (types_pb2.REPLICA_PHASE_READY, types_pb2.REPLICA_PHASE_SUCCEEDED)
 
 
 @dataclass(frozen=True, slots=True)
-class Hold:
+class StabilityWindow:
     runs: frozenset[tuple[str, int]]  # each replica's id and restart count
     until_ms: int  # monotonic
     disturbed: bool  # a replica was down, restarted or replaced since the workload was first seen available
 
 
-def hold(before: Hold | None, replicas: Sequence[Any], *, stable_ms: int, now_ms: int, wall_ms: int) -> Hold:
+def hold(
+    before: StabilityWindow | None, replicas: Sequence[Any], *, stable_ms: int, now_ms: int, wall_ms: int
+) -> StabilityWindow:
     """Until when to keep watching. `before` is the last answer for this workload; `now_ms` is monotonic."""
     present = [replica for replica in replicas if not replica.stopping]
     runs = frozenset((replica.id, replica.status.restart_count) for replica in present)
     if any(replica.status.phase not in _UP for replica in present):
-        return Hold(frozenset(), now_ms + _RECHECK_MS, disturbed=True)
+        return StabilityWindow(frozenset(), now_ms + _RECHECK_MS, disturbed=True)
     if before is not None and before.runs == runs:
         return before  # also if a node's clock is ahead, which makes its containers look new
     starts_ms = [each.started_at_ms for r in present for each in r.status.containers if each.state == "running"]
     age_ms = max(0, wall_ms - max(starts_ms, default=0))
-    return Hold(runs, now_ms + stable_ms - age_ms, disturbed=before is not None)
+    return StabilityWindow(runs, now_ms + stable_ms - age_ms, disturbed=before is not None)

@@ -16,7 +16,7 @@ from cloudless.problems.model import Facts, Problem
 RUN_TYPES: Final = ("job", "cron")
 
 
-def next_word(workload: Any) -> str:
+def pending_command(workload: Any) -> str:
     """The `cloudlessctl` command that the rollout is waiting for; empty if there is none."""
     name, progress = workload.metadata.name, workload.rollout
     if progress.generation != workload.generation or has_runs(workload):

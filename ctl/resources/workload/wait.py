@@ -13,7 +13,7 @@ from cloudless.ctl.client.client import deadline
 from cloudless.ctl.client.watch import follow
 from cloudless.ctl.output.formats import field_word
 from cloudless.ctl.output.progress import Progress
-from cloudless.ctl.resources.replica.calls import WatchedReplicas
+from cloudless.ctl.resources.replica.calls import WatchedReplicas, list_replicas
 from cloudless.ctl.resources.replica.status import replica_status
 from cloudless.ctl.resources.workload import stability
 from cloudless.ctl.resources.workload import status as verdicts
@@ -40,7 +40,7 @@ def rolled_out(app: App, key: Key, *, timeout_ms: int) -> None:
     """Waits until the workload is available or its rollout needs manual action. Raises as `available`."""
 
     def settled(workload: Any) -> bool:
-        return verdicts.is_available(workload) or bool(verdicts.next_word(workload))
+        return verdicts.is_available(workload) or bool(verdicts.pending_command(workload))
 
     _until_stable(app, [key], settled, timeout_ms=timeout_ms, done=lambda workload: None)
 
@@ -58,13 +58,13 @@ def _until_stable(
     stable_ms = 0 if text == "0" else duration_ms(text, stability.STABLE_VARIABLE) if text else stability.STABLE_MS
     end_ms = app.clock.monotonic_ms() + timeout_ms
     since: dict[Key, int] = {}
-    holds: dict[Key, stability.Hold] = {}
+    holds: dict[Key, stability.StabilityWindow] = {}
     held: dict[Key, Any] = {}
 
     def reached(workload: Any) -> None:
         key = workload.metadata.namespace, workload.metadata.name
         if stable_ms and not verdicts.has_runs(workload) and verdicts.is_available(workload):
-            replicas = _replicas(app, key)
+            replicas = list_replicas(app, namespace=key[0], workload=key[1])
             now_ms, wall_ms = app.clock.monotonic_ms(), app.clock.now_ms()
             hold = stability.hold(holds.get(key), replicas, stable_ms=stable_ms, now_ms=now_ms, wall_ms=wall_ms)
             holds[key] = hold
@@ -77,18 +77,13 @@ def _until_stable(
     while held:
         now_ms = app.clock.monotonic_ms()
         if now_ms >= end_ms and (restarted := [key for key in held if holds[key].disturbed]):
-            raise _late(app, restarted, held, timeout_ms)
+            raise _timeout_error(app, restarted, held, timeout_ms)
         with Progress(app) as progress:
             progress.show(f"checking that {', '.join(f'workload/{name}' for _, name in sorted(held)[:3])} stays up")
             time.sleep(max(0, min(end_ms, *(holds[key].until_ms for key in held)) - now_ms) / 1000)
         left, left_ms = list(held), max(_LAST_LOOK_MS, end_ms - app.clock.monotonic_ms())
         held.clear()
         _until(app, left, condition, timeout_ms=timeout_ms, done=reached, since=since, left_ms=left_ms)
-
-
-def _replicas(app: App, key: Key) -> list[Any]:
-    request = control_pb2.ListReplicasRequest(options=control_pb2.ListOptions(namespace=key[0]), workload=key[1])
-    return app.client.pages("Workload", "ListReplicas", request, "replicas")[0]
 
 
 def _until(
@@ -108,7 +103,7 @@ def _until(
     since = {} if since is None else since
     with Progress(app) as progress:
         try:
-            for message in _workloads(app, keys, left_ms or timeout_ms, lists_anew=latest.clear):
+            for message in _workloads(app, keys, left_ms or timeout_ms, on_relist=latest.clear):
                 if message.HasField("workload"):
                     workload = message.workload
                     key = workload.metadata.namespace, workload.metadata.name
@@ -131,10 +126,10 @@ def _until(
                 progress.show(_summary(left, latest))
         except DeadlineExceeded:
             progress.clear()
-            raise _late(app, left, latest, timeout_ms) from None
+            raise _timeout_error(app, left, latest, timeout_ms) from None
 
 
-def _workloads(app: App, keys: Collection[Key], timeout_ms: int, *, lists_anew: Callable[[], None]) -> Iterator[Any]:
+def _workloads(app: App, keys: Collection[Key], timeout_ms: int, *, on_relist: Callable[[], None]) -> Iterator[Any]:
     """Changes of these workloads: watched by name where there is one, else by namespace."""
     namespaces = {namespace for namespace, _ in keys}
     options = control_pb2.ListOptions(
@@ -146,7 +141,7 @@ def _workloads(app: App, keys: Collection[Key], timeout_ms: int, *, lists_anew: 
         return control_pb2.WatchWorkloadsRequest(options=options, name=name, from_revision=revision)
 
     left_ms = deadline(app.clock, timeout_ms)
-    return follow(app.client, "Workload", "WatchWorkloads", request, left_ms=left_ms, lists_anew=lists_anew)
+    return follow(app.client, "Workload", "WatchWorkloads", request, left_ms=left_ms, on_relist=on_relist)
 
 
 def _summary(left: Collection[Key], latest: dict[Key, Any]) -> str:
@@ -167,7 +162,7 @@ def _gone(name: str) -> CloudlessError:
     return NotFound(f"workload {name!r} was deleted while waiting", reason="WorkloadNotFound")
 
 
-def _late(app: App, left: Collection[Key], latest: dict[Key, Any], timeout_ms: int) -> CloudlessError:
+def _timeout_error(app: App, left: Collection[Key], latest: dict[Key, Any], timeout_ms: int) -> CloudlessError:
     """Why the workloads are not available, from their replicas."""
     from cloudless.ctl.output.times import span
 
@@ -182,11 +177,11 @@ def _late(app: App, left: Collection[Key], latest: dict[Key, Any], timeout_ms: i
             state = f"{status.ready} of {status.desired} ready, {status.updated} of generation {workload.generation}"
             if verdicts.has_runs(workload):
                 state = status.message or "no run yet"
-            if word := verdicts.next_word(workload):
+            if word := verdicts.pending_command(workload):
                 words.append(f"`{word}`")
                 state += f"; {workload.rollout.message}"
         reasons.append(f"workload/{name}: {state}")
-        for replica in _replicas(app, (namespace, name))[:EXPLAINED_MAX]:
+        for replica in list_replicas(app, namespace=namespace, workload=name)[:EXPLAINED_MAX]:
             ready = field_word(replica.status, "phase") == "Ready"
             if ready and not replica.stopping and replica.status.restart_count:
                 cause = replica.status.message or f"restarted {counted(replica.status.restart_count, 'time')}"
@@ -235,7 +230,7 @@ def gone(app: App, key: Key, *, timeout_ms: int) -> None:
         try:
             present: set[str] = set()
             for message in follow(
-                app.client, "Workload", "WatchWorkloads", request, left_ms=left_ms, lists_anew=present.clear
+                app.client, "Workload", "WatchWorkloads", request, left_ms=left_ms, on_relist=present.clear
             ):
                 if message.HasField("workload"):
                     present.add(name)
@@ -245,17 +240,16 @@ def gone(app: App, key: Key, *, timeout_ms: int) -> None:
             deleting = True
             there = WatchedReplicas()
             for message in follow(
-                app.client, "Workload", "WatchReplicas", replicas, left_ms=left_ms, lists_anew=there.forget
+                app.client, "Workload", "WatchReplicas", replicas, left_ms=left_ms, on_relist=there.forget
             ):
                 if message.HasField("replica"):
                     there.replicas[message.replica.id] = message.replica
                 there.take(message)
                 if there.is_empty:
                     return
-                progress.show(f"workload/{name}: {len(there.replicas)} replicas stop")
+                progress.show(f"workload/{name}: {len(there.replicas)} replicas are stopping")
         except DeadlineExceeded:
-            listed = control_pb2.ListReplicasRequest(options=options, workload=name)
-            left, _ = app.client.pages("Workload", "ListReplicas", listed, "replicas")
+            left = list_replicas(app, namespace=namespace, workload=name)
             still = "".join(f"\n  replica/{r.id}: {replica_status(r)} on {r.node_id or 'no node'}" for r in left)
             raise DeadlineExceeded(
                 f"workload/{name} is not gone yet{still}",

@@ -70,7 +70,7 @@ def test_get_replicas_and_workloads(ctl: Ctl, fabric: FakeControl) -> None:
 @pytest.mark.parametrize(
     "words", [["workload", "web"], ["workload/web"], ["wl/web"], ["workloads", "web"], ["WL", "web"]]
 )
-def test_a_thing_has_many_spellings(ctl: Ctl, fabric: FakeControl, words: list[str]) -> None:
+def test_resource_can_be_named_in_several_forms(ctl: Ctl, fabric: FakeControl, words: list[str]) -> None:
     assert ctl("get", *words, "-o", "name").out == "workload/web\n"
 
 
@@ -123,7 +123,7 @@ def test_lists_are_read_page_by_page(ctl: Ctl, fabric: FakeControl) -> None:
     assert len(ctl("get", "nodes", "-o", "name").out.splitlines()) == 9
 
 
-def test_nothing_is_said_so_on_stderr(ctl: Ctl, control: FakeControl) -> None:
+def test_empty_list_is_reported_on_stderr(ctl: Ctl, control: FakeControl) -> None:
     outcome = ctl("get", "wl", "-n", "shop")
     assert (outcome.code, outcome.out, outcome.err) == (0, "", "no workloads in namespace shop\n")
 
@@ -142,12 +142,12 @@ def test_namespaces_come_from_flag_environment_and_context(ctl: Ctl, control: Fa
     assert control.calls[-1][1].options.namespace == "early"
 
 
-def test_text_from_elsewhere_cannot_steer_the_terminal(ctl: Ctl, fabric: FakeControl) -> None:
+def test_remote_text_is_sanitized_in_tables(ctl: Ctl, fabric: FakeControl) -> None:
     fabric.nodes["n1"].node.zone = "a\x1b[31m\nb"
     assert "\x1b" not in ctl("get", "nodes").out
 
 
-def test_several_types_are_one_answer(ctl: Ctl, fabric: FakeControl) -> None:
+def test_get_of_several_types_prints_one_list(ctl: Ctl, fabric: FakeControl) -> None:
     """As data, whatever is asked for together is one JSON document, or YAML that `apply -f` reads."""
     for what in (["workloads,nodes"], ["workload/web", "node/n1"]):
         items = json.loads(ctl("get", *what, "-o", "json").out)["items"]
@@ -161,7 +161,7 @@ def test_several_types_are_one_answer(ctl: Ctl, fabric: FakeControl) -> None:
 # describe
 
 
-def test_describe_a_replica_says_why_it_is_there(ctl: Ctl, fabric: FakeControl) -> None:
+def test_describe_replica_explains_its_placement(ctl: Ctl, fabric: FakeControl) -> None:
     fabric.emit("replica.ready", "replica/web-00000", "ready")
     out = ctl("describe", "replica", "web-00000").out
     assert (
@@ -183,13 +183,13 @@ def test_describe_a_replica_says_why_it_is_there(ctl: Ctl, fabric: FakeControl) 
     assert "    image:         nginx" in out
 
 
-def test_describe_a_workload_says_why_a_replica_is_nowhere(ctl: Ctl, fabric: FakeControl) -> None:
+def test_describe_workload_explains_an_unplaced_replica(ctl: Ctl, fabric: FakeControl) -> None:
     fabric.auto_ready = False
     ctl("scale", "web", "--replicas", "3")
     out = ctl("describe", "workload/web").out
     assert (
         lines("""
-        Why web-00000 is nowhere (and 2 more like it):
+        Why web-00000 is not placed (and 2 more like it):
           decision:        no node fits: insufficient cpu on 3 nodes
           ruled out:
             cpu: insufficient cpu: asks 500, free 3.5 (3 nodes: n1, n2, n3)
@@ -204,7 +204,7 @@ def test_describe_shows_restarts_and_how_the_last_run_ended(ctl: Ctl, fabric: Fa
     container.state, container.reason, container.exit_code = "exited", "CrashLoopBackOff", 137
     out = ctl("describe", "rep", "web-00000").out
     assert "    state:         exited (CrashLoopBackOff), exit code 137" in out
-    assert "    last ended:    OOMKilled, exit code 137" in out
+    assert "    last exit:     OOMKilled, exit code 137" in out
     assert "Restarts:        3" in out
 
 
@@ -234,7 +234,7 @@ def test_describe_a_node(ctl: Ctl, fabric: FakeControl) -> None:
 # apply
 
 
-def test_apply_says_what_changed(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
+def test_apply_reports_each_change(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
     control.add_node("n1")
     file = tmp_path / "web.yaml"
     file.write_text(WEB)
@@ -245,7 +245,7 @@ def test_apply_says_what_changed(ctl: Ctl, control: FakeControl, tmp_path: Path)
     assert ctl("apply", "-f", str(file)).out == "workload/web configured\n"
 
 
-def test_a_folder_of_many_is_applied_in_batches_and_summed_up(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
+def test_apply_batches_and_summarises_a_large_directory(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
     for number in range(600):
         (tmp_path / f"w{number:03}.yaml").write_text(
             WEB.replace("web,", f"w{number:03},").replace("replicas: 2", "replicas: 0")
@@ -259,7 +259,7 @@ def test_a_folder_of_many_is_applied_in_batches_and_summed_up(ctl: Ctl, control:
     assert sizes == [500, 100, 500, 100]
 
 
-def test_folders_of_folders_need_a_flag(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
+def test_apply_reads_subdirectories_only_with_recursive(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
     (tmp_path / "a" / "b").mkdir(parents=True)
     (tmp_path / "a" / "b" / "web.yml").write_text(WEB)
     refused = ctl("apply", "-f", str(tmp_path / "a"))
@@ -268,7 +268,7 @@ def test_folders_of_folders_need_a_flag(ctl: Ctl, control: FakeControl, tmp_path
     assert ctl("apply", "-R", "-f", str(tmp_path / "a")).code == 0
 
 
-def test_one_bad_document_and_nothing_is_applied(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
+def test_apply_writes_nothing_if_one_document_is_invalid(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
     good, bad = tmp_path / "good.yaml", tmp_path / "web.yaml"
     good.write_text(WEB.replace("web,", "good,"))
     bad.write_text(WEB + "---\n" + WEB.replace("web,", "api,").replace("image: nginx", "imagee: nginx"))
@@ -287,7 +287,7 @@ def test_apply_waits_until_every_replica_is_ready(ctl: Ctl, control: FakeControl
     assert outcome.out == "workload/web created\nworkload/web is available (2 of 2 ready)\n"
 
 
-def test_waiting_ends_with_the_reason_why_nothing_fits(ctl: Ctl, control: FakeControl) -> None:
+def test_wait_timeout_explains_why_no_node_fits(ctl: Ctl, control: FakeControl) -> None:
     control.auto_ready = False
     outcome = ctl("apply", "-f", "-", "--wait", "--timeout", "300ms", stdin=WEB.encode())
     assert outcome.code == 4
@@ -295,7 +295,7 @@ def test_waiting_ends_with_the_reason_why_nothing_fits(ctl: Ctl, control: FakeCo
     assert "hint: `cloudlessctl describe workload web` shows details" in outcome.err
 
 
-def test_waiting_for_what_starts_slowly_times_out_with_6(ctl: Ctl, fabric: FakeControl) -> None:
+def test_wait_for_a_slow_start_exits_6(ctl: Ctl, fabric: FakeControl) -> None:
     replica = fabric.replicas["web-00001"]
     replica.status.phase, replica.status.message = types_pb2.REPLICA_PHASE_STARTING, "probe refused"
     fabric.refresh("default", "web")
@@ -304,7 +304,7 @@ def test_waiting_for_what_starts_slowly_times_out_with_6(ctl: Ctl, fabric: FakeC
     assert "workload/web: 1 of 2 ready, 2 of generation 1\n  replica/web-00001: Starting: probe refused" in outcome.err
 
 
-def test_client_dry_run_asks_nobody(ctl: Ctl, control: FakeControl) -> None:
+def test_client_dry_run_makes_no_api_call(ctl: Ctl, control: FakeControl) -> None:
     assert (
         ctl("apply", "-f", "-", "--dry-run=client", stdin=WEB.encode()).out
         == "workload/web is well formed (client dry run)\n"
@@ -316,7 +316,7 @@ def test_a_manifest_for_another_namespace_than_the_flag_is_refused(ctl: Ctl, con
     text = WEB.replace("{name: web, labels", "{name: web, namespace: shop, labels")
     outcome = ctl("apply", "-f", "-", "-n", "prod", stdin=text.encode())
     assert outcome.code == 2
-    assert "the manifest is for namespace 'shop', -n says 'prod'" in outcome.err
+    assert "the manifest is for namespace 'shop', but -n is 'prod'" in outcome.err
 
 
 @pytest.mark.parametrize("file", sorted((ROOT / "config" / "examples").glob("*.yaml")), ids=lambda p: p.name)
@@ -393,7 +393,9 @@ def test_nodes_are_removed_by_their_labels_when_that_is_confirmed(ctl: Ctl, fabr
         (["-f", "-", "-l", "app=web"], "either -l or --all or -f, not both"),
     ],
 )
-def test_what_cannot_be_selected_is_not_deleted(ctl: Ctl, fabric: FakeControl, words: list[str], told: str) -> None:
+def test_delete_rejects_selectors_for_unsupported_types(
+    ctl: Ctl, fabric: FakeControl, words: list[str], told: str
+) -> None:
     refused = ctl("delete", *words, stdin=WEB.encode())
     assert (refused.code, refused.out) == (2, "")
     assert told in refused.err
@@ -407,7 +409,7 @@ def test_events_are_not_deleted(ctl: Ctl, fabric: FakeControl) -> None:
 
 
 @pytest.mark.parametrize("words", [["web"], ["workload/web"], ["workload", "web"], ["wl", "web"]])
-def test_scale(ctl: Ctl, fabric: FakeControl, words: list[str]) -> None:
+def test_scale_sets_the_replica_count(ctl: Ctl, fabric: FakeControl, words: list[str]) -> None:
     assert ctl("scale", *words, "--replicas", "3", "--wait").out == (
         "workload/web scaled to 3\nworkload/web is available (3 of 3 ready)\n"
     )
@@ -432,7 +434,7 @@ def test_logs_of_one_replica(ctl: Ctl, fabric: FakeControl) -> None:
 
 
 @pytest.mark.parametrize("flags", [[], ["-f"]])
-def test_logs_of_a_workload_name_the_replicas_and_what_is_missing(
+def test_workload_logs_prefix_replicas_and_report_unreadable_ones(
     ctl: Ctl, fabric: FakeControl, flags: list[str]
 ) -> None:
     fabric.logs["web-00000"] = b"one\ntwo\nhalf"
@@ -502,8 +504,8 @@ def test_cordon_drain_label_taint(ctl: Ctl, fabric: FakeControl) -> None:
     assert ctl("node", "remove", "n2").out == "node/n2 removed\n"
 
 
-def test_the_return_of_a_node_is_approved_with_a_token_for_it_alone(ctl: Ctl, fabric: FakeControl) -> None:
-    assert ctl("node", "approve", "n1").out.startswith("node/n1 may come back until 20")
+def test_node_approve_creates_a_token_for_that_node_only(ctl: Ctl, fabric: FakeControl) -> None:
+    assert ctl("node", "approve", "n1").out.startswith("node/n1 may rejoin until 20")
     (token,) = fabric.tokens.values()
     assert (token.node_pattern, token.max_uses) == ("n1", 1)
     assert ctl("node", "approve", "stranger").code == 3
@@ -529,7 +531,7 @@ def test_wait_for_a_node(ctl: Ctl, fabric: FakeControl) -> None:
 # tokens, people, images, events, cluster
 
 
-def test_tokens(ctl: Ctl, control: FakeControl) -> None:
+def test_token_create_list_and_revoke(ctl: Ctl, control: FakeControl) -> None:
     made = ctl("token", "create", "--node", "n*", "--zone", "a", "--label", "disk=ssd", "--ttl", "1h", "--uses", "2")
     assert made.out == "jwt-of-jt-0000\n"
     assert made.err == "# token jt-0000: admits n*, 2 times, until 2027-01-15T09:00:00Z\n"
@@ -543,7 +545,7 @@ def test_tokens(ctl: Ctl, control: FakeControl) -> None:
     """)
 
 
-def test_a_program_gets_its_certificate_as_files(ctl: Ctl, tmp_path: Path) -> None:
+def test_user_put_writes_pem_files(ctl: Ctl, tmp_path: Path) -> None:
     folder = tmp_path / "prometheus"
     assert ctl("user", "put", "prometheus", "--role", "viewer", "--pem", str(folder)).code == 0
     modes = {file.name: file.stat().st_mode & 0o777 for file in folder.iterdir()}
@@ -553,7 +555,7 @@ def test_a_program_gets_its_certificate_as_files(ctl: Ctl, tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize("flag", ["--out", "--pem"])
-def test_nobody_gets_rights_whose_key_cannot_be_written(
+def test_user_put_grants_nothing_if_the_key_cannot_be_written(
     ctl: Ctl, control: FakeControl, tmp_path: Path, flag: str
 ) -> None:
     (tmp_path / "file").touch()
@@ -569,13 +571,13 @@ def test_nobody_gets_rights_whose_key_cannot_be_written(
 
 
 @pytest.mark.parametrize(("role", "namespace"), [("viewer", "default"), ("viewer@shop", "shop")])
-def test_people_begin_where_they_may_do_something(ctl: Ctl, tmp_path: Path, role: str, namespace: str) -> None:
+def test_new_context_defaults_to_a_namespace_with_a_role(ctl: Ctl, tmp_path: Path, role: str, namespace: str) -> None:
     file = tmp_path / "carol.yaml"
     assert ctl("user", "put", "carol", "--role", role, "--out", str(file)).code == 0
     assert yaml.safe_load(file.read_text())["contexts"][0]["namespace"] == namespace
 
 
-def test_people(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
+def test_user_put_list_and_revoke(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
     out = tmp_path / "alice.yaml"
     made = ctl("user", "put", "alice", "--role", "operator@shop", "--role", "viewer", "--out", str(out))
     assert made.out == "user/alice has operator@shop,viewer\n"
@@ -633,7 +635,7 @@ def test_nodes_pull_and_prune_images(ctl: Ctl, fabric: FakeControl) -> None:
     assert "nginx:1.27: the registry is away" in refused.err
 
 
-def test_events(ctl: Ctl, fabric: FakeControl) -> None:
+def test_events_are_listed_and_filtered(ctl: Ctl, fabric: FakeControl) -> None:
     fabric.emit("node.ready", "node/n1", "connected", namespace="")
     assert ctl("events").out == lines("""
         AGE   SEVERITY   TYPE               RESOURCE               DESCRIPTION
@@ -653,7 +655,7 @@ def test_cluster_and_version(ctl: Ctl, control: FakeControl) -> None:
 # contexts
 
 
-def test_a_context_that_leads_through_forwarded_ports(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
+def test_config_import_overrides_coordinator_addresses(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
     from cloudless import contexts
 
     other = tmp_path / "other.yaml"
@@ -667,7 +669,7 @@ def test_a_context_that_leads_through_forwarded_ports(ctl: Ctl, control: FakeCon
     assert "HOST:PORT, for example" in refused.err
 
 
-def test_contexts(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
+def test_config_commands_manage_contexts(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
     from cloudless.contexts import Contexts
 
     other = tmp_path / "other.yaml"
@@ -689,7 +691,7 @@ def test_contexts(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
     assert ctl("config", "use", "two").code == 3
 
 
-def test_without_a_context_it_says_what_to_do(ctl: Ctl) -> None:
+def test_missing_context_prints_a_hint(ctl: Ctl) -> None:
     ctl.config.unlink()
     outcome = ctl("get", "nodes")
     assert (outcome.code, outcome.err.splitlines()[0]) == (3, "error: there is no context yet")
@@ -699,7 +701,7 @@ def test_without_a_context_it_says_what_to_do(ctl: Ctl) -> None:
 # errors and exit codes
 
 
-def test_a_refusal_is_4_with_the_server_s_words(ctl: Ctl, fabric: FakeControl) -> None:
+def test_rejection_exits_4_with_the_server_message(ctl: Ctl, fabric: FakeControl) -> None:
     fabric.fail("ListNodes", PermissionDenied("user/bob needs role viewer", remedy="ask an administrator"))
     outcome = ctl("get", "nodes")
     assert (outcome.code, outcome.err) == (4, "error: user/bob needs role viewer\nhint: ask an administrator\n")
@@ -722,7 +724,7 @@ def test_a_refusal_is_4_with_the_server_s_words(ctl: Ctl, fabric: FakeControl) -
         (["delete", "workload"], "error: 'workload': a name is missing"),
     ],
 )
-def test_usage_errors_are_2(ctl: Ctl, control: FakeControl, arguments: list[str], message: str) -> None:
+def test_usage_error_exits_2(ctl: Ctl, control: FakeControl, arguments: list[str], message: str) -> None:
     outcome = ctl(*arguments)
     assert outcome.code == 2
     assert outcome.err.startswith(message)
@@ -747,7 +749,7 @@ def test_a_crash_shows_no_traceback(
     assert "RuntimeError: impossible" in written.read_text()
 
 
-def test_an_internal_error_of_the_coordinator_is_1(ctl: Ctl, fabric: FakeControl) -> None:
+def test_coordinator_internal_error_exits_1(ctl: Ctl, fabric: FakeControl) -> None:
     fabric.fail("ListNodes", Internal("internal error; the log has it under request id r1"))
     assert ctl("get", "nodes").code == 1
 
@@ -755,7 +757,7 @@ def test_an_internal_error_of_the_coordinator_is_1(ctl: Ctl, fabric: FakeControl
 # explain, completion, help, reference
 
 
-def test_explain(ctl: Ctl) -> None:
+def test_explain_documents_manifest_fields(ctl: Ctl) -> None:
     out = ctl("explain", "spec.containers.livenessProbe.period").out
     assert out == lines("""
         spec.containers.livenessProbe.period  <duration, as in 30s or 1m30s>  default: 10s
@@ -820,13 +822,13 @@ def test_every_command_has_help_and_is_in_the_reference(ctl: Ctl) -> None:
     assert "--request-timeout" in text
 
 
-def test_no_words_at_all_shows_the_help(ctl: Ctl) -> None:
+def test_no_arguments_show_the_help(ctl: Ctl) -> None:
     outcome = ctl()
     assert outcome.code == 2
     assert "Commands:" in outcome.err
 
 
-def test_the_words_of_enums_are_those_of_the_domain() -> None:
+def test_enum_names_match_the_domain_values() -> None:
     from cloudless.api.v1 import spec_pb2
     from cloudless.core import model, spec
     from cloudless.ctl.output.formats import word
@@ -840,7 +842,7 @@ def test_the_words_of_enums_are_those_of_the_domain() -> None:
                 assert word(enum, value.number) == by_name[value.name.removeprefix(prefix)]
 
 
-def test_the_fake_s_clock_is_what_the_tables_show() -> None:
+def test_instant_span_and_age_formats() -> None:
     from cloudless.ctl.output.times import age, instant, span
 
     assert instant(NOW_MS) == "2027-01-15T08:00:00Z"
@@ -850,7 +852,7 @@ def test_the_fake_s_clock_is_what_the_tables_show() -> None:
     assert age(0, NOW_MS) == "-"
 
 
-def test_explain_shows_what_holds_where_nothing_is_said(ctl: Ctl) -> None:
+def test_explain_shows_defaults(ctl: Ctl) -> None:
     for path, field, default in (
         ("spec.rollout", "progressDeadline", "10m"),
         ("spec.disruption", "leaseDuration", "24h"),

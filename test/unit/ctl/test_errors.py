@@ -87,14 +87,14 @@ def test_an_empty_value_never_means_everything(
 
 
 @pytest.mark.parametrize("words", [["doctor"], ["doctor", "--request-timeout", "soon"], ["config", "current-context"]])
-def test_a_wrong_setting_is_not_taken_for_something_else(ctl: Ctl, fabric: FakeControl, words: list[str]) -> None:
+def test_invalid_setting_is_reported_as_such(ctl: Ctl, fabric: FakeControl, words: list[str]) -> None:
     ctl.environment["CLOUDLESS_REQUEST_TIMEOUT"] = "soon"
     refused = ctl(*words)
     assert (refused.code, refused.out, fabric.calls) == (2, "", [])
     assert refused.err.startswith("error: --request-timeout: 'soon' is not a duration")
 
 
-def test_what_a_remote_program_gets_may_be_empty(ctl: Ctl, fabric: FakeControl) -> None:
+def test_exec_accepts_empty_program_arguments(ctl: Ctl, fabric: FakeControl) -> None:
     assert ctl("exec", "web-00000", "--", "printf", "", " ").code == 0
 
 
@@ -102,7 +102,7 @@ def test_what_a_remote_program_gets_may_be_empty(ctl: Ctl, fabric: FakeControl) 
 
 
 @pytest.mark.parametrize("name", ["lap", "laptop-10"])
-def test_a_node_that_is_not_there_is_not_drained(ctl: Ctl, fabric: FakeControl, name: str) -> None:
+def test_wait_for_drained_rejects_an_unknown_node(ctl: Ctl, fabric: FakeControl, name: str) -> None:
     """`wait node/X --for drained && ssh X poweroff`"""
     assert ctl("cordon", "laptop-9").code == 0
     outcome = ctl("wait", f"node/{name}", "--for", "drained")
@@ -110,7 +110,7 @@ def test_a_node_that_is_not_there_is_not_drained(ctl: Ctl, fabric: FakeControl, 
     assert outcome.err.splitlines()[0] == f"error: node {name!r} was not found"
 
 
-def test_a_prefix_of_a_node_s_name_gives_the_whole_as_a_hint(ctl: Ctl, fabric: FakeControl) -> None:
+def test_node_name_prefix_suggests_the_full_name(ctl: Ctl, fabric: FakeControl) -> None:
     for words in (["wait", "node/lap", "--for", "drained"], ["node", "approve", "lap"],
                   ["image", "prune", "--node", "lap"], ["image", "pull", "nginx", "--node", "lap"]):  # fmt: skip
         outcome = ctl(*words)
@@ -119,7 +119,7 @@ def test_a_prefix_of_a_node_s_name_gives_the_whole_as_a_hint(ctl: Ctl, fabric: F
     assert not fabric.tokens
 
 
-def test_a_node_that_takes_new_work_is_not_drained(ctl: Ctl, fabric: FakeControl) -> None:
+def test_wait_for_drained_rejects_a_schedulable_node(ctl: Ctl, fabric: FakeControl) -> None:
     fabric.put("replica", "web-00000", None)
     outcome = ctl("wait", "node/laptop-9", "--for", "drained")
     assert (outcome.code, outcome.out) == (1, "")
@@ -131,9 +131,7 @@ def test_a_node_that_takes_new_work_is_not_drained(ctl: Ctl, fabric: FakeControl
 
 
 @pytest.mark.parametrize("words", [["drain", "laptop-9"], ["wait", "node/laptop-9", "--for", "drained"]])
-def test_whether_a_node_is_empty_is_never_asked_of_a_coordinator_that_lags_behind(
-    ctl: Ctl, fabric: FakeControl, words: list[str]
-) -> None:
+def test_wait_for_drained_never_reads_stale(ctl: Ctl, fabric: FakeControl, words: list[str]) -> None:
     """It would not know yet of a replica that was placed there a moment ago."""
     fabric.put("replica", "web-00000", None)
     assert ctl("cordon", "laptop-9").code == 0
@@ -161,7 +159,7 @@ def of_another_fabric(control: FakeControl) -> Context:
     return dataclasses.replace(context_of(control), certificate=pem, key=pem, bundle=pem)
 
 
-def test_a_context_of_another_fabric_replaces_none(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
+def test_import_keeps_a_context_of_another_fabric(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
     file, before = tmp_path / "admin.yaml", ctl.config.read_bytes()
     Contexts().merge(of_another_fabric(control)).save(file)
     for use in ([], ["--use"]):
@@ -178,7 +176,7 @@ def test_a_context_of_another_fabric_replaces_none(ctl: Ctl, control: FakeContro
     assert ctl("config", "current-context").out == "test\n"
 
 
-def test_two_commands_that_change_the_contexts_lose_none(
+def test_concurrent_context_changes_are_both_kept(
     ctl: Ctl, control: FakeControl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The one waits for the other, which here does not come to its end."""
@@ -197,7 +195,7 @@ def test_two_commands_that_change_the_contexts_lose_none(
     assert ctl("config", "import", str(file)).code == 0
 
 
-def test_a_context_of_another_person_replaces_none(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
+def test_import_keeps_a_context_of_another_user(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
     file = tmp_path / "ann.yaml"
     Contexts().merge(dataclasses.replace(context_of(control), name="ann@test", user="ann")).save(file)
     refused = ctl("config", "import", str(file), "--name", "test")
@@ -206,9 +204,7 @@ def test_a_context_of_another_person_replaces_none(ctl: Ctl, control: FakeContro
     )  # fmt: skip
 
 
-def test_a_newer_context_of_the_same_person_takes_the_old_one_s_place(
-    ctl: Ctl, control: FakeControl, tmp_path: Path
-) -> None:
+def test_import_replaces_a_context_of_the_same_user(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
     file, fresh = tmp_path / "admin.yaml", "-----BEGIN FRESH-----\n"
     own = context_of(control)
     # While its authority changes, a fabric has two roots.
@@ -218,7 +214,7 @@ def test_a_newer_context_of_the_same_person_takes_the_old_one_s_place(
     assert contexts.load(ctl.config).contexts == (newer,)
 
 
-def test_of_several_contexts_all_are_taken_in_or_none(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
+def test_import_of_several_contexts_is_atomic(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
     file = tmp_path / "both.yaml"
     both = Contexts().merge(context_of(control, "third")).merge(of_another_fabric(control))
     both.save(file)
@@ -238,7 +234,7 @@ def test_of_several_contexts_all_are_taken_in_or_none(ctl: Ctl, control: FakeCon
 
 @pytest.mark.parametrize("name", ["kustomization.yaml", "kustomization.yml", "Kustomization"])
 @pytest.mark.parametrize("command", ["apply", "delete", "diff"])
-def test_a_folder_of_kustomize_is_said_to_be_one(
+def test_kustomize_directory_is_rejected_with_a_hint(
     ctl: Ctl, fabric: FakeControl, tmp_path: Path, command: str, name: str
 ) -> None:
     folder = tmp_path / "my site" / "overlay"
@@ -255,7 +251,7 @@ def test_a_folder_of_kustomize_is_said_to_be_one(
     assert fabric.calls == []
 
 
-def test_manifests_of_the_web_are_fetched_by_another_program(ctl: Ctl) -> None:
+def test_manifest_url_is_rejected_with_a_curl_hint(ctl: Ctl) -> None:
     outcome = ctl("apply", "-f", "https://example.com/a b.yaml")
     assert (outcome.code, outcome.err) == (
         2,

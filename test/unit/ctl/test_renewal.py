@@ -86,7 +86,7 @@ def test_an_aging_certificate_is_renewed_with_its_key(ctl: Ctl, control: FakeCon
     assert renewals(control) == 1, "once is enough"
 
 
-def test_a_young_certificate_is_read_once(
+def test_fresh_certificate_is_parsed_once(
     ctl: Ctl, control: FakeControl, issuer: Issuer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     Contexts().merge(issuer.context(control, age_ms=HOUR_MS)).save(ctl.config)
@@ -100,7 +100,7 @@ def test_a_young_certificate_is_read_once(
     assert renewals(control) == 0
 
 
-def test_what_fails_is_no_failure_of_the_command(ctl: Ctl, control: FakeControl, issuer: Issuer) -> None:
+def test_failed_renewal_does_not_fail_the_command(ctl: Ctl, control: FakeControl, issuer: Issuer) -> None:
     Contexts().merge(issuer.context(control, age_ms=LIFE_MS * 3 // 4)).save(ctl.config)
     control.sign = None
     outcome = ctl("get", "nodes")
@@ -118,20 +118,20 @@ def issuer_text(ctl: Ctl) -> str:
     return text
 
 
-def test_nothing_is_renewed_beside_a_failed_or_a_silent_command(ctl: Ctl, control: FakeControl, issuer: Issuer) -> None:
+def test_no_renewal_after_a_failed_or_offline_command(ctl: Ctl, control: FakeControl, issuer: Issuer) -> None:
     Contexts().merge(issuer.context(control, age_ms=LIFE_MS * 3 // 4)).save(ctl.config)
     assert ctl("get", "node", "nope").code == 3
     assert ctl("config", "current-context").code == 0
     assert renewals(control) == 0
 
 
-def test_a_certificate_past_its_end_is_not_renewed(ctl: Ctl, control: FakeControl, issuer: Issuer) -> None:
+def test_expired_certificate_is_not_renewed(ctl: Ctl, control: FakeControl, issuer: Issuer) -> None:
     Contexts().merge(issuer.context(control, age_ms=LIFE_MS + HOUR_MS)).save(ctl.config)
     assert ctl("get", "nodes").code == 0
     assert renewals(control) == 0
 
 
-def test_a_certificate_that_was_replaced_meanwhile_stays(ctl: Ctl, control: FakeControl, issuer: Issuer) -> None:
+def test_renewal_keeps_a_concurrently_replaced_certificate(ctl: Ctl, control: FakeControl, issuer: Issuer) -> None:
     Contexts().merge(issuer.context(control, age_ms=LIFE_MS * 3 // 4)).save(ctl.config)
     newer = issuer.context(control, age_ms=0)
 
@@ -150,7 +150,7 @@ def doctor(ctl: Ctl) -> dict[str, str]:
     return next(finding for finding in found if finding["check"] == "certificate")
 
 
-def test_the_doctor_renews_and_tells_why_it_could_not(ctl: Ctl, control: FakeControl, issuer: Issuer) -> None:
+def test_doctor_renews_and_reports_a_failed_renewal(ctl: Ctl, control: FakeControl, issuer: Issuer) -> None:
     """Nothing else tells: a renewal that fails each time ends in a person who is locked out."""
     Contexts().merge(issuer.context(control, age_ms=LIFE_MS * 3 // 4)).save(ctl.config)
     control.sign = None
@@ -169,7 +169,7 @@ def test_the_doctor_renews_and_tells_why_it_could_not(ctl: Ctl, control: FakeCon
     assert renewals(control) == before + 1, "once is enough"
 
 
-def test_the_doctor_tells_of_a_file_that_no_renewal_can_write(
+def test_doctor_reports_an_unwritable_contexts_file(
     ctl: Ctl, control: FakeControl, issuer: Issuer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     old = issuer.context(control, age_ms=LIFE_MS * 3 // 4)
@@ -183,7 +183,7 @@ def test_the_doctor_tells_of_a_file_that_no_renewal_can_write(
     )
 
 
-def test_the_doctor_says_how_to_come_in_again(ctl: Ctl, control: FakeControl, issuer: Issuer) -> None:
+def test_doctor_explains_how_to_regain_access(ctl: Ctl, control: FakeControl, issuer: Issuer) -> None:
     ended = dataclasses.replace(issuer.context(control, age_ms=2 * LIFE_MS), not_before_ms=1, expires_at_ms=2)
     Contexts().merge(ended).save(ctl.config)
     found = doctor(ctl)
@@ -191,7 +191,7 @@ def test_the_doctor_says_how_to_come_in_again(ctl: Ctl, control: FakeControl, is
     assert "cloudlessctl cluster admin-context" in found["remedy"]
 
 
-def test_times_in_the_contexts_file(tmp_path: Path) -> None:
+def test_contexts_file_stores_the_validity_period(tmp_path: Path) -> None:
     pem = "-----BEGIN CERTIFICATE-----\n"
     known = Context("home", ("c:1",), "test", "default", "admin", pem, pem, pem, not_before_ms=3, expires_at_ms=9)
     path = tmp_path / "config.yaml"

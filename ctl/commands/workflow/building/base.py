@@ -32,7 +32,7 @@ class BaseImage:
 
 
 @dataclass(frozen=True, slots=True)
-class Python:
+class Interpreter:
     version: str  # such as 3.12
     musl: bool
 
@@ -100,7 +100,7 @@ def _document(archive: tarfile.TarFile, name: str) -> Any:
         return json.loads(file.read(_DOCUMENT_BYTES_MAX))
 
 
-def python_of(image: BaseImage) -> Python:
+def python_of(image: BaseImage) -> Interpreter:
     """The interpreter of the highest layer that has one. Raises InvalidArgument (NoPython)."""
     version, musl = "", False
     for layer in image.layers:
@@ -114,4 +114,4 @@ def python_of(image: BaseImage) -> Python:
             raise InvalidArgument(f"cannot read a base layer: {error}", reason="BadArchive", remedy=remedy) from None
     if not version:
         raise InvalidArgument("the base image has no Python 3 for the requirements", reason="NoPython", remedy=_REMEDY)
-    return Python(version, musl)
+    return Interpreter(version, musl)

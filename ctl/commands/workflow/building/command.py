@@ -48,17 +48,12 @@ def build(
     ] = "",
     nodes: Annotated[
         tuple[str, ...],
-        typer.Option(
-            "--node",
-            metavar="NODE",
-            autocompletion=options.names_of("node"),
-            help="Target node; repeatable.  [default: all ready nodes of the image's architecture]",
-        ),
+        options.node("--node", "Target node; repeatable.  [default: all ready nodes of the image's architecture]"),
     ] = (),
     architecture: Annotated[
         str, typer.Option("--arch", metavar="ARCH", help="Choose among the images of the base archive: amd64, arm64.")
     ] = "",
-    format: options.Output = "table",
+    format: Annotated[str, options.output("table", "json")] = "table",
 ) -> int:
     """Pack code and Python requirements into an image for job steps, without Docker.
 
@@ -70,8 +65,6 @@ def build(
     cloudlessctl workflow build ./etl --base python.tar --tag etl:4
     cloudlessctl workflow build ./etl --base python.tar --tag etl:4 --save etl.tar
     """
-    if format not in ("table", "json"):
-        raise usage(f"-o: unknown format {format!r}", "use table or json")
     if not is_image_reference(tag) or "@" in tag or tag.rpartition("/")[2].partition(":")[2] in ("", "latest"):
         raise usage(
             f"--tag: {tag[:80]!r} is not NAME:TAG", "use a tag other than latest, which nodes would try to pull"
@@ -104,7 +97,7 @@ def build(
             digest = archive.write_archive(work / "image", image, work / "layer", tag)
             failures = _save(work / "image", Path(save)) if save else _import(app, work / "image", targets)
     except OSError as error:
-        remedy = "check the path, and that TMPDIR has room for three times the image"
+        remedy = "check the path, and that TMPDIR has free space for three times the image"
         raise InvalidArgument(f"cannot build: {error}", reason="BuildFailed", remedy=remedy) from None
     imported = [node for node in targets if node not in failures]
     if format == "json":

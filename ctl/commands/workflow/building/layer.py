@@ -12,7 +12,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
-from cloudless.ctl.commands.workflow.building.base import Python
+from cloudless.ctl.commands.workflow.building.base import Interpreter
 from cloudless.errors import FailedPrecondition, InvalidArgument
 
 CODE: Final = "/app"
@@ -22,7 +22,7 @@ _GLIBC_MINOR: Final = 28  # Debian 10, Ubuntu 20.04 and RHEL 8 have at least thi
 _STDERR: Final = 2
 
 
-def install(requirements: Path, target: Path, python: Python, architecture: str) -> None:
+def install(requirements: Path, target: Path, python: Interpreter, architecture: str) -> None:
     """Takes only wheels, so no package's code runs here. Raises FailedPrecondition (BuildFailed)."""
     if find_spec("pip") is None:
         remedy = f"run {sys.executable} -m ensurepip"
@@ -42,10 +42,10 @@ def install(requirements: Path, target: Path, python: Python, architecture: str)
             reason="BuildFailed",
             remedy="see its messages above; each requirement needs a wheel for that platform",
         )
-    _forget_this_machine(target)
+    _strip_local_paths(target)
 
 
-def _forget_this_machine(target: Path) -> None:
+def _strip_local_paths(target: Path) -> None:
     """pip writes the path of this interpreter into scripts, and their hashes and local paths into its records."""
     for script in target.glob("bin/*"):
         head, _, rest = script.read_bytes().partition(b"\n") if script.is_file() else (b"", b"", b"")

@@ -34,7 +34,7 @@ def ask(ctl: Ctl, request: str, line: str = "", current: str = "") -> Outcome:
         ("fish", "apply -f we", "we", "file,we\n"),
     ],
 )
-def test_answers(ctl: Ctl, shell: str, line: str, current: str, expected: str) -> None:
+def test_completion_prints_typed_candidates(ctl: Ctl, shell: str, line: str, current: str, expected: str) -> None:
     assert ask(ctl, f"{shell}_complete", line, current) == Outcome(0, expected, "")
 
 

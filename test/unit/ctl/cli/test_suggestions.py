@@ -71,7 +71,7 @@ def half_way(fabric: FakeControl) -> FakeControl:
     return fabric
 
 
-def test_a_rollout_is_not_complete_while_an_old_replica_stands_for_a_new_one(ctl: Ctl, half_way: FakeControl) -> None:
+def test_rollout_status_is_incomplete_while_an_old_replica_remains(ctl: Ctl, half_way: FakeControl) -> None:
     shown = ctl("rollout", "status", "web", "--no-wait")
     assert shown.out == "workload/web generation 2 is in progress: 2 of 2 updated, 2 ready\n"
     late = ctl("rollout", "status", "web", "--timeout", "300ms")
@@ -114,7 +114,7 @@ def context_of_another_fabric(directory: Path, address: str) -> None:
     Contexts().merge(context).save(directory / "config.yaml")
 
 
-def test_a_broken_handshake_is_said_in_our_words_alone(tmp_path: Path) -> None:
+def test_failed_handshake_prints_no_grpc_log_lines(tmp_path: Path) -> None:
     """A coordinator of another fabric answers; gRPC would write lines of its own about that."""
     theirs = CertificateAuthority.create(tmp_path / "theirs", "test", SystemClock())
     key, them = keys.new_private_key(), SpiffeId("test", "coordinator", "c1")
@@ -144,7 +144,7 @@ def test_a_broken_handshake_is_said_in_our_words_alone(tmp_path: Path) -> None:
 # refusals
 
 
-def test_remedies_are_hints(ctl: Ctl, fabric: FakeControl) -> None:
+def test_error_remedy_is_printed_as_a_hint(ctl: Ctl, fabric: FakeControl) -> None:
     refusal = FailedPrecondition("1 replica(s) are still on node n1", reason="NodeNotEmpty", remedy=DRAIN_FIRST)
     expected = f"1 replica(s) are still on node n1\nhint: {DRAIN_FIRST}\n"
     fabric.fail("RemoveNode", refusal)
@@ -158,7 +158,7 @@ def test_remedies_are_hints(ctl: Ctl, fabric: FakeControl) -> None:
     assert (told["errorReason"], told["errorRemedy"]) == ("NodeNotEmpty", DRAIN_FIRST)
 
 
-def test_brackets_at_the_end_of_a_cause_belong_to_it(ctl: Ctl, fabric: FakeControl) -> None:
+def test_error_keeps_trailing_brackets_in_its_message(ctl: Ctl, fabric: FakeControl) -> None:
     cause = "ended with Error (of one two three four words)"
     fabric.fail("ScaleWorkload", FailedPrecondition(cause))
     assert ctl("scale", "web", "--replicas", "1").err == f"error: {cause}\n"
@@ -172,7 +172,7 @@ def test_brackets_at_the_end_of_a_cause_belong_to_it(ctl: Ctl, fabric: FakeContr
         (("token", "jt-9"), "token 'jt-9' was not found"),
     ],
 )
-def test_delete_says_not_found_as_get_does(ctl: Ctl, fabric: FakeControl, words: tuple[str, str], message: str) -> None:
+def test_delete_reports_not_found_like_get(ctl: Ctl, fabric: FakeControl, words: tuple[str, str], message: str) -> None:
     fabric.fail("DeleteWorkload", NotFound("workload default/greedy does not exist", reason="WorkloadNotFound"))
     deleted, shown = ctl("delete", *words), ctl("get", *words)
     assert (deleted.code, shown.code) == (3, 3)
@@ -194,7 +194,7 @@ def test_delete_says_not_found_as_get_does(ctl: Ctl, fabric: FakeControl, words:
         ("sts", "workload"), ("job", "workload"), ("nods", "nodes"),
     ],
 )  # fmt: skip
-def test_types_of_other_systems_lead_to_ours(ctl: Ctl, word: str, meant: str) -> None:
+def test_unknown_type_suggests_the_cloudless_equivalent(ctl: Ctl, word: str, meant: str) -> None:
     outcome = ctl("get", word)
     assert (outcome.code, outcome.err) == (2, f"error: unknown resource type {word!r}\nhint: did you mean {meant!r}?\n")
 
@@ -213,7 +213,7 @@ def test_a_task_may_mean_a_replica_or_a_task_of_a_workflow(ctl: Ctl) -> None:
         ["replica", "describe", "replica/web-00000"], ["describe", "replica", "web-00000", "replica/web-00000"],
     ],
 )  # fmt: skip
-def test_a_type_may_be_said_twice(ctl: Ctl, fabric: FakeControl, words: list[str]) -> None:
+def test_target_accepts_a_repeated_type(ctl: Ctl, fabric: FakeControl, words: list[str]) -> None:
     assert ctl(*words).out.startswith("Name:            web-00000\n")
 
 
@@ -223,14 +223,16 @@ def test_a_name_of_another_type_is_refused(ctl: Ctl, fabric: FakeControl) -> Non
 
 
 @pytest.mark.parametrize("command", [["logs", "web"], ["exec", "web", "--", "true"]])
-def test_a_workload_s_name_in_place_of_a_replica_s(ctl: Ctl, fabric: FakeControl, command: list[str]) -> None:
+def test_replica_lookup_handles_a_workload_name(ctl: Ctl, fabric: FakeControl, command: list[str]) -> None:
     outcome = ctl(*command)
     assert outcome.code == 2
-    assert outcome.err.splitlines()[1].startswith(f"hint: `cloudlessctl {command[0]} workload/web` means the workload")
+    assert outcome.err.splitlines()[1].startswith(
+        f"hint: `cloudlessctl {command[0]} workload/web` selects the workload"
+    )
     assert "workload/web-" not in ctl("logs", "web-").err, "no workload of that name"
 
 
-def test_without_any_context_the_way_to_one_is_said(ctl: Ctl) -> None:
+def test_missing_context_hint_explains_how_to_get_one(ctl: Ctl) -> None:
     ctl.config.unlink()
     for words in (["get", "nodes"], ["--context", "home", "get", "nodes"]):
         outcome = ctl(*words)
@@ -238,13 +240,13 @@ def test_without_any_context_the_way_to_one_is_said(ctl: Ctl) -> None:
         assert "`cloudlessctl config import FILE`: use admin.yaml from the coordinator's data directory" in outcome.err
 
 
-def test_explain_takes_the_kind_in_front(ctl: Ctl) -> None:
+def test_explain_accepts_a_kind_prefix(ctl: Ctl) -> None:
     assert ctl("explain", "workload.spec.containers").out == ctl("explain", "spec.containers").out
     assert ctl("explain", "workload").out == ctl("explain").out
     assert ctl("explain", "Workload.spec.nope").code == 3
 
 
-def test_a_bare_dry_run_asks_nobody(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
+def test_bare_dry_run_makes_no_api_call(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
     file = tmp_path / "web.yaml"
     file.write_text(WEB)
     expected = "workload/web is well formed (client dry run)\n"
@@ -306,7 +308,7 @@ def test_a_bare_dry_run_asks_nobody(ctl: Ctl, control: FakeControl, tmp_path: Pa
         (["monitor"], "there is no command 'monitor'", "see `cloudlessctl --help`"),
     ],
 )  # fmt: skip
-def test_an_unknown_command_leads_to_the_nearest(ctl: Ctl, words: list[str], cause: str, hint: str) -> None:
+def test_unknown_command_suggests_the_closest(ctl: Ctl, words: list[str], cause: str, hint: str) -> None:
     outcome = ctl(*words)
     said = outcome.err.splitlines()
     assert (outcome.code, said[0]) == (2, f"error: {cause}")
@@ -317,14 +319,14 @@ def test_an_unknown_command_leads_to_the_nearest(ctl: Ctl, words: list[str], cau
     "command",
     ["annotate", "autoscale", "patch"],
 )
-def test_what_is_not_in_this_version_is_said_so(ctl: Ctl, command: str) -> None:
+def test_unsupported_command_is_reported_as_such(ctl: Ctl, command: str) -> None:
     outcome = ctl(*command.split(), "web")
     assert (outcome.code, outcome.err.splitlines()[0]) == (2, f"error: `{command}` is not supported in this version")
 
 
 @pytest.mark.parametrize("words", [["delte"], ["dleete"], ["node", "remov"], ["config", "delete-contex"],
                                    ["user", "revok"], ["image", "prun"], ["cluster", "restor"]])  # fmt: skip
-def test_a_command_that_destroys_is_never_guessed(ctl: Ctl, words: list[str]) -> None:
+def test_destructive_command_is_never_suggested_by_spelling(ctl: Ctl, words: list[str]) -> None:
     """Spelling says nothing of what somebody wants, and hints are copied."""
     assert "did you mean" not in ctl(*words).err
 
@@ -354,7 +356,7 @@ def test_suggested_commands_exist() -> None:
         for word in (word for remedy in remedies.values() for word in re.findall("`cloudlessctl ([a-z-]+)", remedy)):
             assert word in TOP
     assert not set(suggestions._ELSEWHERE) & set(TOP)
-    assert not set(suggestions._LATER[""]) & set(TOP)
+    assert not set(suggestions._UNSUPPORTED) & set(TOP)
 
 
 def test_a_completion_after_an_unknown_command_completes_to_nothing(ctl: Ctl) -> None:
@@ -362,7 +364,7 @@ def test_a_completion_after_an_unknown_command_completes_to_nothing(ctl: Ctl) ->
     assert ctl.complete("config", "use") == ["use-context"]
 
 
-def test_previous_logs_do_not_go_on(ctl: Ctl, fabric: FakeControl) -> None:
+def test_logs_rejects_previous_with_follow(ctl: Ctl, fabric: FakeControl) -> None:
     outcome = ctl("logs", "-p", "-f", "web-00000")
     assert (outcome.code, outcome.err.splitlines()[0]) == (
         2,
@@ -370,7 +372,7 @@ def test_previous_logs_do_not_go_on(ctl: Ctl, fabric: FakeControl) -> None:
     )
 
 
-def test_lists_of_commands_are_not_cut(ctl: Ctl) -> None:
+def test_help_does_not_truncate_command_summaries(ctl: Ctl) -> None:
     from cloudless.ctl.cli.tree import TOP, Group, root
 
     for name in TOP:
@@ -394,27 +396,27 @@ def unreachable(fabric: FakeControl) -> FakeControl:
     return fabric
 
 
-def test_a_replica_on_a_node_that_is_away_is_not_shown_as_ready(ctl: Ctl, unreachable: FakeControl) -> None:
+def test_replica_on_an_unreachable_node_is_not_shown_as_ready(ctl: Ctl, unreachable: FakeControl) -> None:
     rows = {line.split()[0]: line for line in ctl("get", "replicas").out.splitlines()[1:]}
     assert "Ready " in rows["web-00000"]
     assert "Unknown (node unreachable)" in rows["web-00001"]
     assert "Ready" not in rows["web-00001"]
     described = ctl("describe", "replica", "web-00001").out
-    assert "Status:          Unknown (node unreachable); last heard: Ready\n" in described
+    assert "Status:          Unknown (node unreachable); last reported: Ready\n" in described
     assert "Unknown (node unreachable)" in ctl("describe", "workload", "web").out
     assert "Unknown (node unreachable)" in ctl("describe", "node", "n2").out
     assert "Unknown" not in ctl("describe", "node", "n1").out
     assert ctl("get", "replica", "web-00001", "-o", "jsonpath={.status.phase}").out == "Ready\n", "data is as it is"
 
 
-def test_who_may_not_see_nodes_still_sees_replicas(ctl: Ctl, unreachable: FakeControl) -> None:
+def test_get_replicas_works_without_permission_to_list_nodes(ctl: Ctl, unreachable: FakeControl) -> None:
     unreachable.fail("ListNodes", PermissionDenied("your role holds in one namespace"))
     outcome = ctl("get", "replicas")
     assert (outcome.code, outcome.err) == (0, "")
     assert "Unknown" not in outcome.out
 
 
-def test_nodes_are_asked_for_only_where_a_table_needs_them(ctl: Ctl, fabric: FakeControl) -> None:
+def test_get_lists_nodes_only_when_a_table_needs_them(ctl: Ctl, fabric: FakeControl) -> None:
     def asked(*words: str) -> bool:
         fabric.calls.clear()
         assert ctl(*words).code == 0
@@ -428,7 +430,7 @@ def test_nodes_are_asked_for_only_where_a_table_needs_them(ctl: Ctl, fabric: Fak
     assert not asked("get", "replicas")
 
 
-def test_tables_are_apart(ctl: Ctl, fabric: FakeControl) -> None:
+def test_get_separates_tables_with_a_blank_line(ctl: Ctl, fabric: FakeControl) -> None:
     for words in (["get", "nodes,workloads"], ["get", "node/n1", "workload/web"]):
         first, blank, second = ctl(*words).out.partition("\n\n")
         assert (first[:4], blank, second[:4]) == ("NAME", "\n\n", "NAME")
@@ -436,7 +438,7 @@ def test_tables_are_apart(ctl: Ctl, fabric: FakeControl) -> None:
     assert "\n\n" not in ctl("get", "nodes,workloads", "-o", "name").out
 
 
-def test_a_workload_s_events_include_what_became_of_its_replicas(ctl: Ctl, fabric: FakeControl) -> None:
+def test_describe_workload_includes_replica_events(ctl: Ctl, fabric: FakeControl) -> None:
     fabric.emit("scheduling.decision", "replica/web-00000", "n1 scored best of 2")
     fabric.emit("replica.failed", "replica/web-gone1", "failed on n1: OOMKilled", severity=types_pb2.SEVERITY_ERROR)
     fabric.emit("replica.ready", "replica/web-00000", "is ready on n1")
@@ -450,7 +452,7 @@ def test_a_workload_s_events_include_what_became_of_its_replicas(ctl: Ctl, fabri
     ]
 
 
-def test_quantities_are_written_alike(ctl: Ctl, fabric: FakeControl) -> None:
+def test_quantities_are_formatted_consistently(ctl: Ctl, fabric: FakeControl) -> None:
     fabric.auto_ready = False
     ctl("scale", "web", "--replicas", "2")
     rejection = fabric.replicas["web-00000"].placement.rejections[0]
@@ -463,7 +465,7 @@ def test_quantities_are_written_alike(ctl: Ctl, fabric: FakeControl) -> None:
     assert "  cpu      4          250m       1.24\n" in ctl("describe", "node", "n1").out
 
 
-def test_a_node_s_description_says_whose_figures_they_are(ctl: Ctl, fabric: FakeControl) -> None:
+def test_describe_node_labels_usage_as_device_wide(ctl: Ctl, fabric: FakeControl) -> None:
     device = fabric.nodes["n1"].node.device
     device.iops_class = "premium"
     device.runtimes.add(name="process", version="0.1.0", available=True, detail="without process.network, process.user")
@@ -508,7 +510,7 @@ def watch_events(ctl: Ctl, control: FakeControl, *words: str, last: str) -> list
     return recorder.getvalue().splitlines()
 
 
-def test_watched_events_go_on_in_the_same_columns(ctl: Ctl, fabric: FakeControl) -> None:
+def test_events_watch_keeps_its_column_widths(ctl: Ctl, fabric: FakeControl) -> None:
     for number in range(15):
         fabric.emit("workload.scaled", "workload/default/web", f"scaled to {number}")
     header, *rows = watch_events(ctl, fabric, "events", "-w", last="the very last")
@@ -526,7 +528,7 @@ def test_watched_events_go_on_in_the_same_columns(ctl: Ctl, fabric: FakeControl)
 @pytest.mark.parametrize(
     ("reason", "code"), [("CommandNotFound", 127), ("CommandNotExecutable", 126), ("BadContainer", 2)]
 )
-def test_a_program_that_cannot_run_ends_exec_as_it_ends_a_shell(
+def test_exec_uses_shell_exit_codes_for_a_program_that_cannot_run(
     ctl: Ctl, fabric: FakeControl, reason: str, code: int
 ) -> None:
     refusal = InvalidArgument("cannot execute nosuch", reason=reason, remedy="name an executable below /usr")
@@ -536,7 +538,7 @@ def test_a_program_that_cannot_run_ends_exec_as_it_ends_a_shell(
     assert outcome.err == "error: cannot execute nosuch\nhint: name an executable below /usr\n"
 
 
-def test_drain_says_what_found_no_other_node(ctl: Ctl, fabric: FakeControl) -> None:
+def test_drain_reports_replicas_that_were_not_rescheduled(ctl: Ctl, fabric: FakeControl) -> None:
     """As the coordinator does it: one replica moves to n2, for the other there is no room."""
     moved, waits = types_pb2.Replica(), types_pb2.Replica()
     for made, name in ((moved, "web-00008"), (waits, "web-00009")):
@@ -563,9 +565,7 @@ def test_drain_says_what_found_no_other_node(ctl: Ctl, fabric: FakeControl) -> N
     )
 
 
-def test_a_watch_of_events_goes_on_within_an_entry_that_was_cut_in_half(
-    ctl: Ctl, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_events_watch_resumes_in_the_middle_of_a_log_entry(ctl: Ctl, monkeypatch: pytest.MonkeyPatch) -> None:
     asked = []
 
     def follow(client: object, service: str, method: str, request: Any, **more: object) -> Iterator[Any]:

@@ -73,7 +73,7 @@ def create(client: Client):
     return client.call("Token", "CreateToken", control_pb2.CreateTokenRequest(), write=True)
 
 
-def test_a_write_whose_answer_was_lost_is_repeated_and_done_once(control: FakeControl, client: Client) -> None:
+def test_write_with_a_lost_response_is_retried_and_applied_once(control: FakeControl, client: Client) -> None:
     control.lose_answer("CreateToken")
     answer = create(client)
     assert answer.token.id == "jt-0000"
@@ -104,7 +104,7 @@ def ages(control: FakeControl) -> list[int]:
 
 
 @pytest.mark.parametrize("asleep", [False, True])
-def test_a_repeat_says_how_old_the_request_is(control: FakeControl, asleep: bool) -> None:
+def test_retry_sends_the_request_age(control: FakeControl, asleep: bool) -> None:
     clock = Sleeper(700, asleep=asleep)
     client = make(control, sleep=clock.sleep, clock=clock)
     control.lose_answer("CreateToken")
@@ -115,7 +115,7 @@ def test_a_repeat_says_how_old_the_request_is(control: FakeControl, asleep: bool
     client.close()
 
 
-def test_what_never_arrived_does_not_make_a_request_old() -> None:
+def test_request_age_ignores_attempts_that_were_never_sent() -> None:
     clock = Sleeper(1000, asleep=False)
     never = Unavailable("failed to connect to all addresses")
     attempts = Attempts("id", clock)
@@ -129,19 +129,19 @@ def test_what_never_arrived_does_not_make_a_request_old() -> None:
     assert dict(attempts.metadata())["cloudless-request-age"] == "1000"
 
 
-def test_each_write_has_an_id_of_its_own(control: FakeControl, client: Client) -> None:
+def test_each_write_has_a_unique_request_id(control: FakeControl, client: Client) -> None:
     create(client)
     create(client)
     assert ids(control, "CreateToken") == ["id-0", "id-1"]
 
 
-def test_a_write_is_repeated_while_the_coordinator_is_away(control: FakeControl, client: Client) -> None:
+def test_write_is_retried_while_the_coordinator_is_unreachable(control: FakeControl, client: Client) -> None:
     control.fail("CreateToken", Unavailable("no leader"), times=3)
     assert create(client).token.id == "jt-0000"
     assert len(set(ids(control, "CreateToken"))) == 1
 
 
-def test_a_write_is_not_repeated_after_a_refusal(control: FakeControl, client: Client) -> None:
+def test_write_is_not_retried_after_a_rejection(control: FakeControl, client: Client) -> None:
     control.fail("CreateToken", PermissionDenied("no", reason="RoleRequired", remedy="ask"))
     with pytest.raises(PermissionDenied, match="no") as refused:
         create(client)
@@ -158,7 +158,7 @@ def test_a_write_gives_up_at_its_deadline(control: FakeControl) -> None:
     client.close()
 
 
-def test_what_may_have_been_done_is_not_given_up_as_never_sent(control: FakeControl) -> None:
+def test_write_with_an_unknown_outcome_is_not_reported_as_unsent(control: FakeControl) -> None:
     """It ended behind the write, and is away for longer than a client waits for a first connection."""
     clock = Sleeper(700, asleep=False)
     client = make(control, timeout_ms=20_000, sleep=clock.sleep, clock=clock)
@@ -174,7 +174,7 @@ def test_what_may_have_been_done_is_not_given_up_as_never_sent(control: FakeCont
     client.close()
 
 
-def test_a_repeat_that_is_refused_says_nothing_about_the_first_time(control: FakeControl, client: Client) -> None:
+def test_rejected_retry_leaves_the_first_attempt_unknown(control: FakeControl, client: Client) -> None:
     control.lose_answer("CreateToken")
     control.fail("CreateToken", ResourceExhausted("too many calls at once", remedy="try again in a moment"))
     with pytest.raises(Unavailable, match="too many calls at once") as refused:
@@ -186,7 +186,7 @@ def test_a_repeat_that_is_refused_says_nothing_about_the_first_time(control: Fak
         create(client)
 
 
-def test_a_read_fails_at_once(control: FakeControl, client: Client) -> None:
+def test_read_fails_without_retrying(control: FakeControl, client: Client) -> None:
     control.fail("ListNodes", Unavailable("no leader"))
     with pytest.raises(Unavailable):
         client.call("Node", "ListNodes", control_pb2.ListNodesRequest())
@@ -194,7 +194,7 @@ def test_a_read_fails_at_once(control: FakeControl, client: Client) -> None:
 
 
 @pytest.mark.parametrize("write", [False, True])
-def test_an_answer_that_does_not_come_is_a_timeout(control: FakeControl, write: bool) -> None:
+def test_call_without_a_response_times_out(control: FakeControl, write: bool) -> None:
     client = make(control, timeout_ms=150)
     stalled = control.stall("ListNodes")
     with pytest.raises(DeadlineExceeded, match="ListNodes was not answered within") as late:
@@ -204,7 +204,7 @@ def test_an_answer_that_does_not_come_is_a_timeout(control: FakeControl, write: 
     client.close()
 
 
-def test_a_write_that_took_too_long_says_what_it_waited_for(control: FakeControl) -> None:
+def test_write_timeout_names_its_cause(control: FakeControl) -> None:
     stalled: list[threading.Event] = []
     client = make(control, timeout_ms=300, sleep=lambda _: stalled.append(control.stall("CreateToken")))
     control.fail("CreateToken", Unavailable("no coordinator leads", reason="NoLeader"))
@@ -216,14 +216,14 @@ def test_a_write_that_took_too_long_says_what_it_waited_for(control: FakeControl
     client.close()
 
 
-def test_the_next_coordinator_is_asked(control: FakeControl) -> None:
+def test_call_fails_over_to_the_next_coordinator(control: FakeControl) -> None:
     client = make(control, addresses=("127.0.0.1:1", control.address))
     client.call("Node", "ListNodes", control_pb2.ListNodesRequest())
     assert len(ids(control, "ListNodes")) == 1
     client.close()
 
 
-def test_nobody_answers(control: FakeControl) -> None:
+def test_call_fails_when_no_coordinator_responds(control: FakeControl) -> None:
     client = make(control, addresses=("127.0.0.1:1",))
     with pytest.raises(Unavailable, match=r"no coordinator answers at 127\.0\.0\.1:1"):
         client.call("Node", "ListNodes", control_pb2.ListNodesRequest())
@@ -254,7 +254,7 @@ def follow_nodes(client: Client, **options):
 
 
 @pytest.mark.parametrize("error", [Unavailable("gone"), WatchLagged("slow"), Compacted("old")])
-def test_a_watch_goes_on_after_a_break(control: FakeControl, client: Client, error: Exception) -> None:
+def test_watch_resumes_after_a_disconnect(control: FakeControl, client: Client, error: Exception) -> None:
     control.add_node("n1")
     control.fail("WatchNodes", error)  # type: ignore[arg-type]
     messages = follow_nodes(client, from_revision=1)
@@ -267,19 +267,19 @@ def test_a_watch_goes_on_after_a_break(control: FakeControl, client: Client, err
     assert revisions == ([1, 1] if isinstance(error, Unavailable) else [1, 0])
 
 
-def test_a_watch_that_is_refused_is_not_repeated(control: FakeControl, client: Client) -> None:
+def test_rejected_watch_is_not_retried(control: FakeControl, client: Client) -> None:
     control.fail("WatchNodes", PermissionDenied("no"))
     with pytest.raises(PermissionDenied):
         next(follow_nodes(client))
     assert len(ids(control, "WatchNodes")) == 1
 
 
-def test_a_watch_ends_with_its_time(control: FakeControl, client: Client) -> None:
+def test_watch_ends_at_its_deadline(control: FakeControl, client: Client) -> None:
     with pytest.raises(DeadlineExceeded):
         list(follow_nodes(client, left_ms=deadline(SystemClock(), 200)))
 
 
-def test_a_bad_context_is_said_before_any_call(control: FakeControl, tmp_path: Path) -> None:
+def test_invalid_context_is_reported_before_any_call(control: FakeControl, tmp_path: Path) -> None:
     ctl = Ctl(control, tmp_path)
     ctl.config.write_text("contexts: 5\n")
     outcome = ctl("get", "nodes")

@@ -101,7 +101,7 @@ def request_ids(control: FakeControl) -> list[str]:
     return [metadata["cloudless-request-id"] for metadata in called(control, "CreateToken")]
 
 
-def test_a_coordinator_that_is_gone_costs_nothing(one: FakeControl, clients: list[Client], slow_hedging) -> None:
+def test_stopped_coordinator_adds_no_delay(one: FakeControl, clients: list[Client], slow_hedging) -> None:
     slow_hedging()
     client = make(clients, REFUSING, one.address)
     assert took_s(lambda: nodes(client)) < NO_WAIT_S
@@ -110,7 +110,7 @@ def test_a_coordinator_that_is_gone_costs_nothing(one: FakeControl, clients: lis
 
 
 @pytest.mark.parametrize("write", [False, True])
-def test_a_coordinator_that_hangs_costs_a_second_once(
+def test_hanging_coordinator_delays_only_the_first_call(
     one: FakeControl, hanging: str, clients: list[Client], write: bool, slow_hedging
 ) -> None:
     client = make(clients, hanging, one.address)
@@ -120,7 +120,7 @@ def test_a_coordinator_that_hangs_costs_a_second_once(
     assert took_s(lambda: [ask() for _ in range(10)]) < NO_WAIT_S
 
 
-def test_a_slow_coordinator_is_not_waited_for_and_a_write_is_done_once(
+def test_hedged_write_skips_a_slow_coordinator_and_is_applied_once(
     one: FakeControl, two: FakeControl, clients: list[Client]
 ) -> None:
     client = make(clients, one.address, two.address)
@@ -132,7 +132,7 @@ def test_a_slow_coordinator_is_not_waited_for_and_a_write_is_done_once(
     assert request_ids(two) == ["id-0", "id-1"]
 
 
-def test_a_write_whose_coordinator_falls_goes_to_the_next_under_the_same_id(
+def test_write_fails_over_with_the_same_request_id(
     one: FakeControl, two: FakeControl, clients: list[Client], slow_hedging
 ) -> None:
     slow_hedging()
@@ -152,14 +152,14 @@ def test_a_write_waits_for_a_leader_without_long_pauses(
     assert set(request_ids(one) + request_ids(two)) == {"id-0"}
 
 
-def test_a_read_waits_a_moment_for_a_leader(one: FakeControl, clients: list[Client]) -> None:
+def test_read_waits_briefly_for_a_leader(one: FakeControl, clients: list[Client]) -> None:
     client = make(clients, one.address)
     one.fail("ListNodes", Unavailable("nobody leads", reason="NoLeader"), times=3)
     nodes(client)
     assert len(called(one, "ListNodes")) == 4
 
 
-def test_a_refusal_is_final_wherever_it_comes_from(one: FakeControl, two: FakeControl, clients: list[Client]) -> None:
+def test_rejection_from_any_coordinator_is_final(one: FakeControl, two: FakeControl, clients: list[Client]) -> None:
     client = make(clients, one.address, two.address)
     one.fail("ListNodes", PermissionDenied("no", reason="RoleRequired"))
     with pytest.raises(PermissionDenied):
@@ -167,7 +167,7 @@ def test_a_refusal_is_final_wherever_it_comes_from(one: FakeControl, two: FakeCo
     assert called(two, "ListNodes") == []
 
 
-def test_the_deadline_holds_where_nobody_answers(hanging: str, clients: list[Client]) -> None:
+def test_deadline_applies_when_no_coordinator_responds(hanging: str, clients: list[Client]) -> None:
     client = make(clients, hanging, hanging.replace("127.0.0.1", "localhost"), timeout_ms=1_600)
     began = time.monotonic()
     with pytest.raises(DeadlineExceeded):
@@ -175,7 +175,7 @@ def test_the_deadline_holds_where_nobody_answers(hanging: str, clients: list[Cli
     assert time.monotonic() - began < 1.6 + NO_WAIT_S
 
 
-def test_the_word_of_a_coordinator_says_more_than_that_another_is_gone(one: FakeControl, clients: list[Client]) -> None:
+def test_coordinator_error_is_preferred_to_a_connection_error(one: FakeControl, clients: list[Client]) -> None:
     client = make(clients, one.address, REFUSING, timeout_ms=1_500)
     one.fail("ListNodes", Unavailable("too few of us", reason="NoLeader", remedy="--stale"), times=100)
     with pytest.raises(Unavailable) as caught:
@@ -183,7 +183,7 @@ def test_the_word_of_a_coordinator_says_more_than_that_another_is_gone(one: Fake
     assert (caught.value.reason, caught.value.remedy) == ("NoLeader", "--stale")
 
 
-def test_stale_reads_say_so(one: FakeControl, clients: list[Client]) -> None:
+def test_stale_read_sends_its_consistency(one: FakeControl, clients: list[Client]) -> None:
     nodes(make(clients, one.address, consistency=STALE))
     nodes(make(clients, one.address))
     first, second = called(one, "ListNodes")
@@ -191,7 +191,7 @@ def test_stale_reads_say_so(one: FakeControl, clients: list[Client]) -> None:
     assert CONSISTENCY_METADATA not in second
 
 
-def test_a_watch_begins_and_goes_on_with_another_coordinator(
+def test_watch_starts_and_resumes_on_another_coordinator(
     one: FakeControl, two: FakeControl, hanging: str, clients: list[Client]
 ) -> None:
     client = make(clients, hanging, one.address, two.address)
@@ -217,16 +217,14 @@ def test_a_watch_begins_and_goes_on_with_another_coordinator(
     assert [request.from_revision for name, request, _ in two.calls if name == "WatchNodes"] == [3]
 
 
-def test_a_stream_of_requests_goes_to_a_coordinator_that_is_there(
-    one: FakeControl, hanging: str, clients: list[Client]
-) -> None:
+def test_request_stream_goes_to_a_reachable_coordinator(one: FakeControl, hanging: str, clients: list[Client]) -> None:
     client = make(clients, hanging, REFUSING, one.address)
     start = control_pb2.ExecRequest(start=control_pb2.ExecStart(replica_id="r", command=["exit", "3"]))
     messages, _ = client.stream("Workload", "Exec", iter([start]))
     assert [message.exit_code for message in messages if message.HasField("exit_code")] == [3]
 
 
-def test_a_program_that_was_cut_before_it_said_anything_may_still_run(one: FakeControl, clients: list[Client]) -> None:
+def test_exec_interrupted_before_any_output_may_still_run(one: FakeControl, clients: list[Client]) -> None:
     client = make(clients, one.address)
     started, over = threading.Event(), threading.Event()
 
@@ -246,7 +244,7 @@ def test_a_program_that_was_cut_before_it_said_anything_may_still_run(one: FakeC
     assert (cut.value.reason, "check before you start it again" in cut.value.remedy) == ("StreamBroken", True)
 
 
-def test_a_program_that_nobody_heard_of_does_not_run(clients: list[Client]) -> None:
+def test_exec_that_reached_no_coordinator_does_not_run(clients: list[Client]) -> None:
     start = control_pb2.ExecRequest(start=control_pb2.ExecStart(replica_id="r", command=["sleep", "1"]))
     messages, _ = make(clients, REFUSING).stream("Workload", "Exec", iter([start]))
     with pytest.raises(Unavailable) as refused:
@@ -266,7 +264,7 @@ def test_new_coordinators_are_learnt_and_used(one: FakeControl, two: FakeControl
     assert len(learnt) == 1
 
 
-def test_an_address_that_works_is_kept_whatever_they_call_themselves(one: FakeControl, clients: list[Client]) -> None:
+def test_working_address_is_kept_despite_advertised_ones(one: FakeControl, clients: list[Client]) -> None:
     learnt: list[tuple[str, ...]] = []
     client = make(clients, one.address, on_learnt=learnt.append)
     one.coordinators = ("192.0.2.1:8443",)
@@ -277,7 +275,7 @@ def test_an_address_that_works_is_kept_whatever_they_call_themselves(one: FakeCo
     assert learnt == [(one.address, "192.0.2.1:8443", "192.0.2.2:8443")]
 
 
-def test_addresses_of_forwarded_ports_stay(one: FakeControl, two: FakeControl, clients: list[Client]) -> None:
+def test_forwarded_port_addresses_are_kept(one: FakeControl, two: FakeControl, clients: list[Client]) -> None:
     learnt: list[tuple[str, ...]] = []
     client = make(clients, one.address, two.address, on_learnt=learnt.append)
     one.coordinators = ("192.0.2.1:8443", "192.0.2.2:8443")
@@ -288,14 +286,14 @@ def test_addresses_of_forwarded_ports_stay(one: FakeControl, two: FakeControl, c
     assert len(called(two, "ListNodes")) == 1
 
 
-def test_a_client_for_certain_coordinators_learns_of_no_others(one: FakeControl, clients: list[Client]) -> None:
+def test_client_at_fixed_addresses_learns_no_others(one: FakeControl, clients: list[Client]) -> None:
     client = make(clients, one.address)
     one.coordinators = (one.address, "192.0.2.1:8443")
     nodes(client)
     assert client.addresses == (one.address,)
 
 
-def test_the_contexts_file_keeps_what_was_learnt(one: FakeControl, two: FakeControl, tmp_path: Path) -> None:
+def test_learnt_addresses_are_saved_in_the_contexts_file(one: FakeControl, two: FakeControl, tmp_path: Path) -> None:
     ctl = Ctl(one, tmp_path)
     before = contexts.load(ctl.config).get()
     one.coordinators = (one.address, two.address)
@@ -329,7 +327,7 @@ def test_updates_of_the_contexts_file_do_not_overwrite_each_other(tmp_path: Path
         contexts.update(tmp_path / "nowhere" / "config.yaml", lambda latest: latest)
 
 
-def test_an_exec_whose_coordinator_falls_says_that_the_program_may_still_run(clients: list[Client]) -> None:
+def test_exec_warns_that_the_program_may_still_run_after_a_coordinator_fails(clients: list[Client]) -> None:
     forever = threading.Event()
 
     def program(start, requests):
@@ -369,7 +367,7 @@ class Ours:
     key_pem = b"key"
 
 
-def test_a_coordinator_that_ends_during_a_handshake_has_not_refused_the_certificate(clients) -> None:
+def test_shutdown_during_a_handshake_is_not_a_certificate_rejection(clients) -> None:
     client = make(clients, REFUSING)
     client._credentials = Ours
     assert isinstance(client._failed(REFUSING, HungUp()), Unauthenticated)
@@ -379,7 +377,7 @@ def test_a_coordinator_that_ends_during_a_handshake_has_not_refused_the_certific
 
 
 @pytest.mark.parametrize(("lasts", "works"), [(3, True), (1000, False)])
-def test_a_hang_up_is_taken_for_a_refusal_only_when_it_lasts(clients, lasts: int, works: bool) -> None:
+def test_only_repeated_hang_ups_count_as_a_rejection(clients, lasts: int, works: bool) -> None:
     client = make(clients, REFUSING)
     asked: list[int] = []
 
@@ -398,7 +396,7 @@ def test_a_hang_up_is_taken_for_a_refusal_only_when_it_lasts(clients, lasts: int
     assert len(asked) > 1
 
 
-def test_a_call_that_a_stopping_coordinator_ends_goes_to_another_one(clients, one: FakeControl) -> None:
+def test_call_fails_over_from_a_stopping_coordinator(clients, one: FakeControl) -> None:
     class Ended(HungUp):
         def code(self) -> grpc.StatusCode:
             return grpc.StatusCode.CANCELLED

@@ -20,7 +20,7 @@ def files(root):
 
 
 @pytest.mark.parametrize("key", ["../x", "a/../../x", "/x", "a//x", "./x", "a/", "..", "", "a\0b", "link/x", "n" * 300])
-def test_no_key_leads_out_of_the_target(tmp_path, key):
+def test_key_cannot_escape_the_target_directory(tmp_path, key):
     (tmp_path / "target").mkdir()
     (tmp_path / "target" / "link").symlink_to(tmp_path / "outside")
     (tmp_path / "outside").mkdir()

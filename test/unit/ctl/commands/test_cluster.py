@@ -51,7 +51,7 @@ def test_status_shows_the_coordinators(ctl: Ctl) -> None:
     assert json.loads(ctl("cluster", "status", "-o", "json").out)["coordinators"][0]["role"] == "leader"
 
 
-def test_status_without_a_leader_says_what_that_means(ctl: Ctl, control: FakeControl) -> None:
+def test_status_without_a_leader_reports_that_writes_are_blocked(ctl: Ctl, control: FakeControl) -> None:
     control.cluster.leader = ""
     assert "no writes until a majority" in ctl("cluster", "status").out
     control.cluster.engine = "etcd"
@@ -79,9 +79,9 @@ def test_add_prints_the_token_alone_on_stdout(ctl: Ctl) -> None:
 
 def test_remove_promote_and_transfer(ctl: Ctl, control: FakeControl) -> None:
     control.cluster.roles["c4"] = "learner"
-    assert ctl("cluster", "promote", "c4").out == "coordinator/c4 votes\n"
-    assert ctl("cluster", "transfer-leader", "c3").out == "coordinator/c3 leads\n"
-    assert ctl("cluster", "transfer-leader").out == "coordinator/c2 leads\n"
+    assert ctl("cluster", "promote", "c4").out == "coordinator/c4 is a voter\n"
+    assert ctl("cluster", "transfer-leader", "c3").out == "coordinator/c3 is the leader\n"
+    assert ctl("cluster", "transfer-leader").out == "coordinator/c2 is the leader\n"
     assert ctl("cluster", "remove", "c4").out == "coordinator/c4 removed\n"
     assert "there is no coordinator c4" in ctl("cluster", "remove", "c4").err
 
@@ -121,7 +121,7 @@ def test_a_backup_that_arrives_damaged_leaves_no_file(
 def test_restore_checks_and_places_the_file(ctl: Ctl, tmp_path: Path) -> None:
     path, data = tmp_path / "fabric.backup", tmp_path / "data"
     path.write_bytes(backup_bytes())
-    assert "every byte is right" in ctl("cluster", "restore", str(path), "--check").out
+    assert "checksum verified" in ctl("cluster", "restore", str(path), "--check").out
     placed = ctl("cluster", "restore", str(path), "--data-dir", str(data))
     assert placed.code == 0, placed.err
     assert f"cloudless-coordinator --id NEW_ID --data-dir {data} --identity-trust-domain test" in placed.out
@@ -145,7 +145,7 @@ def forbidden(path: Path) -> Iterator[None]:
         path.chmod(0o700)
 
 
-def test_files_that_cannot_be_used_are_no_fault_of_the_program(ctl: Ctl, tmp_path: Path) -> None:
+def test_unusable_backup_files_are_not_internal_errors(ctl: Ctl, tmp_path: Path) -> None:
     path = tmp_path / "fabric.backup"
     path.write_bytes(backup_bytes())
     assert ctl("cluster", "restore", str(path), "--check").code == 0
@@ -158,7 +158,7 @@ def test_files_that_cannot_be_used_are_no_fault_of_the_program(ctl: Ctl, tmp_pat
     assert below_a_file.err == f"error: {path} already exists\nhint: choose another path, or move it away\n"
 
 
-def test_recover_leaves_a_request_with_a_coordinator_that_is_stopped(ctl: Ctl, tmp_path: Path) -> None:
+def test_recover_writes_a_request_for_a_stopped_coordinator(ctl: Ctl, tmp_path: Path) -> None:
     data = tmp_path / "data"
     nowhere = ctl("cluster", "recover", "--data-dir", str(data))
     assert nowhere.code == 3
@@ -180,7 +180,7 @@ def test_recover_leaves_a_request_with_a_coordinator_that_is_stopped(ctl: Ctl, t
 
 
 @pytest.mark.parametrize("at", [0, 20, 300, 20_000, -1])
-def test_restore_refuses_what_is_altered_or_cut_and_leaves_the_folder_empty(ctl: Ctl, tmp_path: Path, at: int) -> None:
+def test_restore_rejects_a_damaged_backup_and_leaves_the_directory_empty(ctl: Ctl, tmp_path: Path, at: int) -> None:
     good = backup_bytes()
     flipped = bytearray(good)
     flipped[at] ^= 1
@@ -200,7 +200,7 @@ def test_restore_needs_a_file_and_one_of_two_flags(ctl: Ctl, tmp_path: Path) -> 
     assert "nothing" in missing.err
 
 
-def test_a_backup_without_a_leader_is_that_of_the_survivor_that_knows_most(ctl: Ctl, tmp_path: Path) -> None:
+def test_stale_backup_comes_from_the_most_up_to_date_coordinator(ctl: Ctl, tmp_path: Path) -> None:
     with several(ctl, tmp_path) as controls:
         for number, control in enumerate(controls.values()):
             control.cluster.leader = ""
@@ -213,7 +213,7 @@ def test_a_backup_without_a_leader_is_that_of_the_survivor_that_knows_most(ctl: 
         assert path.read_bytes() == controls["c2"].cluster.backup
 
 
-def test_changes_and_backups_as_data(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
+def test_cluster_commands_print_json_and_yaml(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
     def data(*words: str) -> dict:
         shown = ctl("cluster", *words, "-o", "json")
         assert shown.code == 0, shown.err
@@ -264,7 +264,7 @@ def doctor(ctl: Ctl, *flags: str, words: tuple[str, ...] = ("cluster", "doctor")
     return code, out.getvalue()
 
 
-def test_status_is_that_of_the_leader(ctl: Ctl, tmp_path: Path) -> None:
+def test_status_comes_from_the_leader(ctl: Ctl, tmp_path: Path) -> None:
     with several(ctl, tmp_path) as controls:
         for control in controls.values():
             control.cluster.leader = "c2"
@@ -278,7 +278,7 @@ def test_status_is_that_of_the_leader(ctl: Ctl, tmp_path: Path) -> None:
         assert (code, "Coordinator:     c1" in out) == (0, True)
 
 
-def test_the_doctor_finds_nothing_wrong_with_three_that_agree(ctl: Ctl, tmp_path: Path) -> None:
+def test_doctor_passes_three_healthy_coordinators(ctl: Ctl, tmp_path: Path) -> None:
     with several(ctl, tmp_path) as controls:
         for control in controls.values():
             control.cluster.said["version"] = build.version()
@@ -298,7 +298,9 @@ def test_the_doctor_finds_nothing_wrong_with_three_that_agree(ctl: Ctl, tmp_path
         ({"clock_offset_ms": 60_000}, "warning", "clocks differ by 1m"),
     ],
 )
-def test_the_doctor_compares(ctl: Ctl, tmp_path: Path, change: dict, level: str, words: str) -> None:
+def test_doctor_reports_differences_between_coordinators(
+    ctl: Ctl, tmp_path: Path, change: dict, level: str, words: str
+) -> None:
     with several(ctl, tmp_path) as controls:
         for name, value in change.items():
             setattr(controls["c2"].cluster, name, value)
@@ -308,7 +310,7 @@ def test_the_doctor_compares(ctl: Ctl, tmp_path: Path, change: dict, level: str,
         assert code == int(level == "problem")
 
 
-def test_the_doctor_names_what_does_not_answer_and_what_that_means(ctl: Ctl, tmp_path: Path) -> None:
+def test_doctor_reports_unreachable_coordinators_and_quorum(ctl: Ctl, tmp_path: Path) -> None:
     with several(ctl, tmp_path) as controls:
         controls["c3"].__exit__()
         code, out = doctor(ctl)
@@ -332,7 +334,7 @@ def test_the_doctor_counts_voters_and_versions(ctl: Ctl, tmp_path: Path) -> None
         assert "finish the upgrade" in out
 
 
-def test_the_doctor_speaks_json_and_ends_with_one_when_nobody_answers(ctl: Ctl, control: FakeControl) -> None:
+def test_doctor_prints_json_and_exits_1_when_no_coordinator_responds(ctl: Ctl, control: FakeControl) -> None:
     found = json.loads(ctl("cluster", "doctor", "-o", "json").out)
     assert {finding["check"] for finding in found} >= {"reachable", "quorum", "leader"}
     control.__exit__()

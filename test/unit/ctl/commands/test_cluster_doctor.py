@@ -46,7 +46,7 @@ def findings(control: FakeControl, tmp_path: Path, *words: str) -> dict[str, dic
     return {finding["check"]: finding for finding in json.loads(shown.out)}
 
 
-def test_all_is_well(control: FakeControl, tmp_path: Path) -> None:
+def test_healthy_cluster_has_no_findings(control: FakeControl, tmp_path: Path) -> None:
     found = findings(control, tmp_path)
     assert {found[name]["level"] for name in ("disk", "backups", "authority")} == {"ok"}
     assert found["disk"]["text"] == "50.0 GB or more is free for each log"
@@ -54,7 +54,7 @@ def test_all_is_well(control: FakeControl, tmp_path: Path) -> None:
     assert "members" not in found
 
 
-def test_an_older_coordinator_that_does_not_tell_causes_no_finding(control: FakeControl, tmp_path: Path) -> None:
+def test_values_that_an_older_coordinator_omits_cause_no_finding(control: FakeControl, tmp_path: Path) -> None:
     control.cluster.said = {}
     assert not {"disk", "backups", "authority", "members"} & set(findings(control, tmp_path))
 
@@ -101,7 +101,7 @@ def test_an_older_coordinator_that_does_not_tell_causes_no_finding(control: Fake
         ),
     ],
 )
-def test_what_is_wrong_with_one(
+def test_doctor_reports_the_problems_of_one_coordinator(
     control: FakeControl, tmp_path: Path, said: dict[str, Any], check: str, level: str, text: str, remedy: str
 ) -> None:
     control.cluster.said.update(said)
@@ -110,7 +110,7 @@ def test_what_is_wrong_with_one(
     assert remedy in found["remedy"]
 
 
-def test_work_that_is_newer_than_the_log(control: FakeControl, tmp_path: Path) -> None:
+def test_doctor_reports_assignments_newer_than_the_log(control: FakeControl, tmp_path: Path) -> None:
     for node, known in (("n1", 900), ("n2", 10)):
         event = types_pb2.Event(type="cluster.set_back", resource=f"node/{node}", metadata={"known": str(known)})
         control.events.append(event)
@@ -128,7 +128,7 @@ def test_work_that_is_newer_than_the_log(control: FakeControl, tmp_path: Path) -
 @pytest.mark.parametrize(
     ("engine", "remedy"), [("raft", "majority of the voters"), ("etcd", "etcdctl endpoint status")]
 )
-def test_without_a_leader_it_says_whose_quorum_is_missing(
+def test_no_leader_remedy_depends_on_the_store_engine(
     control: FakeControl, tmp_path: Path, engine: str, remedy: str
 ) -> None:
     control.cluster.engine, control.cluster.leader = engine, ""
@@ -159,7 +159,9 @@ def test_a_backup_on_the_only_disk_is_a_warning_and_no_failure(control: FakeCont
         ("", "c4 was admitted 2h ago and never joined"),
     ],
 )
-def test_who_was_admitted_and_is_no_voter(control: FakeControl, tmp_path: Path, role: str, text: str) -> None:
+def test_doctor_reports_an_admitted_member_that_is_not_a_voter(
+    control: FakeControl, tmp_path: Path, role: str, text: str
+) -> None:
     control.cluster.roles["c4"] = role
     control.cluster.joined_at_ms["c4"] = NOW_MS - 60_000
     assert "members" not in findings(control, tmp_path), "it has just come"
@@ -211,7 +213,7 @@ def four(ctl: Ctl) -> Iterator[list[FakeControl]]:
         yield controls
 
 
-def test_losses_of_four_voters(
+def test_quorum_findings_for_four_voters(
     control: FakeControl, tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ctl = Ctl(control, tmp_path)

@@ -14,7 +14,7 @@ from cloudless.aio.clock import SystemClock
 from cloudless.api.v1 import control_pb2, types_pb2
 from cloudless.ctl.commands.dashboard import columns
 from cloudless.ctl.commands.dashboard.columns import Field
-from cloudless.ctl.commands.dashboard.details import refusal
+from cloudless.ctl.commands.dashboard.details import error_lines
 from cloudless.ctl.commands.dashboard.logs import clean
 from cloudless.ctl.commands.dashboard.program import Dashboard
 from cloudless.ctl.commands.dashboard.wrapping import fold
@@ -71,7 +71,7 @@ async def test_every_list_has_its_columns_and_counts(ctl: Ctl, control: FakeCont
         await screen.until("workload.created", "workload/default/web")
 
 
-async def test_changes_appear_by_themselves(ctl: Ctl, control: FakeControl) -> None:
+async def test_lists_update_automatically(ctl: Ctl, control: FakeControl) -> None:
     async with shown(ctl.app()) as screen:
         await screen.until("2/2    Available")
         replica = control.replicas["web-00001"]
@@ -101,7 +101,7 @@ async def test_filter_move_and_command(ctl: Ctl) -> None:
         await screen.until("db-00000")
         assert screen.listing.selected.id == "web-00000"
         await screen.press("slash", *"nope", "enter")
-        await screen.until("No replicas with nope in their lines")
+        await screen.until("No replicas match nope")
         await screen.press("escape", "colon", *"no", "enter")
         await screen.until("CLASS", "desk")
         await screen.press("colon", *"allocs", "enter")
@@ -112,7 +112,7 @@ async def test_filter_move_and_command(ctl: Ctl) -> None:
         assert not screen.dashboard.is_running or screen.dashboard._exit
 
 
-async def test_namespaces(ctl: Ctl, control: FakeControl) -> None:
+async def test_namespace_key_toggles_the_scope(ctl: Ctl, control: FakeControl) -> None:
     assert ctl("apply", "-n", "shop", "-f", "-", stdin=(WEB % ("till", 1)).encode()).code == 0
     async with shown(ctl.app()) as screen:
         await screen.until("2 workloads 2/2", gone="till")
@@ -122,23 +122,25 @@ async def test_namespaces(ctl: Ctl, control: FakeControl) -> None:
         await screen.until("2 workloads 2/2", gone="till")
 
 
-async def test_all_about_a_workload_a_node_and_a_replica(ctl: Ctl, control: FakeControl) -> None:
+async def test_details_of_a_workload_a_node_and_a_replica(ctl: Ctl, control: FakeControl) -> None:
     control.auto_ready = False
     assert ctl("apply", "-f", "-", stdin=(WEB % ("big", 2)).encode()).code == 0
     control.remedies.append(control_pb2.Remedy(change="lower cpu to 250m", node_id="desk"))
     async with shown(ctl.app(), size=(100, 40)) as screen:
         await screen.until("big")
         await screen.press("enter")
-        await screen.until("big-00001", "Pending (Unplaceable)", "One more replica of big, now", "lower cpu to 250m")
+        await screen.until(
+            "big-00001", "Pending (Unplaceable)", "Placement of one more replica of big", "lower cpu to 250m"
+        )
         await screen.press("down", "enter")
         await screen.until("replica/big-00001", "ruled out", "insufficient cpu")
         await screen.press("q", "q", "1", "enter")
-        await screen.until("node/desk  Ready", "web-00000", "takes new work:  yes", "default/big (2): no node fits")
+        await screen.until("node/desk  Ready", "web-00000", "schedulable:     yes", "default/big (2): no node fits")
         await screen.press("escape", "4", "enter")
         await screen.until("event/", "workload/default/big")
 
 
-async def test_who_leaves_before_the_answer_comes_is_not_bothered_by_it(ctl: Ctl, control: FakeControl) -> None:
+async def test_response_for_a_closed_detail_screen_is_ignored(ctl: Ctl, control: FakeControl) -> None:
     answer = control.stall("ExplainPlacement")
     async with shown(ctl.app()) as screen:
         await screen.until("2/2    Available")
@@ -152,40 +154,40 @@ async def test_who_leaves_before_the_answer_comes_is_not_bothered_by_it(ctl: Ctl
         await screen.until("workload.created")
 
 
-async def test_why_a_node_gets_no_more(ctl: Ctl, control: FakeControl) -> None:
+async def test_node_details_explain_why_no_more_replicas_fit(ctl: Ctl, control: FakeControl) -> None:
     control.nodes["laptop"].node.cordoned = True
     control.nodes["laptop"].usage.pressure.append("memory")
     async with shown(ctl.app(), first=NODE) as screen:
         await screen.until("Ready,Cordoned")
         await screen.press("j", "enter")
-        await screen.until("no: it is cordoned; no: it is short of memory", "nothing: every replica has its place")
+        await screen.until("no: it is cordoned; no: it is low on memory", "none: every replica is placed")
 
 
-async def test_logs(ctl: Ctl, control: FakeControl) -> None:
+async def test_log_screen_streams_replica_logs(ctl: Ctl, control: FakeControl) -> None:
     control.logs["web-00000"] = b"\x1b[31mred\x1b[0m\n\tlast \x07\x9b2J"
     async with shown(ctl.app(), first=REPLICA) as screen:
         await screen.until("web-00001")
         await screen.press("j", "l")
-        await screen.until("Logs of replica/web-00000", "red", "        last", "-- the log ends here")
+        await screen.until("Logs of replica/web-00000", "red", "        last", "-- end of log")
         await screen.press("q", "j", "l")
         await screen.until("error: node of web-00001 is not connected")
         await screen.press("q", "2", "j", "l")
         await screen.until("Logs of workload/web", "[web-00000] red", "[web-00001] error: node of web-00001")
 
 
-def test_a_line_of_a_log_cannot_steer_the_terminal() -> None:
+def test_log_lines_are_stripped_of_control_sequences() -> None:
     assert clean(b"a\x1b]0;title\x07b\x1b[2Jc\x1bMd\re\x1b") == "abcd e"
 
 
-def test_a_refusal_cannot_steer_the_terminal() -> None:
+def test_error_lines_are_stripped_of_control_characters() -> None:
     error = PermissionDenied("no\x1b]0;title\x07", remedy="wait\x1b[2J")
-    assert list(refusal(error)) == ["error: no ]0;title ", "hint: wait [2J"]
+    assert list(error_lines(error)) == ["error: no ]0;title ", "hint: wait [2J"]
 
 
 # acting
 
 
-async def test_what_changes_much_asks_first(ctl: Ctl, control: FakeControl) -> None:
+async def test_scale_and_restart_prompt_first(ctl: Ctl, control: FakeControl) -> None:
     async with shown(ctl.app()) as screen:
         await screen.until("2/2    Available")
         await screen.press("j", "r")
@@ -196,7 +198,7 @@ async def test_what_changes_much_asks_first(ctl: Ctl, control: FakeControl) -> N
         await screen.press("r", "y")
         await screen.until("restart workload/web: done")
         await screen.press("s")
-        await screen.until("How many replicas shall default/web have? It has 2.")
+        await screen.until("Scale default/web to how many replicas? It has 2.")
         await screen.press("end", "backspace", *"99999", "enter")
         await screen.until("a number from 0 to 10000")
         await screen.press(*["backspace"] * 5, "3", "enter")
@@ -204,7 +206,7 @@ async def test_what_changes_much_asks_first(ctl: Ctl, control: FakeControl) -> N
         assert [request.replicas for request in sent(control, "ScaleWorkload")] == [3]
 
 
-async def test_nodes_are_drained_and_taken_back(ctl: Ctl, control: FakeControl) -> None:
+async def test_nodes_are_drained_and_uncordoned(ctl: Ctl, control: FakeControl) -> None:
     async with shown(ctl.app(), first=NODE) as screen:
         await screen.until("laptop")
         await screen.press("s", "l")  # nothing that a node has
@@ -219,18 +221,18 @@ async def test_nodes_are_drained_and_taken_back(ctl: Ctl, control: FakeControl) 
         await screen.until("Ready,Cordoned")
 
 
-async def test_a_refusal_says_why(ctl: Ctl, control: FakeControl) -> None:
+async def test_rejected_action_shows_the_error(ctl: Ctl, control: FakeControl) -> None:
     why = "user/eve needs role operator or higher in namespace default"
     control.fail("RestartWorkload", PermissionDenied(why, reason="RoleRequired", remedy="ask an admin"))
     async with shown(ctl.app()) as screen:
         await screen.until("2/2    Available")
         await screen.press("r", "y")
-        await screen.until("restart workload/db: not done", f"error: {why}", "hint: ask an admin")
+        await screen.until("restart workload/db: failed", f"error: {why}", "hint: ask an admin")
         await screen.press("escape")
-        await screen.until("Available", gone="not done")
+        await screen.until("Available", gone="db: failed")
 
 
-async def test_who_may_not_see_nodes_sees_the_rest(ctl: Ctl, control: FakeControl) -> None:
+async def test_other_lists_work_without_permission_to_list_nodes(ctl: Ctl, control: FakeControl) -> None:
     for method in ("WatchNodes", "ListNodes"):
         control.fail(method, PermissionDenied("needs role viewer everywhere", reason="RoleRequired"), times=50)
     async with shown(ctl.app(), first=NODE) as screen:
@@ -249,7 +251,7 @@ async def test_the_last_state_stays_while_no_coordinator_answers(ctl: Ctl, tmp_p
         async with shown(other.app()) as screen:
             await screen.until("1/1    Available")
             await asyncio.to_thread(away.stop)
-            await screen.until("STALE: last heard", "no coordinator answers", "1/1    Available")
+            await screen.until("STALE: last contact", "no coordinator answers", "1/1    Available")
             away.start(away.address)
             await screen.until("1/1    Available", gone="STALE")
             assert other("scale", "web", "--replicas", "2").code == 0
@@ -272,7 +274,7 @@ async def test_another_coordinator_takes_over(ctl: Ctl, control: FakeControl, tm
             await screen.until("of-the-second")
 
 
-async def test_what_was_deleted_during_a_break_is_gone_after_it(ctl: Ctl, control: FakeControl) -> None:
+async def test_items_deleted_during_a_disconnect_are_dropped(ctl: Ctl, control: FakeControl) -> None:
     async with shown(ctl.app()) as screen:
         await screen.until("2 workloads 2/2", "db")
         with control.lock:  # the watch ends, and comes back when its revision is not kept any more
@@ -285,7 +287,7 @@ async def test_what_was_deleted_during_a_break_is_gone_after_it(ctl: Ctl, contro
 # how much work it is
 
 
-async def test_a_thousand_replicas_that_all_change_are_one_change_of_the_screen(ctl: Ctl, control: FakeControl) -> None:
+async def test_burst_of_replica_changes_causes_one_repaint(ctl: Ctl, control: FakeControl) -> None:
     assert ctl("scale", "web", "--replicas", "1000").code == 0
     async with shown(ctl.app(), first=REPLICA) as screen:
         await screen.until("3 replicas 1001/1001")
@@ -309,7 +311,7 @@ async def test_a_thousand_replicas_that_all_change_are_one_change_of_the_screen(
         assert listing.rebuilt - rebuilt == 1
 
 
-async def test_a_column_grows_with_what_it_says(ctl: Ctl) -> None:
+async def test_column_widens_with_its_content(ctl: Ctl) -> None:
     class Later(SystemClock):
         def now_ms(self) -> int:
             return NOW_MS + 65 * 60_000
@@ -324,7 +326,7 @@ async def test_a_column_grows_with_what_it_says(ctl: Ctl) -> None:
         assert screen.listing.rebuilt == rebuilt
 
 
-async def test_a_quiet_fabric_is_asked_for_little(ctl: Ctl, control: FakeControl) -> None:
+async def test_idle_dashboard_makes_few_calls(ctl: Ctl, control: FakeControl) -> None:
     async with shown(ctl.app()) as screen:
         await screen.until("2/2    Available")
         await screen.become(lambda: sent(control, "ListNodes"))
@@ -338,7 +340,7 @@ async def test_a_quiet_fabric_is_asked_for_little(ctl: Ctl, control: FakeControl
 # narrow, plain and no terminals
 
 
-async def test_forty_columns(ctl: Ctl) -> None:
+async def test_layout_fits_forty_columns(ctl: Ctl) -> None:
     async with shown(ctl.app(), size=(40, 12)) as screen:
         await screen.until("2 wl 2/2", "2/2    Available")
         assert all(len(line) <= 40 for line in screen.lines)
@@ -348,8 +350,8 @@ async def test_forty_columns(ctl: Ctl) -> None:
         await screen.until("5s   workload/default/web  created")
 
 
-def test_which_columns_fit() -> None:
-    fields = [Field("A", str), Field("B", str, least=4), Field("C", str, rank=1), Field("D", str, rank=2)]  # type: ignore[arg-type]
+def test_fit_drops_and_truncates_columns_by_rank() -> None:
+    fields = [Field("A", str), Field("B", str, width_min=4), Field("C", str, rank=1), Field("D", str, rank=2)]  # type: ignore[arg-type]
     widths = [5, 10, 3, 3]
     assert columns.fit(fields, widths, 40) == [(0, 5), (1, 10), (2, 3), (3, 3)]
     assert columns.fit(fields, widths, 25) == [(0, 5), (1, 8), (2, 3), (3, 3)], "what may be cut is, first"
@@ -371,7 +373,7 @@ def test_prose_is_folded_and_tables_are_not() -> None:
     ]
 
 
-async def test_without_colours(ctl: Ctl, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_dashboard_works_without_colours(ctl: Ctl, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("NO_COLOR", "1")
     async with shown(ctl.app()) as screen:
         await screen.until("2/2    Available")
@@ -380,7 +382,7 @@ async def test_without_colours(ctl: Ctl, monkeypatch: pytest.MonkeyPatch) -> Non
         assert screen.dashboard.no_color
 
 
-def test_not_a_terminal(ctl: Ctl) -> None:
+def test_dashboard_requires_a_terminal(ctl: Ctl) -> None:
     outcome = ctl("dashboard", "replicas")
     assert (outcome.code, outcome.out) == (2, "")
     assert outcome.err == (
@@ -390,7 +392,7 @@ def test_not_a_terminal(ctl: Ctl) -> None:
     assert "choose one of nodes, workloads, replicas, events" in ctl("dashboard", "tokens").err
 
 
-def test_no_other_command_waits_for_textual() -> None:
+def test_textual_is_imported_lazily() -> None:
     code = (
         "import sys\nfrom cloudless.ctl.cli.tree import root\nimport cloudless.ctl.commands.dashboard.command\n"
         "print([name for name in sys.modules if name.startswith('textual')])"
@@ -399,7 +401,7 @@ def test_no_other_command_waits_for_textual() -> None:
     assert done.stdout == "[]\n"
 
 
-async def test_a_fault_of_a_feed_is_not_kept_quiet(ctl: Ctl, control: FakeControl) -> None:
+async def test_exception_in_a_feed_is_reported(ctl: Ctl, control: FakeControl) -> None:
     async def run() -> None:
         async with shown(ctl.app()) as screen:
             await screen.until("2/2    Available")
@@ -411,7 +413,7 @@ async def test_a_fault_of_a_feed_is_not_kept_quiet(ctl: Ctl, control: FakeContro
         await run()
 
 
-async def test_a_fault_ends_it_without_a_traceback(ctl: Ctl, capfd: pytest.CaptureFixture[str]) -> None:
+async def test_crash_exits_without_a_traceback(ctl: Ctl, capfd: pytest.CaptureFixture[str]) -> None:
     app = ctl.app()
     dashboard = Dashboard(app, first=WORKLOAD, namespace="default")
 

@@ -17,7 +17,7 @@ from cloudless.testing.ctl import Ctl
 from cloudless.testing.fake_control import FakeControl
 
 
-def test_it_becomes_the_demo_and_so_ends_as_that_does(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_dev_execs_the_demo_program(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A signal to the one is a signal to the other."""
     ran = []
     monkeypatch.setattr(os, "execv", lambda program, line: ran.append((program, line)))
@@ -26,7 +26,7 @@ def test_it_becomes_the_demo_and_so_ends_as_that_does(tmp_path: Path, monkeypatc
     assert ran == [(sys.executable, [sys.executable, "-m", "cloudless.dev.demo", "up", "--coordinators", "3"])]
 
 
-def test_without_the_other_programs_it_says_how_to_have_them(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_dev_without_the_daemons_explains_how_to_install_them(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(dev, "find_spec", lambda package: None if package == "psutil" else object())
     with FakeControl() as control:
         shown = Ctl(control, tmp_path)("dev", "up")
@@ -35,11 +35,11 @@ def test_without_the_other_programs_it_says_how_to_have_them(tmp_path: Path, mon
 
 
 @pytest.mark.parametrize("name", ["web.yaml", "web-process.yaml"])
-def test_what_it_starts_comes_with_the_package(name: str) -> None:
+def test_demo_is_part_of_the_package(name: str) -> None:
     assert (demo.HERE / name).read_text().startswith("#")
 
 
-def test_up_again_waits_for_nodes_that_are_on_their_way_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_second_up_waits_for_reconnecting_nodes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """After its coordinator ended, the agents that still run need a moment to turn to the new one."""
     away = [FailedPrecondition("node desk is not connected")] * 2
 
@@ -54,7 +54,7 @@ def test_up_again_waits_for_nodes_that_are_on_their_way_back(tmp_path: Path, mon
 
 
 @pytest.mark.parametrize("reached", [0, 6])
-def test_up_again_leaves_the_workload_as_somebody_changed_it(
+def test_second_up_keeps_changes_to_the_workload(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], reached: int
 ) -> None:
     """Also where that does not work: it is theirs."""
@@ -75,7 +75,7 @@ def test_up_again_leaves_the_workload_as_somebody_changed_it(
     assert ("error: not available" in told) == bool(reached)
 
 
-def test_whoever_interrupts_it_is_told_how_to_go_on(
+def test_interrupted_up_explains_how_to_continue(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def interrupted(_coordinators: int) -> int:

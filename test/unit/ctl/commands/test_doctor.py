@@ -21,7 +21,7 @@ from cloudless.testing.fake_control import NOW_MS, FakeControl
 from cloudless.testing.identity import Fabric
 
 
-def test_only_what_a_device_is_worse_off_without_is_told() -> None:
+def test_only_relevant_missing_features_are_reported() -> None:
     without = [Feature(name, False, "why") for name in ("tun", "kvm", "containerd.memory-limit")]
     assert [finding.check for finding in missed([*without, RuntimeInfo("containerd", "1", True)])] == [
         "tun",
@@ -31,7 +31,7 @@ def test_only_what_a_device_is_worse_off_without_is_told() -> None:
     assert missed([Feature("tun", True), RuntimeInfo("containerd", "1", True)]) == []
 
 
-def test_a_fabric_without_trouble(control: FakeControl, tmp_path: Path) -> None:
+def test_doctor_passes_a_healthy_fabric(control: FakeControl, tmp_path: Path) -> None:
     control.add_node("n1")
     control.cluster.roles = {control.cluster.asked: "leader"}
     shown = Ctl(control, tmp_path)("doctor")
@@ -41,7 +41,7 @@ def test_a_fabric_without_trouble(control: FakeControl, tmp_path: Path) -> None:
     assert "node n1" not in shown.out
 
 
-def test_what_is_wrong_with_nodes(control: FakeControl, tmp_path: Path) -> None:
+def test_doctor_reports_node_problems(control: FakeControl, tmp_path: Path) -> None:
     control.add_node("away", state=t.NODE_STATE_UNREACHABLE)
     control.add_node("late").clock_skew_ms = -65_000
     control.add_node("full").usage.pressure.append("disk")
@@ -64,7 +64,7 @@ def test_what_is_wrong_with_nodes(control: FakeControl, tmp_path: Path) -> None:
     assert found["node old"]["level"] == "problem"
 
 
-def test_nodes_that_cannot_be_listed_hide_nothing_else(control: FakeControl, tmp_path: Path) -> None:
+def test_doctor_reports_the_rest_when_nodes_cannot_be_listed(control: FakeControl, tmp_path: Path) -> None:
     control.fail("ListNodes", FailedPrecondition("broken"))
     shown = Ctl(control, tmp_path)("doctor")
     assert shown.code == 1
@@ -85,7 +85,7 @@ def examined(config: AgentConfig) -> dict[str, tuple[str, str]]:
     return {finding.check: (finding.level, finding.text) for finding in doctor.examine(config)}
 
 
-def test_a_device_that_is_not_enrolled(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_agent_doctor_reports_a_device_that_is_not_enrolled(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert doctor.main([f"--data-dir={tmp_path}", "-o", "json"]) == 1
     found = {finding["check"]: finding for finding in json.loads(capsys.readouterr().out)}
     assert "cloudlessctl join" in found["identity"]["remedy"]
@@ -94,7 +94,7 @@ def test_a_device_that_is_not_enrolled(tmp_path: Path, capsys: pytest.CaptureFix
     assert "unknown setting nonsense" in capsys.readouterr().err
 
 
-def test_a_device_whose_coordinator_does_not_answer(tmp_path: Path) -> None:
+def test_agent_doctor_reports_an_unreachable_coordinator(tmp_path: Path) -> None:
     fabric = Fabric(tmp_path / "ca")
     fabric.member(NODE, "pi-1").save(tmp_path / "data" / "identity")
     with socket.create_server(("127.0.0.1", 0)) as server:
@@ -110,7 +110,7 @@ def test_a_device_whose_coordinator_does_not_answer(tmp_path: Path) -> None:
     assert examined(config)["agent"] == ("problem", "not running")
 
 
-def test_a_port_that_another_program_has(tmp_path: Path) -> None:
+def test_agent_doctor_reports_a_port_in_use(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         taken = AgentConfig(tmp_path, metrics=AgentMetricsConfig(f"127.0.0.1:{server.getsockname()[1]}"))
         for free in ("", "127.0.0.1:0", "[::1]:0"):
@@ -118,7 +118,7 @@ def test_a_port_that_another_program_has(tmp_path: Path) -> None:
         assert examined(taken)["port"][0] == "problem"
 
 
-def test_a_device_with_an_expired_certificate_and_a_full_disk(tmp_path: Path) -> None:
+def test_agent_doctor_reports_an_expired_certificate_and_a_full_disk(tmp_path: Path) -> None:
     Fabric(tmp_path / "ca").member(NODE, "pi-1", ttl_ms=60_000, issued_ago_ms=120_000).save(tmp_path / "identity")
     found = examined(AgentConfig(data_dir=tmp_path, pressure=PressureConfig(disk_bytes=2**60)))
     assert found["identity"] == ("problem", "the certificate of pi-1 has expired")

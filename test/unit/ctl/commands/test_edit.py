@@ -52,13 +52,13 @@ def test_diff_shows_what_an_apply_would_change(ctl: Ctl) -> None:
     assert all(line.startswith("+") for line in new.out.splitlines()[3:])
 
 
-def test_the_earlier_default_of_offline_grace_is_no_difference(ctl: Ctl, fabric: FakeControl) -> None:
+def test_diff_ignores_the_earlier_default_of_offline_grace(ctl: Ctl, fabric: FakeControl) -> None:
     fabric.workloads["default", "web"].spec.disruption.offline_grace_ms = 30_000
     same = ctl("diff", "-f", "-", stdin=WEB.encode())
     assert (same.code, same.out) == (0, "")
 
 
-def test_the_order_of_labels_is_no_difference(ctl: Ctl) -> None:
+def test_diff_ignores_label_order(ctl: Ctl) -> None:
     for labels in ("app: web, tier: front", "tier: front, app: web"):
         text = WEB.replace("app: web", labels).encode()
         assert ctl("apply", "-f", "-", stdin=text).code == 0
@@ -75,7 +75,7 @@ def test_edit_writes_back_what_was_saved(ctl: Ctl, fabric: FakeControl, tmp_path
     assert fabric.workloads["default", "web"].spec.replicas == 5
 
 
-def test_an_interrupt_is_the_editors_while_it_has_the_terminal(ctl: Ctl, tmp_path: Path) -> None:
+def test_edit_leaves_interrupts_to_the_editor(ctl: Ctl, tmp_path: Path) -> None:
     """Both get it: in vi it ends what is being typed, and no more."""
     interrupt = "import os, signal; os.kill(os.getppid(), signal.SIGINT)"
     editor(ctl, tmp_path, f"{interrupt}; text = text.replace('replicas: 2', 'replicas: 3')")
@@ -83,7 +83,7 @@ def test_an_interrupt_is_the_editors_while_it_has_the_terminal(ctl: Ctl, tmp_pat
     assert (edited.code, edited.out) == (0, "workload/web configured\n")
 
 
-def test_changes_that_are_refused_are_kept(ctl: Ctl, fabric: FakeControl, tmp_path: Path) -> None:
+def test_edit_saves_rejected_changes_to_a_file(ctl: Ctl, fabric: FakeControl, tmp_path: Path) -> None:
     editor(ctl, tmp_path, "text = text.replace('replicas: 2', 'replicas: many')")
     refused = ctl("edit", "workload/web")
     assert refused.code == 2
@@ -99,9 +99,7 @@ def test_changes_that_are_refused_are_kept(ctl: Ctl, fabric: FakeControl, tmp_pa
 
 
 @pytest.mark.parametrize("kind", ["Node", "Namespace", "Service"])
-def test_what_was_added_to_the_text_is_not_passed_over(
-    ctl: Ctl, fabric: FakeControl, tmp_path: Path, kind: str
-) -> None:
+def test_edit_rejects_additional_documents(ctl: Ctl, fabric: FakeControl, tmp_path: Path, kind: str) -> None:
     more = f"---\napiVersion: cloudless.dev/v1\nkind: {kind}\nmetadata: {{name: n1, labels: {{disk: ssd}}}}\n"
     more += "spec: {workload: web, ports: [{port: 80}]}\n" if kind == "Service" else ""
     editor(ctl, tmp_path, f"text = text.replace('replicas: 2', 'replicas: 5') + {more!r}")
@@ -112,7 +110,7 @@ def test_what_was_added_to_the_text_is_not_passed_over(
     assert fabric.workloads["default", "web"].spec.replicas == 2
 
 
-def test_what_somebody_else_changed_meanwhile_is_not_overwritten(
+def test_edit_does_not_overwrite_a_concurrent_change(
     ctl: Ctl, fabric: FakeControl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def changes(text: str, _environment: object, *, suffix: str) -> str:
@@ -133,5 +131,5 @@ def test_labels_are_set_and_removed(ctl: Ctl, fabric: FakeControl) -> None:
     assert ctl("label", "replica/x", "a=b").code == 2
 
 
-def test_what_has_no_manifest_is_not_edited(ctl: Ctl) -> None:
+def test_edit_rejects_types_without_a_manifest(ctl: Ctl) -> None:
     assert "has no editable manifest" in ctl("edit", "node/n1").err

@@ -15,7 +15,7 @@ from cloudless.errors import Unavailable
 from cloudless.testing.ctl import Ctl
 
 
-def test_what_happened_meanwhile_is_shown(
+def test_watch_shows_events_missed_during_a_disconnect(
     ctl: Ctl, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """The coordinator says Compacted, also where it only got a snapshot and has the events still: to begin from now on
@@ -28,18 +28,18 @@ def test_what_happened_meanwhile_is_shown(
             control.emit("node.ready", f"node/{name}", "connected")
 
     def follow(
-        client: object, service: str, method: str, request: Any, *, lists_anew: Any = int, **_: Any
+        client: object, service: str, method: str, request: Any, *, on_relist: Any = int, **_: Any
     ) -> Iterator[Any]:
         yield control_pb2.WatchEventsResponse(event=control.events[-1])
         happen("n2", "n3")
         control.fail("ListEvents", Unavailable("no connection"))
-        lists_anew()
+        on_relist()
         asked.append((request(0).from_index, control.events[-3].index))  # nothing is skipped
-        lists_anew()
+        on_relist()
         asked.append((request(0).from_index, control.revision))
         happen("n4")
         yield control_pb2.WatchEventsResponse(event=control.events[-1])
-        lists_anew()
+        on_relist()
 
     monkeypatch.setattr(watch, "follow", follow)
     happen("n0", "n1")
@@ -50,13 +50,13 @@ def test_what_happened_meanwhile_is_shown(
     assert shown.err == ""
 
 
-def test_it_is_said_where_events_are_no_longer_kept(
+def test_watch_warns_when_missed_events_are_no_longer_retained(
     ctl: Ctl, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    def follow(*_: object, lists_anew: Any = int, **__: Any) -> Iterator[Any]:
+    def follow(*_: object, on_relist: Any = int, **__: Any) -> Iterator[Any]:
         yield from ()
         ctl.control.emit("node.ready", "node/n9", "connected")
-        lists_anew()
+        on_relist()
 
     monkeypatch.setattr(watch, "follow", follow)
     watch_events(ctl.app(), Query(namespace="", all_namespaces=True), 1, shown=(), format="name")

@@ -29,9 +29,7 @@ def run(line: str, folder: Path) -> str:
     return subprocess.run(["sh"], input=line, cwd=folder, capture_output=True, text=True, check=True).stdout
 
 
-def test_the_line_hands_the_token_to_the_installer_through_a_pipe(
-    ctl: Ctl, control: FakeControl, tmp_path: Path
-) -> None:
+def test_join_command_pipes_the_token_to_the_installer(ctl: Ctl, control: FakeControl, tmp_path: Path) -> None:
     program(tmp_path / "cloudless" / "deployments" / "install", TELLS)
     shown = ctl("join", "pi-1", "--zone", "garage")
     assert shown.code == 0
@@ -45,14 +43,14 @@ def test_the_line_hands_the_token_to_the_installer_through_a_pipe(
 
 
 @pytest.mark.parametrize("name", ["pi-*", "-", "Pi"])
-def test_a_machine_is_not_given_a_name_that_no_node_has(ctl: Ctl, control: FakeControl, name: str) -> None:
+def test_join_rejects_an_invalid_node_name(ctl: Ctl, control: FakeControl, name: str) -> None:
     """A token admits patterns; the installer takes a name."""
     refused = ctl("join", "--", name)
     assert (refused.code, refused.out, control.tokens) == (2, "", {})
     assert refused.err.startswith(f"error: {name!r} is not a valid name\nhint: ")
 
 
-def test_the_line_fetches_the_source_where_it_is_told_from_where(ctl: Ctl, tmp_path: Path) -> None:
+def test_join_command_downloads_the_archive(ctl: Ctl, tmp_path: Path) -> None:
     installer = program(tmp_path / "tree" / "deployments" / "install", TELLS)
     with tarfile.open(tmp_path / "it's.tar.gz", "w:gz") as archive:
         archive.add(installer, "cloudless-0.1.0/deployments/install")
@@ -66,4 +64,4 @@ def test_a_terminal_that_is_wide_enough_shows_a_qr_code() -> None:
     width = segno.make_qr("x" * 700, error="l", boost_error=False).symbol_size(border=2)[0]
     drawn = qr_code("x" * 700, columns=width).splitlines()
     assert {len(line) for line in drawn} == {width}
-    assert qr_code("x" * 700, columns=width - 1) == f"# a terminal of {width} columns shows it as a QR code, too"
+    assert qr_code("x" * 700, columns=width - 1) == f"# widen the terminal to {width} columns to see it as a QR code"

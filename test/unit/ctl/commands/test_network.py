@@ -15,7 +15,7 @@ def control(control):
     return control
 
 
-def test_a_line_for_each_answer_and_what_they_come_to(ctl):
+def test_ping_prints_each_reply_and_a_summary(ctl):
     shown = ctl("network", "ping", "n1", "n2")
     assert shown.code == 0
     assert shown.out.splitlines() == [
@@ -23,7 +23,7 @@ def test_a_line_for_each_answer_and_what_they_come_to(ctl):
         "n2: nothing came back",
         "n2: 2.5 ms, directly at 192.0.2.7:8445",
         "n2: 0.5 ms, directly at 192.0.2.7:8445",
-        "4 sent, 3 answered, 25 % lost; 0.5/1.5/2.5 ms (least, mean, most)",
+        "4 sent, 3 answered, 25 % lost; 0.5/1.5/2.5 ms (min/avg/max)",
     ]
     found = json.loads(ctl("network", "ping", "n1", "n2", "-c", "2", "-o", "json").out)
     assert (found["sent"], found["received"], found["lostPercent"]) == (2, 1, 50)
@@ -31,7 +31,7 @@ def test_a_line_for_each_answer_and_what_they_come_to(ctl):
     assert found["pongs"][0]["path"]["kind"] == "direct"
 
 
-def test_it_ends_with_one_when_nothing_came_back(ctl, control):
+def test_ping_exits_1_without_replies(ctl, control):
     control.pongs = [("no way: none of 192.0.2.7:8445 answers", 0)]
     shown = ctl("network", "ping", "n1", "n2")
     assert (shown.code, shown.out.splitlines()[-1]) == (1, "1 sent, 0 answered, 100 % lost")
@@ -48,7 +48,7 @@ def test_it_ends_with_one_when_nothing_came_back(ctl, control):
         ("replica/web-12345", "replica", "web-12345", "team"),
     ],
 )
-def test_whom_a_target_names(ctl, control, target, kind, name, namespace):
+def test_ping_parses_targets(ctl, control, target, kind, name, namespace):
     assert ctl("network", "ping", "n1", target, "-n", "team", "--interval", "100ms").code == 0
     request = control.calls[-1][1]
     assert (request.WhichOneof("target"), getattr(request, kind)) == (kind, name)
@@ -56,12 +56,12 @@ def test_whom_a_target_names(ctl, control, target, kind, name, namespace):
 
 
 @pytest.mark.parametrize("target", ["a/b/c", "workload/web", "node/", "/web", "service/a/b/c", "node/default/n2", ""])
-def test_what_names_nobody_is_a_mistake(ctl, target):
+def test_ping_rejects_invalid_targets(ctl, target):
     assert ctl("network", "ping", "n1", target).code == 2
 
 
-def test_the_doctor_tells_of_all_what_is_wrong_and_of_one_everything(ctl, control):
-    assert ctl("network", "doctor").out == "n1: all is well\nn2: all is well\n"
+def test_doctor_shows_problems_of_all_nodes_and_every_check_of_one(ctl, control):
+    assert ctl("network", "doctor").out == "n1: no problems\nn2: no problems\n"
     control.findings["n2"] = [
         NetworkFinding(level="problem", check="peers", text="no way to n1: silence", remedy="let UDP in"),
     ]

@@ -82,7 +82,7 @@ def test_requirements_are_installed_for_the_python_of_the_base(ctl):
     assert b"bin/tool" not in files["app-packages/tool-1.dist-info/RECORD"]
 
 
-def test_it_is_imported_on_the_named_nodes(ctl, control):
+def test_image_is_imported_on_the_named_nodes(ctl, control):
     control.add_node("n1")
     control.add_node("n2")
     assert build(ctl, "--node", "n2").out.endswith("imported on n2\n")

@@ -9,7 +9,7 @@ from pathlib import Path
 MANUAL = Path(__file__).parents[4] / "docs/workflow-authoring.md"
 
 
-def test_the_manual_passes_and_a_change_is_found(ctl, tmp_path, monkeypatch):
+def test_documented_example_passes_and_a_change_is_detected(ctl, tmp_path, monkeypatch):
     blocks = dict(re.findall(r"```(python|yaml)\n(.*?)```", MANUAL.read_text(), re.DOTALL)[::-1])
     monkeypatch.chdir(tmp_path)
     printed: list[str] = []

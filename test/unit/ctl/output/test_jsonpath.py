@@ -56,14 +56,14 @@ VALUE = {
         ("{.items[0].labels.*}", "x y"),
     ],
 )
-def test_render(template: str, expected: str) -> None:
+def test_render_evaluates_templates(template: str, expected: str) -> None:
     assert jsonpath.render(template, VALUE) == expected
 
 
 @pytest.mark.parametrize(
     "template", ["", "{.a", "{.items[}", "{.items[?(]}", "{range .a}", "{end}", "{.a b}", "}", "{'}"]
 )
-def test_refuses(template: str) -> None:
+def test_invalid_templates_are_rejected(template: str) -> None:
     with pytest.raises(InvalidArgument) as refused:
         jsonpath.parse(template)
     assert refused.value.exit_code == 2

@@ -51,6 +51,6 @@ def test_a_wide_split_and_join_is_narrow_and_a_long_chain_needs_no_recursion() -
     assert len(rails.ordered({str(number): [str((number + 1) % 5000)] for number in range(5000)})) == 5000
 
 
-def test_a_tangle_is_not_drawn() -> None:
+def test_graph_with_too_many_lanes_is_not_drawn() -> None:
     names = [f"{number:02}" for number in range(20)]
     assert rails.draw({**{name: [f"end{name}"] for name in names}, **{f"end{name}": [] for name in names}}) is None

@@ -47,7 +47,7 @@ def test_waiting_reports_an_image_volume_that_is_not_persistent(control: FakeCon
     assert "VOLUME" not in ctl("apply", "-f", "-", "--wait", stdin=SHOP.replace(b":16", b":17")).err
 
 
-def test_a_project_is_updated_and_has_room_elsewhere(control: FakeControl, ctl: Ctl) -> None:
+def test_project_can_be_updated_or_applied_to_another_namespace(control: FakeControl, ctl: Ctl) -> None:
     assert ctl("apply", "-f", "-", stdin=SHOP).code == 0
     assert ctl("apply", "-f", "-", stdin=SHOP.replace(b":16", b":17")).out.endswith("workload/db configured\n")
     assert ctl("-n", "wiki", "apply", "-f", "-", stdin=WIKI).code == 0
@@ -84,7 +84,7 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     ],
 )
 @pytest.mark.usefixtures("project")
-def test_which_files_are_read(
+def test_apply_reads_only_the_project_files_of_a_directory(
     ctl: Ctl, words: list[str], variables: dict[str, str], wanted: list[str], note: str
 ) -> None:
     ctl.environment |= variables
@@ -141,7 +141,7 @@ def test_a_directory_that_was_moved_or_is_linked_is_the_same_project(ctl: Ctl, t
     assert ctl("apply", "-f", directory(tmp_path / "a/wiki", "other:1")).err == ""
     (tmp_path / "a").rename(tmp_path / "b")
     outcome = ctl("apply", "-f", directory(tmp_path / "b/wiki", "other:2"))
-    assert (outcome.code, "is taken to be the same project" in outcome.err) == (0, True)
+    assert (outcome.code, "is assumed to be the same project" in outcome.err) == (0, True)
     (tmp_path / "link").symlink_to("b")
     assert ctl("apply", "-f", str(tmp_path / "link/wiki")).code == 0
 
@@ -149,7 +149,7 @@ def test_a_directory_that_was_moved_or_is_linked_is_the_same_project(ctl: Ctl, t
 def test_a_project_whose_directory_was_not_recorded_is_known_by_its_images(ctl: Ctl, tmp_path: Path) -> None:
     assert ctl("apply", "-f", directory(tmp_path / "a/wiki"), "--project-name", "wiki").code == 0
     outcome = ctl("apply", "-f", directory(tmp_path / "b/wiki", "other:1"))
-    assert (outcome.code, "runs db:1, and may be of another Compose project" in outcome.err) == (1, True)
+    assert (outcome.code, "runs db:1, and may belong to another Compose project" in outcome.err) == (1, True)
     assert ctl("apply", "-f", directory(tmp_path / "a/wiki", "mirror.example/db:2")).code == 0
 
 

@@ -70,7 +70,7 @@ def test_all_combines_with_other_types_without_repeating_one(ctl: Ctl) -> None:
 
 
 @pytest.mark.parametrize("words", ["get all -w", "get all web", "delete all --all", "describe all"])
-def test_all_only_lists(ctl: Ctl, control: FakeControl, words: str) -> None:
+def test_type_all_is_only_for_listing(ctl: Ctl, control: FakeControl, words: str) -> None:
     assert ctl(*words.split()).code == 2
     assert len(control.workloads) == 2
 

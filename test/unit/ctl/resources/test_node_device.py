@@ -39,24 +39,24 @@ WORK, WEEKEND, ALL_DAYS = range(5), range(5, 7), range(7)
 @pytest.mark.parametrize(
     ("node", "words"),
     [
-        (t.Node(), "nothing is known yet"),
-        (t.Node(presence=t.NodePresence(online_permille=[-1] * 168)), "nothing is known yet"),
+        (t.Node(), "no data yet"),
+        (t.Node(presence=t.NodePresence(online_permille=[-1] * 168)), "no data yet"),
         (week((ALL_DAYS, range(24))), "always"),
         (week((ALL_DAYS, range(8, 23))), "Mon-Sun 08-23 (UTC)"),
         (week((WORK, range(8, 23)), (WEEKEND, range(24))), "Mon-Fri 08-23, Sat-Sun all day (UTC)"),
         (week((WORK, range(2)), (WORK, range(22, 24))), "Mon-Fri 00-02 22-24 (UTC)"),
         (week((range(2, 3), range(9, 10))), "Wed 09-10 (UTC)"),
         (week((range(2, 3), range(9, 10)), rest=-1), "Wed 09-10 (UTC); 1 of 168 hours seen so far"),
-        (week(), "seldom at any hour"),
-        (week(rest=400), "seldom at any hour"),
-        (week(*((range(d, d + 1), range(d, d + 5)) for d in ALL_DAYS)), "at no regular hours, 18.7% of the time"),
+        (week(), "rarely online"),
+        (week(rest=400), "rarely online"),
+        (week(*((range(d, d + 1), range(d, d + 5)) for d in ALL_DAYS)), "irregular hours, 18.7% of the time"),
     ],
 )
-def test_when_a_device_is_usually_online(node: t.Node, words: str) -> None:
+def test_presence_summarises_online_hours(node: t.Node, words: str) -> None:
     assert device.presence(node) == words
 
 
-def test_a_device_whose_owner_takes_no_work(ctl: Ctl, control: FakeControl) -> None:
+def test_describe_node_whose_owner_accepts_no_work(ctl: Ctl, control: FakeControl) -> None:
     view = control.nodes["n1"]
     owner = view.node.device.owner
     owner.share_percent, owner.battery_floor_percent, owner.battery_resume_percent = 40, 20, 50
@@ -78,23 +78,22 @@ def test_a_device_whose_owner_takes_no_work(ctl: Ctl, control: FakeControl) -> N
         "Status:          Ready,NotAccepting",
         "Clock skew:      -1m5s",
         "Pressure:        memory",
-        "Reliability:     98.5% available, 0.3 losses, 1.2 failed starts (a week halves what was before); first ready "
-        "3d ago",
-        "Usually online:  nothing is known yet",
+        "Reliability:     98.5% available, 0.3 losses, 1.2 failed starts (halved weekly); first ready 3d ago",
+        "Usually online:  no data yet",
         "Owner:",
-        "  accepting:       no: OutsideHours; what runs there must leave",
+        "  accepting:       no: OutsideHours; its replicas are evicted",
         "  share:           40 % of CPU and memory",
         "  hours:           Mon-Fri 22:00-06:00, Sat 00:00-24:00 (its local time)",
-        "  battery:         nothing below 20 %, again from 50 %",
+        "  battery:         stops below 20 %, resumes at 50 %",
         "  metered link:    no new work",
         "  namespaces:      shop",
     ):
         assert line in out.splitlines(), out
 
 
-def test_a_device_without_terms(ctl: Ctl, control: FakeControl) -> None:
+def test_describe_node_without_owner_terms(ctl: Ctl, control: FakeControl) -> None:
     assert ctl("get", "nodes").out.splitlines()[1].split()[1] == "Ready"
-    assert "  accepting:       yes; its agent tells no terms" in ctl("describe", "node", "n1").out
+    assert "  accepting:       yes; its agent reports no terms" in ctl("describe", "node", "n1").out
     view = control.nodes["n1"]
     view.node.device.owner.accepting = True
     view.node.cordoned = True
@@ -106,7 +105,7 @@ def test_a_device_without_terms(ctl: Ctl, control: FakeControl) -> None:
     assert "Pressure:        none\n" in out
 
 
-def test_a_second_device_with_the_identity_is_told_of(ctl: Ctl, control: FakeControl) -> None:
+def test_describe_node_reports_an_identity_conflict(ctl: Ctl, control: FakeControl) -> None:
     told = "a second agent with the identity of n1 was refused: it came from 192.0.2.2"
     control.emit("security.identity_conflict", "node/n1", told)
     out = ctl("describe", "node", "n1").out
@@ -114,7 +113,7 @@ def test_a_second_device_with_the_identity_is_told_of(ctl: Ctl, control: FakeCon
     assert told in line
 
 
-def test_when_a_container_that_backs_off_starts_next(ctl: Ctl, control: FakeControl) -> None:
+def test_describe_replica_shows_the_next_start_after_a_backoff(ctl: Ctl, control: FakeControl) -> None:
     assert ctl("apply", "-f", "-", stdin=WEB).code == 0
     replica = control.replicas["web-00000"]
     status = replica.status.containers[0]
@@ -130,7 +129,7 @@ def test_when_a_container_that_backs_off_starts_next(ctl: Ctl, control: FakeCont
     assert "    next start:    now\n" in ctl("describe", "replica", "web-00000").out
 
 
-def test_a_nodes_place_in_the_network_and_the_way_to_another(ctl: Ctl, control: FakeControl) -> None:
+def test_describe_node_network_and_path_to_a_peer(ctl: Ctl, control: FakeControl) -> None:
     control.add_node("n2")
     view = control.nodes["n1"]
     view.node.network.subnets.append("10.160.0.0/24")
@@ -140,6 +139,6 @@ def test_a_nodes_place_in_the_network_and_the_way_to_another(ctl: Ctl, control: 
     assert "  subnets:         10.160.0.0/24" in out
     assert "  refused:         10.88.0.0/24 overlaps with the subnet of node n2" in out
     shown = ctl("network", "path", "n1", "n2")
-    assert shown.out == "n1 reaches n2 directly at 192.0.2.7:8445, 1.5 ms there and back (session begun by n1)\n"
+    assert shown.out == "n1 reaches n2 directly at 192.0.2.7:8445, 1.5 ms round trip (session opened by n1)\n"
     assert '"rttUs"' in ctl("network", "path", "n1", "n2", "-o", "json").out
     assert ctl("network", "path", "n1", "n9").code == 3

@@ -34,7 +34,7 @@ def test_removing_a_node_a_second_time_removes_no_other(ctl: Ctl, control: FakeC
     assert not control.nodes["pi-10"].node.cordoned
 
 
-def test_a_program_says_in_which_replica_it_runs_where_the_beginning_was_given(ctl: Ctl, control: FakeControl) -> None:
+def test_exec_with_an_id_prefix_prints_the_full_id(ctl: Ctl, control: FakeControl) -> None:
     assert ctl("apply", "-f", "-", stdin=WEB).code == 0
     (replica,) = control.replicas
     whole = ctl("exec", replica, "--", "true").err

@@ -54,7 +54,7 @@ def test_set_changes_fields_and_follows_the_schema() -> None:
         ("a.yml", "{on: no, day: 2026-01-02, n: 1.5, city: Åbo}".encode()),
     ],
 )
-def test_files_as_editors_save_them(tmp_path: Path, name: str, data: bytes) -> None:
+def test_value_files_are_read_in_common_encodings(tmp_path: Path, name: str, data: bytes) -> None:
     (tmp_path / name).write_bytes(data)
     assert build(file=str(tmp_path / name)) == {"on": "no", "day": "2026-01-02", "n": 1.5, "city": "Åbo"}
 
@@ -76,7 +76,7 @@ def test_files_as_editors_save_them(tmp_path: Path, name: str, data: bytes) -> N
     ],
     ids=lambda each: "" if isinstance(each, bytes) else each,
 )
-def test_a_doubtful_file_is_refused(tmp_path: Path, name: str, data: bytes, message: str) -> None:
+def test_ambiguous_value_file_is_rejected(tmp_path: Path, name: str, data: bytes, message: str) -> None:
     (tmp_path / name).write_bytes(data)
     with pytest.raises(InvalidArgument, match=message):
         build(file=str(tmp_path / name))

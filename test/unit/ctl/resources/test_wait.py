@@ -88,14 +88,14 @@ def told_anew_by_half(from_revision: int, stream: int) -> list[Any]:
 
 
 @pytest.mark.parametrize("script", [cut_within_an_entry, cut_within_the_listing, told_anew, told_anew_by_half])
-def test_a_node_is_found_empty_wherever_the_watch_breaks(script: Script) -> None:
+def test_node_empty_survives_a_disconnect_at_any_point(script: Script) -> None:
     client = Watched(script)
     app: Any = SimpleNamespace(client=client, clock=client, environment={})
     left = wait.node_empty(app, "n1", timeout_ms=300_000)
     assert set(left) == {"web-0", "web-1"} or script is told_anew_by_half
 
 
-def test_where_nobody_answers_from_the_beginning_that_is_said_at_once() -> None:
+def test_wait_fails_immediately_when_no_coordinator_responds() -> None:
     client = Watched(lambda from_revision, stream: [FELL])
     app: Any = SimpleNamespace(client=client, clock=client, environment={})
     with pytest.raises(Unavailable):

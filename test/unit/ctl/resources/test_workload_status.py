@@ -71,7 +71,7 @@ LIMPING = with_runs(C, t.WORKLOAD_PHASE_DEGRADED, t.RUN_PHASE_FAILED, FAILED_RUN
         (LIMPING, "1/3 Scheduled,LastFailed -"),
     ],
 )
-def test_what_is_ready_of_a_job_is_what_its_run_has_done(
+def test_ready_column_of_a_job_counts_completions(
     ctl: Ctl, control: FakeControl, workload: t.Workload, shown: str
 ) -> None:
     put(control, workload)
@@ -80,7 +80,7 @@ def test_what_is_ready_of_a_job_is_what_its_run_has_done(
     assert listed[1].split() == ["migrate", *shown.split(), "1m"]
 
 
-def test_a_cron_that_is_on_hold_says_so(ctl: Ctl, control: FakeControl) -> None:
+def test_suspended_cron_is_shown_as_suspended(ctl: Ctl, control: FakeControl) -> None:
     held = t.Workload()
     held.CopyFrom(DUE)
     held.spec.schedule.suspend = True
@@ -89,7 +89,7 @@ def test_a_cron_that_is_on_hold_says_so(ctl: Ctl, control: FakeControl) -> None:
     described = ctl("describe", "workload", "migrate").out
     assert "Status:          Suspended\n" in described
     assert "Schedule:        0 3 * * * in Europe/Berlin, suspended\n" in described
-    assert "A run is:        3 completed, 2 at a time\n" in described
+    assert "Completions:     3 per run, 2 at a time\n" in described
     assert "Strategy:" not in described
 
 
@@ -101,7 +101,7 @@ def test_a_cron_that_is_on_hold_says_so(ctl: Ctl, control: FakeControl) -> None:
         ["rollout", "status", "migrate"],
     ],
 )
-def test_waiting_for_a_job_ends_with_it(ctl: Ctl, control: FakeControl, words: list[str]) -> None:
+def test_wait_returns_when_the_job_finishes(ctl: Ctl, control: FakeControl, words: list[str]) -> None:
     put(control, FAILED)
     failed = ctl(*words, "--timeout", "60s")
     assert (failed.code, failed.err.splitlines()[0]) == (1, f"error: workload/migrate failed: {FAILED_RUN}")
@@ -110,7 +110,7 @@ def test_waiting_for_a_job_ends_with_it(ctl: Ctl, control: FakeControl, words: l
     assert ctl(*words, "--timeout", "60s").code == 0
 
 
-def test_waiting_goes_on_while_the_job_does(ctl: Ctl, control: FakeControl) -> None:
+def test_wait_continues_while_the_job_runs(ctl: Ctl, control: FakeControl) -> None:
     put(control, GOING)
     late = ctl("wait", "workload/migrate", "--for", "complete", "--timeout", "300ms")
     assert late.code == 6
@@ -124,13 +124,13 @@ def test_waiting_goes_on_while_the_job_does(ctl: Ctl, control: FakeControl) -> N
     assert [(o.code, o.out) for o in outcomes] == [(0, "workload/migrate is complete\n")]
 
 
-def test_a_cron_is_there_whatever_its_runs_do_and_completes_with_one(ctl: Ctl, control: FakeControl) -> None:
+def test_cron_is_always_available_and_completes_with_a_run(ctl: Ctl, control: FakeControl) -> None:
     put(control, LIMPING)
     assert ctl("wait", "workload/migrate", "--for", "available", "--timeout", "20s").code == 0
     assert ctl("wait", "workload/migrate", "--for", "complete", "--timeout", "20s").code == 1
 
 
-def test_a_service_has_no_end(ctl: Ctl, control: FakeControl) -> None:
+def test_wait_for_complete_rejects_a_service(ctl: Ctl, control: FakeControl) -> None:
     assert ctl("apply", "-f", "-", stdin=WEB.encode()).code == 0
     refused = ctl("wait", "workload/web", "--for", "complete")
     assert refused.code == 2
@@ -167,7 +167,7 @@ WHY = "no new replica became available for 1m"
     ],
     ids=["failed", "rolled back"],
 )
-def test_waiting_for_a_rollout_that_failed_ends_at_once(
+def test_wait_fails_immediately_for_a_failed_rollout(
     ctl: Ctl, control: FakeControl, words: list[str], phase: int, said: str
 ) -> None:
     assert ctl("apply", "-f", "-", stdin=WEB.encode()).code == 0
@@ -180,7 +180,7 @@ def test_waiting_for_a_rollout_that_failed_ends_at_once(
     assert "hint: " in failed.err
 
 
-def test_what_is_rolled_back_while_somebody_waits_is_no_success(ctl: Ctl, control: FakeControl) -> None:
+def test_wait_fails_for_a_rollback_during_the_wait(ctl: Ctl, control: FakeControl) -> None:
     put(control, rolling(control, t.ROLLOUT_PHASE_PROGRESSING))
     outcomes: list[Outcome] = []
     waiting = threading.Thread(target=lambda: outcomes.append(ctl("rollout", "status", "web", "--timeout", "20s")))
@@ -195,7 +195,7 @@ def test_what_is_rolled_back_while_somebody_waits_is_no_success(ctl: Ctl, contro
     assert f"error: workload/web was rolled back: {WHY}" in outcomes[0].err
 
 
-def test_what_was_rolled_back_long_ago_is_told_and_hinders_no_later_change(ctl: Ctl, control: FakeControl) -> None:
+def test_earlier_rollback_is_reported_and_blocks_no_later_change(ctl: Ctl, control: FakeControl) -> None:
     back = rolling(control, t.ROLLOUT_PHASE_ROLLED_BACK, generation=3, stable=3, message=WHY)
     back.status.phase = t.WORKLOAD_PHASE_AVAILABLE
     put(control, back)
@@ -208,14 +208,14 @@ def test_what_was_rolled_back_long_ago_is_told_and_hinders_no_later_change(ctl: 
     assert f"Rollout:         RolledBack, generation 3\n                 {WHY}\n" in described
 
 
-def test_how_an_earlier_generation_ended_says_nothing_of_the_newest(ctl: Ctl, control: FakeControl) -> None:
+def test_wait_ignores_the_outcome_of_an_earlier_generation(ctl: Ctl, control: FakeControl) -> None:
     failed = rolling(control, t.ROLLOUT_PHASE_FAILED, message=WHY)
     failed.generation = 3
     put(control, failed)
     assert ctl("wait", "workload/web", "--for", "available", "--timeout", "300ms").code == 6
 
 
-def test_following_a_rollout_ends_where_it_waits_for_somebody(ctl: Ctl, control: FakeControl) -> None:
+def test_rollout_status_returns_when_manual_action_is_needed(ctl: Ctl, control: FakeControl) -> None:
     put(control, rolling(control, t.ROLLOUT_PHASE_PROGRESSING))
     outcomes: list[Outcome] = []
     waiting = threading.Thread(target=lambda: outcomes.append(ctl("rollout", "status", "web", "--timeout", "20s")))
@@ -231,7 +231,7 @@ def test_following_a_rollout_ends_where_it_waits_for_somebody(ctl: Ctl, control:
 @pytest.mark.parametrize(
     ("phase", "command"), [(t.ROLLOUT_PHASE_AWAITING_PROMOTION, "promote"), (t.ROLLOUT_PHASE_PAUSED, "resume")]
 )
-def test_who_waits_in_vain_for_somebody_is_told_what_to_say(
+def test_wait_timeout_names_the_command_that_continues_the_rollout(
     ctl: Ctl, control: FakeControl, phase: int, command: str
 ) -> None:
     held = rolling(control, phase, message="it waits")
@@ -243,7 +243,7 @@ def test_who_waits_in_vain_for_somebody_is_told_what_to_say(
     assert late.err.endswith(f"hint: continue it with `cloudlessctl rollout {command} web`\n")
 
 
-def test_who_waits_for_the_end_of_what_nobody_deleted_is_told_so(ctl: Ctl, control: FakeControl) -> None:
+def test_wait_for_deleted_reports_a_workload_that_was_not_deleted(ctl: Ctl, control: FakeControl) -> None:
     assert ctl("apply", "-f", "-", stdin=WEB.encode()).code == 0
     late = ctl("wait", "workload/web", "--for", "deleted", "--timeout", "300ms")
     assert late.code == 6

@@ -92,7 +92,7 @@ PREPARED = f"{PATIENT}signals.prepare()\n"
     ("prepared", "dropping"),
     [("", FINALIZER), ("", CALLBACK), (PREPARED, FINALIZER), (PREPARED, CALLBACK), (PREPARED, SWALLOWED)],
 )
-def test_an_interrupt_that_python_drops_comes_again(prepared: str, dropping: str) -> None:
+def test_dropped_interrupt_is_raised_again(prepared: str, dropping: str) -> None:
     """While a program loads, every import may drop one."""
     code = f"import signal, time, weakref\nimport cloudless.aio.interrupts\n{prepared}{dropping}time.sleep(600)\n"
     assert ended(start(code)) == (-signal.SIGINT, "", "")
@@ -138,7 +138,7 @@ while True:
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
-def test_the_second_signal_ends_what_does_not_heed_the_first(number: signal.Signals) -> None:
+def test_second_signal_exits_immediately(number: signal.Signals) -> None:
     process = start(BUSY.format(grace_s=600, same_s=0))
     assert process.stdout is not None
     for _ in range(2):
@@ -147,7 +147,7 @@ def test_the_second_signal_ends_what_does_not_heed_the_first(number: signal.Sign
     assert ended(process) == (128 + number, "", "")
 
 
-def test_what_does_not_heed_the_first_signal_is_ended_all_the_same() -> None:
+def test_process_exits_after_the_grace_period() -> None:
     """`timeout` sends its own twice, which is one: a program has the time to tidy up."""
     process = start(BUSY.format(grace_s=0.5, same_s=600))
     assert process.stdout is not None
@@ -157,7 +157,7 @@ def test_what_does_not_heed_the_first_signal_is_ended_all_the_same() -> None:
     assert ended(process)[::2] == (128 + signal.SIGTERM, "")
 
 
-def test_what_it_was_started_to_ignore_stays_ignored() -> None:
+def test_signals_ignored_at_startup_stay_ignored() -> None:
     code = (
         "import signal\nsignal.signal(signal.SIGHUP, signal.SIG_IGN)\n"
         "from cloudless.ctl.terminal import signals\nsignals.prepare()\n"
@@ -166,7 +166,7 @@ def test_what_it_was_started_to_ignore_stays_ignored() -> None:
     assert ended(start(code)) == (0, "goes on\n", "")
 
 
-def test_exec_hands_on_one_signal_and_ends_with_the_next(control: FakeControl, tmp_path: Path) -> None:
+def test_exec_forwards_the_first_signal_and_exits_on_the_second(control: FakeControl, tmp_path: Path) -> None:
     """Whichever they are: who tries another one wants it to end, too."""
     ctl = Ctl(control, tmp_path)
     assert ctl("apply", "-f", "-", stdin=MANIFEST.encode()).code == 0

@@ -50,7 +50,7 @@ def program(
         (["config", "use-context", "nope"], 3),
     ],
 )
-def test_a_reader_that_leaves_changes_no_exit_code(
+def test_closed_pipe_does_not_change_the_exit_code(
     environment: dict[str, str], arguments: list[str], code: int
 ) -> None:
     """`cloudlessctl ... 2>&1 | head -1` under `set -o pipefail`."""
@@ -77,7 +77,7 @@ def test_a_reader_that_leaves_changes_no_exit_code(
         (">/dev/full", ["explain", "--recursive"], 1, b"error: there is no space left to write "),
     ],
 )
-def test_streams_that_are_closed_or_full(
+def test_closed_or_full_streams_are_handled(
     environment: dict[str, str], redirected: str, arguments: list[str], code: int, said: bytes
 ) -> None:
     done = program(environment, *arguments, redirected=redirected)
@@ -88,9 +88,7 @@ def test_streams_that_are_closed_or_full(
 
 @pytest.mark.parametrize("locale", [{"PYTHONIOENCODING": "latin-1"}, {"LC_ALL": "C", "PYTHONCOERCECLOCALE": "0"},
                                     {"PYTHONIOENCODING": "ascii", "PYTHONUTF8": "0"}])  # fmt: skip
-def test_what_is_written_to_a_pipe_is_utf_8_in_every_locale(
-    environment: dict[str, str], locale: dict[str, str]
-) -> None:
+def test_pipe_output_is_utf_8_in_every_locale(environment: dict[str, str], locale: dict[str, str]) -> None:
     """So that it can be applied again."""
     wanted = ["apply", "--dry-run", "-f", "-", "-o", "yaml"]
     first = program(environment | locale, *wanted, stdin=MANIFEST.encode())
@@ -99,7 +97,7 @@ def test_what_is_written_to_a_pipe_is_utf_8_in_every_locale(
     assert program(environment | locale, *wanted, stdin=first.stdout).stdout == first.stdout
 
 
-def test_what_is_no_text_is_said_to_be_none(environment: dict[str, str], tmp_path: Path) -> None:
+def test_invalid_utf_8_input_is_reported(environment: dict[str, str], tmp_path: Path) -> None:
     file = tmp_path / "config.yaml"
     here = Context("here", ("127.0.0.1:1",), "fabric.example", user="ann", certificate=PEM, key=PEM, bundle=PEM)
     Contexts().merge(here).save(file)
@@ -108,7 +106,7 @@ def test_what_is_no_text_is_said_to_be_none(environment: dict[str, str], tmp_pat
     assert done.stderr.startswith(b"error: 'caf\\udce9' is not valid UTF-8\nhint: "), done.stderr
 
 
-def test_a_terminal_gets_what_its_locale_can_show(environment: dict[str, str]) -> None:
+def test_terminal_output_uses_the_locale_encoding(environment: dict[str, str]) -> None:
     master, slave = os.openpty()
     try:
         done = subprocess.run(
@@ -127,7 +125,7 @@ def test_a_terminal_gets_what_its_locale_can_show(environment: dict[str, str]) -
 @pytest.mark.parametrize(
     ("stream", "arguments", "code"), [("stdout", ["explain", "--recursive"], 0), ("stderr", ["nope" * 5000], 2)]
 )
-def test_a_slow_reader_gets_all_of_it(
+def test_slow_reader_receives_all_output(
     environment: dict[str, str], stream: str, arguments: list[str], code: int
 ) -> None:
     """Also where the pipe was made not to block, by a program around this one that has it as well."""
@@ -153,13 +151,13 @@ def interrupted_at(place: int) -> tuple[bool, bytes]:
     """Writes a line, with an interrupt at this opcode of the stream's own write, then what is left. Whether that was
     reached, and what a reader got."""
     reader, writer = os.pipe()
-    out = io.BufferedWriter(streams._Patient(writer, "w", closefd=False))
+    out = io.BufferedWriter(streams._BlockingWriter(writer, "w", closefd=False))
     out.write(b"one\n")
     left = place
 
     def trace(frame: Any, event: str, _argument: object) -> Any:
         nonlocal left
-        if frame.f_code is not streams._Patient.write.__code__:
+        if frame.f_code is not streams._BlockingWriter.write.__code__:
             return None
         frame.f_trace_opcodes = True
         # Python looks for signals after calls, not between a value and its return.
@@ -183,7 +181,7 @@ def interrupted_at(place: int) -> tuple[bool, bytes]:
         return left < 0, read.read()
 
 
-def test_nobody_reads_twice_what_was_written_when_an_interrupt_came() -> None:
+def test_interrupted_write_is_not_duplicated() -> None:
     place = 0
     while (found := interrupted_at(place))[0]:
         assert found[1] == b"one\n", place

@@ -22,7 +22,7 @@ from cloudless.api.v1 import control_pb2
 from cloudless.archive.tarstream import END, Entry, Kind, header
 from cloudless.ctl.app import App
 from cloudless.ctl.output import table
-from cloudless.ctl.terminal.terminal import harmless_lines, raw
+from cloudless.ctl.terminal.terminal import raw, sanitize_lines
 from cloudless.errors import PermissionDenied
 from cloudless.testing.ctl import Ctl
 from cloudless.testing.fake_control import FakeControl
@@ -123,7 +123,7 @@ def test_exec_on_a_terminal(control: FakeControl, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
-def test_the_terminal_is_as_before_when_exec_is_told_to_end(
+def test_exec_restores_the_terminal_when_terminated(
     control: FakeControl, tmp_path: Path, number: signal.Signals
 ) -> None:
     ctl = Ctl(control, tmp_path)
@@ -143,7 +143,7 @@ def test_the_terminal_is_as_before_when_exec_is_told_to_end(
     terminal.close()
 
 
-def test_what_is_typed_before_the_program_runs_is_for_it() -> None:
+def test_raw_mode_keeps_typed_ahead_input() -> None:
     """A device may be seconds away."""
     master, slave = pty.openpty()
     try:
@@ -159,7 +159,7 @@ def test_what_is_typed_before_the_program_runs_is_for_it() -> None:
         os.close(master)
 
 
-def test_what_others_say_cannot_steer_the_terminal(control: FakeControl, tmp_path: Path) -> None:
+def test_remote_text_is_stripped_of_control_characters(control: FakeControl, tmp_path: Path) -> None:
     """Errors and names of nodes, and what is printed as it is; programs get that unchanged."""
     ctl = Ctl(control, tmp_path)
     assert ctl("apply", "-f", "-", stdin=MANIFEST.encode()).code == 0
@@ -185,7 +185,7 @@ def test_what_others_say_cannot_steer_the_terminal(control: FakeControl, tmp_pat
     assert terminal.seen == b"a ]52;c;Y3VybCBldmls  [2K all is well 2JEND\r\n"
 
 
-def test_no_replica_changes_how_the_lines_of_another_are_shown(control: FakeControl, tmp_path: Path) -> None:
+def test_merged_logs_isolate_the_control_sequences_of_replicas(control: FakeControl, tmp_path: Path) -> None:
     ctl = Ctl(control, tmp_path)
     assert ctl("apply", "-f", "-", stdin=MANIFEST.replace("containers", "replicas: 2, containers").encode()).code == 0
     control.logs["web-00000"] = b"\x1b[8mhidden\n\x1b[1Aup\r\x1b]0;title\n\x1bP never ended\n"
@@ -206,9 +206,9 @@ def test_no_replica_changes_how_the_lines_of_another_are_shown(control: FakeCont
 
 @pytest.mark.parametrize("split", [b"\x00", b"\x1b[2J", b"\xc2\x9b", b"\x1b"])
 @pytest.mark.parametrize("sequence", [b"\x1b[2J", b"\xc2\x9b2J", b"\x1b]0;x\x07", b"\x9b2J"])
-def test_what_is_taken_out_leaves_no_other_sequence(sequence: bytes, split: bytes) -> None:
+def test_stripping_creates_no_new_control_sequence(sequence: bytes, split: bytes) -> None:
     for at in range(len(sequence)):
-        shown = harmless_lines(sequence[:at] + split + sequence[at:] + b"\n").decode()
+        shown = sanitize_lines(sequence[:at] + split + sequence[at:] + b"\n").decode()
         assert shown.removesuffix("\n").isprintable(), shown
 
 

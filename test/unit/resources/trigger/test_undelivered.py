@@ -39,11 +39,11 @@ async def test_a_refused_notification_is_reported(fabric: Triggered, monkeypatch
     assert (list(status.undelivered(shown)), shown.warnings) == (["the notification of step ask: Broken"], 1)
     assert fabric.events("not_delivered") == [f"run {run_id} could not deliver the notification of step ask"]
     assert counted.count((telemetry.UNDELIVERED, (NAMESPACE, "w", "notify"))) == 1
-    assert status.trouble(views.listed((await fabric.runs())[0])) == status.trouble(shown) == "NotDelivered"
+    assert status.error_cell(views.listed((await fabric.runs())[0])) == status.error_cell(shown) == "NotDelivered"
 
     await fabric.end(run_id, "ask")
     row = views.listed((await fabric.runs())[0])
-    assert (row.phase, row.HasField("error"), status.trouble(row)) == ("Succeeded", False, "NotDelivered")
+    assert (row.phase, row.HasField("error"), status.error_cell(row)) == ("Succeeded", False, "NotDelivered")
 
 
 @triggered
