@@ -42,11 +42,11 @@ def _recorded() -> list[str]:
 def _lines() -> Iterator[str]:
     """The same lines as `_recorded`, computed from the files."""
     above = len(f"{_PACKAGE.parent}/")
-    for folder, folders, names in os.walk(str(_PACKAGE), followlinks=True):
-        if folder == str(_PACKAGE) and "testing" in folders:  # a wheel does not have it
-            folders.remove("testing")
+    for directory, directories, names in os.walk(str(_PACKAGE), followlinks=True):
+        if directory == str(_PACKAGE) and "testing" in directories:  # a wheel does not have it
+            directories.remove("testing")
         for name in names:
             if name.endswith(".py"):
-                with open(f"{folder}/{name}", "rb", buffering=0) as file:
+                with open(f"{directory}/{name}", "rb", buffering=0) as file:
                     digest = hashlib.sha256(file.readall()).digest()
-                yield f"{folder[above:]}/{name},sha256={base64.urlsafe_b64encode(digest).decode().rstrip('=')}"
+                yield f"{directory[above:]}/{name},sha256={base64.urlsafe_b64encode(digest).decode().rstrip('=')}"

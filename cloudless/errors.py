@@ -27,9 +27,6 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-# gRPC status names; spelled out so that core may import this module without grpc.
-_INVALID_ARGUMENT = "INVALID_ARGUMENT"
-
 
 class CloudlessError(Exception):
     """Base of all errors that a user may see.
@@ -38,7 +35,7 @@ class CloudlessError(Exception):
     """
 
     code: ClassVar[str] = "internal"
-    grpc_status: ClassVar[str] = "INTERNAL"
+    grpc_status: ClassVar[str] = "INTERNAL"  # a name, so that the pure core needs no grpc
     retryable: ClassVar[bool] = False
     exit_code: ClassVar[int] = 1
 
@@ -58,7 +55,7 @@ class CloudlessError(Exception):
 
 class InvalidArgument(CloudlessError):
     code = "invalid_argument"
-    grpc_status = _INVALID_ARGUMENT
+    grpc_status = "INVALID_ARGUMENT"
     exit_code = 2
 
 

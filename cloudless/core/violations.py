@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sized
 from dataclasses import dataclass
 from typing import Final
 
@@ -32,6 +32,12 @@ def unsupported(path: str, what: str, remedy: str = _UNSUPPORTED_REMEDY) -> Viol
 def bounded(value: int, path: str, *, lowest: int, highest: int) -> Iterator[Violation]:
     if not lowest <= value <= highest:
         yield Violation(path, f"{value} is out of range", f"use a number from {lowest} to {highest}")
+
+
+def at_most(limit: int, noun: str, items: Sized, path: str) -> tuple[Violation, ...]:
+    if len(items) <= limit:
+        return ()
+    return (Violation(path, f"{len(items)} {noun} are too many", f"use at most {limit}"),)
 
 
 def duration(value_ms: int, path: str) -> Iterator[Violation]:

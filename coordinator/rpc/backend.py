@@ -23,7 +23,7 @@ from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.rpc.call import Call, current
 from cloudless.coordinator.sessions.hub import SessionHub
 from cloudless.coordinator.store.store import Store
-from cloudless.core.rules.validation import Violation
+from cloudless.core.violations import Violation
 from cloudless.errors import Conflict, InvalidArgument, from_code
 from cloudless.identity.ca import CertificateAuthority
 from cloudless.identity.tokens import TokenSigner

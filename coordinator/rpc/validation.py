@@ -14,8 +14,9 @@ from cloudless.coordinator.core.commands import UpdateNode
 from cloudless.coordinator.fsm.apply.tokens import USES_MAX
 from cloudless.core.model import JoinToken, User
 from cloudless.core.node_spec import taint_violations
-from cloudless.core.rules.validation import Violation, validate_labels, validate_name
+from cloudless.core.rules.validation import validate_labels, validate_name
 from cloudless.core.syntax.labels import is_dns_label, is_label_value
+from cloudless.core.violations import Violation
 from cloudless.identity.spiffe import COORDINATOR, is_name
 
 TTL_MS_MIN: Final = 1_000

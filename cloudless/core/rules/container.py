@@ -24,7 +24,7 @@ from cloudless.core.spec import (
 )
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.core.syntax.quantity import format_bitrate, format_bytes, format_cpu
-from cloudless.core.violations import Violation, bounded, duration
+from cloudless.core.violations import Violation, at_most, bounded, duration
 
 CONTAINERS_MAX: Final = 32
 PORTS_MAX: Final = 100
@@ -52,11 +52,8 @@ def containers_violations(
     """Rules that hold between the containers of one workload, which share a network and a runtime."""
     if not containers:
         yield Violation(path, "a workload needs at least one container", "add one with a name and an image")
-    if len(containers) > CONTAINERS_MAX:
-        yield Violation(path, f"{len(containers)} containers are too many", f"use at most {CONTAINERS_MAX}")
-    if len(init_containers) > CONTAINERS_MAX:
-        what = f"{len(init_containers)} init containers are too many"
-        yield Violation("spec.initContainers", what, f"use at most {CONTAINERS_MAX}")
+    yield from at_most(CONTAINERS_MAX, "containers", containers, path)
+    yield from at_most(CONTAINERS_MAX, "init containers", init_containers, "spec.initContainers")
     names: dict[str, str] = {}
     common = set(Source)
     ports: dict[tuple[Protocol, int], str] = {}
@@ -125,10 +122,11 @@ def container_violations(container: Container, path: str) -> Iterator[Violation]
     ):
         if probe is not None:
             yield from _probe(probe, container.ports, f"{path}.{key}")
-    if container.security_context is not None:
-        yield from security_violations(container.security_context, f"{path}.securityContext")
-        yield from outside_violations(container, container.security_context, f"{path}.securityContext")
-        yield from _runtime_class(container, container.security_context.runtime_class_name, path)
+    if (context := container.security_context) is not None:
+        here = f"{path}.securityContext"
+        yield from security_violations(context, here)
+        yield from outside_violations(container, context, here)
+        yield from _mismatch(container, context.runtime_class_name, f"{here}.runtimeClassName")
 
 
 def _source(container: Container, path: str) -> Iterator[Violation]:
@@ -144,8 +142,7 @@ def _source(container: Container, path: str) -> Iterator[Violation]:
 
 
 def _ports(ports: Sequence[ContainerPort], path: str) -> Iterator[Violation]:
-    if len(ports) > PORTS_MAX:
-        yield Violation(path, f"{len(ports)} ports are too many", f"use at most {PORTS_MAX}")
+    yield from at_most(PORTS_MAX, "ports", ports, path)
     names: dict[str, int] = {}
     for index, port in enumerate(ports):
         here = f"{path}[{index}]"
@@ -273,10 +270,6 @@ def runtime_class_violations(containers: Sequence[Container], name: str, path: s
         if not (container.security_context and container.security_context.runtime_class_name):
             yield from _mismatch(container, name, f"{path}.runtimeClassName")
             return
-
-
-def _runtime_class(container: Container, name: str, path: str) -> Iterator[Violation]:
-    yield from _mismatch(container, name, f"{path}.securityContext.runtimeClassName")
 
 
 def _mismatch(container: Container, name: str, path: str) -> Iterator[Violation]:

@@ -18,7 +18,7 @@ from cloudless.core.spec import (
 )
 from cloudless.core.syntax.labels import is_label_key
 from cloudless.core.syntax.quantity import format_bytes
-from cloudless.core.violations import Violation, printable
+from cloudless.core.violations import Violation, at_most, printable
 
 ENV_MAX: Final = 1000
 ENV_SOURCES_MAX: Final = 64
@@ -47,8 +47,7 @@ def text_violations(text: str, path: str) -> Iterator[Violation]:
 
 def env_violations(container: Container, path: str) -> Iterator[Violation]:
     """Rules of one container's `env` and `envFrom`."""
-    if len(container.env) > ENV_MAX:
-        yield Violation(f"{path}.env", f"{len(container.env)} variables are too many", f"use at most {ENV_MAX}")
+    yield from at_most(ENV_MAX, "variables", container.env, f"{path}.env")
     seen: dict[str, int] = {}
     for index, variable in enumerate(container.env):
         here = f"{path}.env[{index}]"
@@ -63,9 +62,7 @@ def env_violations(container: Container, path: str) -> Iterator[Violation]:
         seen.setdefault(variable.name, index)
         yield from text_violations(variable.value, f"{here}.value")
         yield from _value_source(variable, f"{here}.valueFrom")
-    if len(container.env_from) > ENV_SOURCES_MAX:
-        what = f"{len(container.env_from)} sources are too many"
-        yield Violation(f"{path}.envFrom", what, f"use at most {ENV_SOURCES_MAX}")
+    yield from at_most(ENV_SOURCES_MAX, "sources", container.env_from, f"{path}.envFrom")
     for index, source in enumerate(container.env_from):
         yield from _env_source(source, f"{path}.envFrom[{index}]")
 

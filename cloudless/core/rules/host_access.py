@@ -8,7 +8,7 @@ from typing import Final
 
 from cloudless.core.host_access import split_entry
 from cloudless.core.spec import Container, Device, HostPathVolume, WorkloadSpec, containers_by_path
-from cloudless.core.violations import Violation
+from cloudless.core.violations import Violation, at_most
 
 DEVICES_MAX: Final = 64
 ENTRIES_MAX: Final = 256  # of each of an owner's lists
@@ -74,8 +74,7 @@ def _devices(container: Container, path: str) -> Iterator[Violation]:
     if container.process or container.module:
         have = "a process" if container.process else "a module"
         yield Violation(path, f"{have} does not support devices", "leave them out, or use only an image")
-    if len(container.devices) > DEVICES_MAX:
-        yield Violation(path, f"{len(container.devices)} devices are too many", f"use at most {DEVICES_MAX}")
+    yield from at_most(DEVICES_MAX, "devices", container.devices, path)
     targets: set[str] = set()
     for index, device in enumerate(container.devices):
         here = f"{path}[{index}]"

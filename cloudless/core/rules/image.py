@@ -8,7 +8,7 @@ from typing import Final
 
 from cloudless.core.spec import Container, ImagePullPolicy, SecretReference
 from cloudless.core.syntax.labels import is_dns_name
-from cloudless.core.violations import Violation
+from cloudless.core.violations import Violation, at_most
 
 _DOMAIN: Final = (
     r"(?:[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?)(?:\.[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?)*(?::\d{1,5})?"
@@ -47,8 +47,7 @@ def source_violations(container: Container, path: str) -> Iterator[Violation]:
 
 def pull_secret_violations(references: tuple[SecretReference, ...], path: str) -> Iterator[Violation]:
     """Rules of a workload's `imagePullSecrets`."""
-    if len(references) > PULL_SECRETS_MAX:
-        yield Violation(path, f"{len(references)} secrets are too many", f"use at most {PULL_SECRETS_MAX}")
+    yield from at_most(PULL_SECRETS_MAX, "secrets", references, path)
     seen: set[str] = set()
     for index, reference in enumerate(references):
         here = f"{path}[{index}].name"

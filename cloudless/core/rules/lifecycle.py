@@ -18,7 +18,7 @@ from cloudless.core.spec import (
     containers_by_path,
 )
 from cloudless.core.syntax.signal_names import is_signal
-from cloudless.core.violations import Violation, bounded, duration
+from cloudless.core.violations import Violation, at_most, bounded, duration
 
 HOOKS_MAX: Final = 32
 GROUPS_MAX: Final = 64
@@ -108,8 +108,7 @@ def _health_check(check: HealthCheck, path: str) -> Iterator[Violation]:
 
 
 def _hooks(hooks: Sequence[Hook], container: Container, path: str) -> Iterator[Violation]:
-    if len(hooks) > HOOKS_MAX:
-        yield Violation(path, f"{len(hooks)} hooks are too many", f"use at most {HOOKS_MAX}")
+    yield from at_most(HOOKS_MAX, "hooks", hooks, path)
     for index, hook in enumerate(hooks):
         here = f"{path}[{index}]"
         kinds = [key for key, stated in (("exec", hook.exec), ("http", hook.http), ("sleep", hook.sleep_ms)) if stated]
@@ -151,8 +150,7 @@ def _accounts(context: SecurityContext, path: str, *, have: str) -> Iterator[Vio
         if name and have:
             yield Violation(f"{path}.{key}", f"{have} has no image in which to look up a {key}", f"use {other}")
     groups = context.supplemental_groups
-    if len(groups) > GROUPS_MAX:
-        yield Violation(f"{path}.supplementalGroups", f"{len(groups)} groups are too many", f"use at most {GROUPS_MAX}")
+    yield from at_most(GROUPS_MAX, "groups", groups, f"{path}.supplementalGroups")
     if groups and have:
         yield Violation(f"{path}.supplementalGroups", f"{have} does not support additional groups", _IMAGE_REMEDY)
     for index, name in enumerate(groups):

@@ -8,7 +8,7 @@ from typing import Final
 from cloudless.core.spec import Affinity, AntiAffinity, NodeAffinity, Placement
 from cloudless.core.syntax.label_matching import validate_requirements
 from cloudless.core.syntax.labels import is_label_key, is_label_value
-from cloudless.core.violations import Violation, bounded
+from cloudless.core.violations import Violation, at_most, bounded
 
 WEIGHT_MAX: Final = 100
 NODE_TERMS_MAX: Final = 64
@@ -47,9 +47,7 @@ def _term(term: Affinity | AntiAffinity, path: str) -> Iterator[Violation]:
     elif term.workload and term.match_expressions:
         yield Violation(path, "a term names a workload or labels, not both", "remove workload or matchExpressions")
     yield from validate_requirements(term.match_expressions, f"{path}.matchExpressions")
-    if len(term.match_labels) > LABELS_MAX:
-        what = f"{len(term.match_labels)} labels are too many"
-        yield Violation(f"{path}.matchLabels", what, f"use at most {LABELS_MAX}")
+    yield from at_most(LABELS_MAX, "labels", term.match_labels, f"{path}.matchLabels")
     for key, value in term.match_labels.items():
         if not is_label_key(key) or not is_label_value(value):
             what = f"{key[:80]}={value[:80]} is not a label"

@@ -33,7 +33,7 @@ from cloudless.core.rules.egress import how_to_write, is_host
 from cloudless.core.rules.validation import validate_labels, validate_name
 from cloudless.core.spec import Metadata, Protocol, WorkloadType
 from cloudless.core.syntax.labels import is_dns_label, is_label_key
-from cloudless.core.violations import Violation, bounded
+from cloudless.core.violations import Violation, at_most, bounded
 
 RULES_MAX: Final = 32  # of a policy
 WORDS_MAX: Final = 256  # of a list
@@ -87,8 +87,7 @@ def _spec(spec: PolicySpec, namespace: str) -> Iterator[Violation]:
         yield Violation(
             "spec.rules", "a policy needs at least one rule", "add one with a name, an effect and a condition"
         )
-    if len(spec.rules) > RULES_MAX:
-        yield Violation("spec.rules", f"{len(spec.rules)} rules are too many", f"use at most {RULES_MAX}")
+    yield from at_most(RULES_MAX, "rules", spec.rules, "spec.rules")
     names: dict[str, int] = {}
     for index, rule in enumerate(spec.rules[:RULES_MAX]):
         path = f"spec.rules[{index}]"

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from cloudless.core.spec import MANUAL, CanaryStep, Rollout, RolloutStrategy, WorkloadSpec, WorkloadType
-from cloudless.core.violations import Violation, bounded, duration
+from cloudless.core.violations import Violation, at_most, bounded, duration
 
 REPLICAS_MAX: Final = 10_000
 STEPS_MAX: Final = 32
@@ -62,8 +62,7 @@ def _canary(rollout: Rollout, path: str) -> Iterator[Violation]:
     elif rollout.canary is not None:
         remedy = "set strategy: Canary, or remove it"
         yield Violation(f"{path}.canary", "only the strategy Canary has steps", remedy)
-    if len(steps) > STEPS_MAX:
-        yield Violation(f"{path}.canary.steps", f"{len(steps)} steps are too many", f"use at most {STEPS_MAX}")
+    yield from at_most(STEPS_MAX, "steps", steps, f"{path}.canary.steps")
     before = 0
     for index, step in enumerate(steps):
         yield from _step(step, f"{path}.canary.steps[{index}]", before)

@@ -17,7 +17,7 @@ from cloudless.core.spec import (
     all_containers,
     containers_by_path,
 )
-from cloudless.core.violations import Violation, printable
+from cloudless.core.violations import Violation, at_most, printable
 
 SECCOMP_TYPES: Final = ("RuntimeDefault", "Strict", "Localhost", "Unconfined")
 APP_ARMOR_TYPES: Final = ("RuntimeDefault", "Localhost", "Unconfined")
@@ -214,8 +214,7 @@ def confinement_violations(context: SecurityContext, path: str) -> Iterator[Viol
             yield from _profile(profile, types, f"{path}.{key}")
     if context.se_linux_options is not None:
         yield from _selinux(context.se_linux_options, f"{path}.seLinuxOptions")
-    if len(context.sysctls) > SYSCTLS_MAX:
-        yield Violation(f"{path}.sysctls", f"{len(context.sysctls)} sysctls are too many", f"use at most {SYSCTLS_MAX}")
+    yield from at_most(SYSCTLS_MAX, "sysctls", context.sysctls, f"{path}.sysctls")
     seen: dict[str, int] = {}
     for index, sysctl in enumerate(context.sysctls):
         here = f"{path}.sysctls[{index}]"

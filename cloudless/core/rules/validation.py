@@ -47,17 +47,7 @@ from cloudless.core.spec import (
 )
 from cloudless.core.storage.bucket_access import bucket_use_violations
 from cloudless.core.syntax.labels import NAME_LENGTH_MAX, is_dns_label, is_dns_name, is_label_key, is_label_value
-from cloudless.core.violations import Violation, bounded, duration
-
-__all__ = [
-    "Violation",
-    "validate",
-    "validate_labels",
-    "validate_metadata",
-    "validate_name",
-    "validate_replicas",
-    "validate_spec",
-]
+from cloudless.core.violations import Violation, at_most, bounded, duration
 
 REPLICAS_MAX: Final = 10_000
 PRIORITY_MAX: Final = 100
@@ -192,8 +182,7 @@ def _placement(placement: Placement) -> Iterator[Violation]:
         ("spread", placement.spread),
     )
     for key, items in terms:
-        if len(items) > TERMS_MAX:
-            yield Violation(f"{path}.{key}", f"{len(items)} terms are too many", f"use at most {TERMS_MAX}")
+        yield from at_most(TERMS_MAX, "terms", items, f"{path}.{key}")
     for index, toleration in enumerate(placement.tolerations):
         yield from _toleration(toleration, f"{path}.tolerations[{index}]")
     for index, wish in enumerate(placement.affinity):
@@ -205,8 +194,7 @@ def _placement(placement: Placement) -> Iterator[Violation]:
 
 
 def _names(names: Sequence[str], path: str) -> Iterator[Violation]:
-    if len(names) > TERMS_MAX:
-        yield Violation(path, f"{len(names)} names are too many", f"use at most {TERMS_MAX}")
+    yield from at_most(TERMS_MAX, "names", names, path)
     seen: dict[str, int] = {}
     for index, name in enumerate(names):
         if not name or not is_label_value(name):

@@ -24,7 +24,7 @@ from cloudless.core.spec import (
 )
 from cloudless.core.syntax.labels import is_dns_label, is_dns_name, is_label_key, is_label_value
 from cloudless.core.syntax.quantity import format_bytes
-from cloudless.core.violations import Violation, printable
+from cloudless.core.violations import Violation, at_most, printable
 
 VOLUMES_MAX: Final = 256
 MOUNT_PATH_LENGTH_MAX: Final = 1024
@@ -85,8 +85,7 @@ def mount_path_problem(path: str) -> str:
 def volumes_violations(spec: WorkloadSpec, path: str) -> Iterator[Violation]:
     """Rules of the volumes, at `path`.volumes, and of what the containers mount."""
     here = f"{path}.volumes"
-    if len(spec.volumes) > VOLUMES_MAX:
-        yield Violation(here, f"{len(spec.volumes)} volumes are too many", f"use at most {VOLUMES_MAX}")
+    yield from at_most(VOLUMES_MAX, "volumes", spec.volumes, here)
     names: dict[str, int] = {}
     by_name = {volume.name: volume for volume in spec.volumes}
     containers = {container.name for container in all_containers(spec)}
@@ -179,8 +178,7 @@ def _persistent(
 def mounts_violations(container: Container, path: str) -> Iterator[Violation]:
     """Rules of one container's mounts by themselves."""
     here = f"{path}.volumeMounts"
-    if len(container.volume_mounts) > VOLUMES_MAX:
-        yield Violation(here, f"{len(container.volume_mounts)} mounts are too many", f"use at most {VOLUMES_MAX}")
+    yield from at_most(VOLUMES_MAX, "mounts", container.volume_mounts, here)
     paths: dict[str, int] = {}
     for index, mount in enumerate(container.volume_mounts):
         one = f"{here}[{index}]"

@@ -34,10 +34,10 @@ from cloudless.core.model import Workload, WorkloadRecord
 from cloudless.core.quick import quick_frozen
 from cloudless.core.rules import defaults, validation
 from cloudless.core.rules.stateful import ordinal_name_violations
-from cloudless.core.rules.validation import Violation
 from cloudless.core.spec import Metadata, WorkloadSpec, WorkloadType
 from cloudless.core.syntax.labels import COMPOSE_SERVICE
 from cloudless.core.translated import image_volumes
+from cloudless.core.violations import Violation
 from cloudless.errors import AlreadyExists, CloudlessError, Conflict, InvalidArgument, NotFound, Unavailable, from_code
 from cloudless.request_size import WORKLOAD_BYTES_MAX
 
