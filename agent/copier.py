@@ -20,6 +20,7 @@ import signal
 import stat
 import struct
 import sys
+from collections.abc import Collection
 from dataclasses import asdict, dataclass
 from typing import Any, Final
 
@@ -28,8 +29,7 @@ from cloudless.archive.report import Report
 from cloudless.archive.tarstream import BadArchive, last_name
 from cloudless.archive.unpacking import Owners, Unpacker
 from cloudless.errors import CloudlessError, FailedPrecondition, Internal, InvalidArgument, NotFound, ResourceExhausted
-
-_libc = ctypes.CDLL(None, use_errno=True)
+from cloudless.host.linux import checked, libc
 
 _OPENAT2: Final = 437  # on every architecture
 _RESOLVE_NO_MAGICLINKS, _RESOLVE_IN_ROOT = 0x02, 0x10
@@ -66,7 +66,7 @@ def main() -> None:
     report, failure = Report(), None
     signal.signal(signal.SIGTERM, _stop)
     try:
-        _checked(_libc.prctl(_PR_SET_PDEATHSIG, signal.SIGTERM), "prctl")
+        checked(libc.prctl(_PR_SET_PDEATHSIG, signal.SIGTERM), "prctl")
         resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
         os.umask(0o022)
         root = _open_root(plan)
@@ -81,11 +81,11 @@ def main() -> None:
     except BadArchive as error:
         failure = InvalidArgument(str(error), reason="BadArchive")
     except OSError as error:
-        failure = _of_system(error, plan.path)
-    said: dict[str, Any] = asdict(report)
+        failure = _from_os_error(error, plan.path)
+    line: dict[str, Any] = asdict(report)
     if failure is not None:
-        said |= {"error": failure.code, "message": failure.message, "reason": failure.reason, "remedy": failure.remedy}
-    os.write(2, json.dumps(said).encode() + b"\n")
+        line |= {"error": failure.code, "message": failure.message, "reason": failure.reason, "remedy": failure.remedy}
+    os.write(2, json.dumps(line).encode() + b"\n")
 
 
 def _open_root(plan: Plan) -> int:
@@ -111,7 +111,7 @@ def upload(plan: Plan, root: int) -> Report:
             unpacker.feed(data)
         report = unpacker.finish()
         if plan.durable:
-            _checked(_libc.syncfs(base), "syncfs")
+            checked(libc.syncfs(base), "syncfs")
         return report
     finally:
         unpacker.abandon()
@@ -175,7 +175,7 @@ def resolve(root: int, path: str, flags: int) -> int:
     how = struct.pack("=QQQ", flags | os.O_CLOEXEC, 0, _RESOLVE_IN_ROOT | _RESOLVE_NO_MAGICLINKS)
     encoded = os.fsencode(path)
     for _ in range(16):
-        found = int(_libc.syscall(_OPENAT2, root, encoded, how, ctypes.c_size_t(len(how))))
+        found = int(libc.syscall(_OPENAT2, root, encoded, how, ctypes.c_size_t(len(how))))
         if found >= 0:
             return found
         number = ctypes.get_errno()
@@ -193,41 +193,43 @@ def confine(plan: Plan) -> None:
         own, theirs = (os.stat(f"/proc/{pid}/ns/user").st_ino for pid in ("self", plan.pid))
         if own != theirs:
             namespace = os.open(f"/proc/{plan.pid}/ns/user", os.O_RDONLY | os.O_CLOEXEC)
-            _checked(_libc.setns(namespace, _CLONE_NEWUSER), "joining the user namespace")
+            checked(libc.setns(namespace, _CLONE_NEWUSER), "joining the user namespace")
             os.close(namespace)
     if plan.uid is None:
         return
     for capability in range(64):
         if capability not in plan.capabilities:
-            _libc.prctl(_PR_CAPBSET_DROP, capability)  # EINVAL past the last one that the kernel has
-    _checked(_libc.prctl(_PR_SET_KEEPCAPS, 1), "keeping capabilities")
+            libc.prctl(_PR_CAPBSET_DROP, capability)  # EINVAL past the last one that the kernel has
+    checked(libc.prctl(_PR_SET_KEEPCAPS, 1), "keeping capabilities")
     os.setgroups(plan.groups)
     os.setresgid(plan.gid, plan.gid, plan.gid)
     os.setresuid(plan.uid, plan.uid, plan.uid)
     mask = sum(1 << capability for capability in plan.capabilities)
     low, high = mask & 0xFFFF_FFFF, mask >> 32
     header = struct.pack("=Ii", _CAPABILITY_VERSION_3, 0)
-    _checked(_libc.capset(header, struct.pack("=6I", low, low, 0, high, high, 0)), "capset")
-    _checked(_libc.prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0), "no_new_privs")
-    _checked(_libc.prctl(_PR_SET_PDEATHSIG, signal.SIGTERM), "prctl")  # changing the user clears it
+    checked(libc.capset(header, struct.pack("=6I", low, low, 0, high, high, 0)), "capset")
+    checked(libc.prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0), "no_new_privs")
+    checked(libc.prctl(_PR_SET_PDEATHSIG, signal.SIGTERM), "prctl")  # changing the user clears it
 
 
 def _join_cgroups(pid: int) -> None:
     """Called after all imports, so that the container is charged only for the memory of the copy itself."""
-    with open(f"/proc/{pid}/cgroup") as file:
-        theirs = [line.rstrip("\n").split(":", 2) for line in file]
-    with open("/proc/self/cgroup") as file:
-        own = {line.split(":", 2)[1]: line.rstrip("\n").split(":", 2)[2] for line in file}
-    mounts = _hierarchies()
-    for _, controllers, path in theirs:
-        if own.get(controllers) == path or controllers not in mounts:
-            continue
-        with open(f"{mounts[controllers]}{path.rstrip('/')}/cgroup.procs", "w") as file:
-            file.write("0")
+    own = _cgroups_of("self")
+    mounts = _hierarchies(own)
+    for controllers, path in _cgroups_of(str(pid)).items():
+        if own.get(controllers) != path and controllers in mounts:
+            with open(f"{mounts[controllers]}{path.rstrip('/')}/cgroup.procs", "w") as file:
+                file.write("0")
 
 
-def _hierarchies() -> dict[str, str]:
-    """Where each cgroup hierarchy is mounted, by its controllers as /proc/PID/cgroup spells them; "" is version 2."""
+def _cgroups_of(process: str) -> dict[str, str]:
+    """The process's cgroup in each hierarchy, by that hierarchy's controllers; "" is version 2."""
+    with open(f"/proc/{process}/cgroup") as file:
+        return {controllers: path for _, controllers, path in (line.rstrip("\n").split(":", 2) for line in file)}
+
+
+def _hierarchies(names: Collection[str]) -> dict[str, str]:
+    """The mount point of each of these cgroup hierarchies, which are named as in `_cgroups_of`."""
     found: dict[str, str] = {}
     with open("/proc/self/mountinfo") as file:
         for line in file:
@@ -239,25 +241,13 @@ def _hierarchies() -> dict[str, str]:
             if kind == "cgroup2":
                 found.setdefault("", point)
                 continue
-            words = set(options.split(","))
-            for line_ in _own_controllers():
-                if set(line_.split(",")) <= words:
-                    found.setdefault(line_, point)
+            for name in names:
+                if name and set(name.split(",")) <= set(options.split(",")):
+                    found.setdefault(name, point)
     return found
 
 
-def _own_controllers() -> list[str]:
-    with open("/proc/self/cgroup") as file:
-        return [controllers for controllers in (line.split(":", 2)[1] for line in file) if controllers]
-
-
-def _checked(result: int, what: str) -> None:
-    if result < 0:
-        number = ctypes.get_errno()
-        raise OSError(number, f"{what}: {os.strerror(number)}")
-
-
-def _of_system(error: OSError, path: str) -> CloudlessError:
+def _from_os_error(error: OSError, path: str) -> CloudlessError:
     text = error.strerror or str(error)
     match error.errno:
         case errno.ENOENT:

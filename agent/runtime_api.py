@@ -200,7 +200,7 @@ class VolumesRequested(FailedPrecondition):
     """The container starts once the coordinator has added volumes at these `VOLUME`s of its image."""
 
     def __init__(self, paths: tuple[str, ...]) -> None:
-        super().__init__(f"waits for a volume at {', '.join(paths)[:200]}", reason=REQUESTED)
+        super().__init__(f"waiting for a volume at {', '.join(paths)[:200]}", reason=REQUESTED)
         self.paths = paths
 
 

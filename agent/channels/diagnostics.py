@@ -53,7 +53,7 @@ async def ping(overlay: Overlay | None, asked: pb.PingOpen, stream: Stream) -> N
 async def diagnose(overlay: Overlay | None, asked: pb.DiagnoseOpen, stream: Stream) -> None:
     async def work() -> None:
         if overlay is None:
-            text = "the node does not need it: it runs no containers, and its replicas have no addresses of their own"
+            text = "not needed: this node runs no containers, and its replicas have no addresses of their own"
             findings = [Finding(OK, "overlay", text)]
         else:
             findings = diagnosis.examine(await overlay.facts(asked.away))

@@ -22,7 +22,7 @@ def storage_findings(config: AgentConfig) -> Iterator[Finding]:
     """Yields nothing on a device that supports the object store but has never taken part in it."""
     if why_not := support.missing():
         text = f"this device can neither hold nor serve objects: {why_not}"
-        yield Finding(WARNING, _CHECK, text, "reinstall the agent on x86-64 or arm64 Linux, if it should")
+        yield Finding(WARNING, _CHECK, text, "to store objects here, reinstall the agent on x86-64 or arm64 Linux")
         return
     yield from _certificate(config)
     yield from _ports(config)

@@ -81,7 +81,7 @@ class PressureWatch:
         self._state = decision.state
         for word in Word:
             if (word.value in self.said) != (word.value in before):
-                step = "short->well" if word.value in before else "well->short"
+                step = "low->ok" if word.value in before else "ok->low"
                 log.warning("node.pressure", resource=word.value, transition=step, message=decision.stories[word])
             PRESSURE.labels(word.value).set(word.value in self.said)
         clearing = self._clears()

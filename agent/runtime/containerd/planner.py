@@ -74,6 +74,17 @@ class Planner:
         self.starter = Starter(self.folders.starts)
         self.parent = ParentCgroup(self.config.cgroup_prefix)
 
+    async def fetch_secrets(self, sandbox: Sandbox, container: Container, lock: asyncio.Lock) -> None:
+        """Takes the replica's `lock` itself, so that it is not held while a coordinator is asked for secrets."""
+        if fetched := await self.secrets.fetch(sandbox, container):
+            async with lock:
+                if sandbox.replica_id in self.sandboxes:
+                    await self.secrets.keep(sandbox.replica_id, fetched)
+        if self.accounts.outdated(sandbox):
+            async with lock:
+                if sandbox.replica_id in self.sandboxes:
+                    await self.prepare_account(sandbox)
+
     def outdated(self, sandbox: Sandbox) -> bool:
         """Whether `update_files` has work to do. Needs no lock."""
         return sandbox.replica_id in self.sandboxes and bool(

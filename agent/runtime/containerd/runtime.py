@@ -236,7 +236,6 @@ class ContainerdRuntime:
     def _close_fifos(self) -> None:
         if self._abandoned is not None:
             self._abandoned.close()
-            self._abandoned = None
 
     async def describe(self) -> tuple[RuntimeInfo, tuple[Feature, ...]]:
         await self._refresh_host()
@@ -390,7 +389,7 @@ class ContainerdRuntime:
     async def prepare_image(self, sandbox: Sandbox, container: Container, *, tell: Callable[[str, str], None]) -> str:
         if not container.image:
             return ""
-        await self._fetch_secrets(sandbox, container)
+        await self._planner.fetch_secrets(sandbox, container, self._lock(sandbox.replica_id))
         if container.image == builtin.IMAGE:
             await self._images.worker.ensure()
         record = None
@@ -401,17 +400,6 @@ class ContainerdRuntime:
         return await self._images.keeper.prepare(
             container, tell=tell, secrets=secrets, demands=sandbox.signatures, ran=ran
         )
-
-    async def _fetch_secrets(self, sandbox: Sandbox, container: Container) -> None:
-        """Fetches before taking the replica's lock, so that the lock is not held while waiting for the coordinator."""
-        if fetched := await self._planner.secrets.fetch(sandbox, container):
-            async with self._lock(sandbox.replica_id):
-                if sandbox.replica_id in self._sandboxes:
-                    await self._planner.secrets.keep(sandbox.replica_id, fetched)
-        if self._planner.accounts.outdated(sandbox):
-            async with self._lock(sandbox.replica_id):
-                if sandbox.replica_id in self._sandboxes:
-                    await self._planner.prepare_account(sandbox)
 
     async def pull_image(self, reference: str, *, tell: Callable[[str, str], None]) -> Image:
         return await self._images.keeper.pull(reference, tell=tell, every_s=_PULL_PROGRESS_S)

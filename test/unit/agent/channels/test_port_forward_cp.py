@@ -278,7 +278,7 @@ def archive(**files: bytes) -> bytes:
     return buffer.getvalue()
 
 
-async def test_files_go_in_and_out(node: Node) -> None:
+async def test_files_are_uploaded_and_downloaded(node: Node) -> None:
     data = os.urandom(700_000)
     pipe = node.open(copy=pb.CopyOpen(replica_id="r1", path="/", upload=True, contents=True))
     await pipe.until("ready")
@@ -300,7 +300,7 @@ async def test_files_go_in_and_out(node: Node) -> None:
         assert read.read() == data
 
 
-async def test_an_upload_that_is_not_whole_leaves_nothing(node: Node) -> None:
+async def test_incomplete_upload_leaves_no_files(node: Node) -> None:
     for end in ("hung up", "no end", "no archive", "wrong frame"):
         pipe = node.open(copy=pb.CopyOpen(replica_id="r1", path="/", upload=True, contents=True))
         await pipe.until("ready")

@@ -152,7 +152,7 @@ async def test_a_channel_waits_until_a_restarted_agent_has_adopted_its_replicas(
 
 
 @pytest.mark.parametrize("kind", ["logs", "exec", "port", "copy"])
-async def test_an_agent_that_cannot_list_its_replicas_does_not_call_one_absent(node: Node, monkeypatch, kind) -> None:
+async def test_replica_is_not_reported_missing_before_the_first_listing(node: Node, monkeypatch, kind) -> None:
     monkeypatch.setattr("cloudless.agent.channels.server._ADOPTION_S", 0)
     node.replicas.known = {}
     node.replicas.ready.clear()
@@ -189,7 +189,7 @@ async def test_following_ends_when_the_replica_is_gone(node: Node) -> None:
 
 
 @pytest.mark.parametrize("end", [None, Unavailable("the connection broke")])
-async def test_following_ends_when_the_other_side_hangs_up(node: Node, end: Exception | None) -> None:
+async def test_following_ends_when_the_peer_disconnects(node: Node, end: Exception | None) -> None:
     pipe = node.open(logs=pb.LogsOpen(replica_id="r1", tail_lines=-1, follow=True))
     await pipe.next()
     await pipe.next()
@@ -432,7 +432,7 @@ async def test_pull_reports_progress_and_is_cancelled_with_the_channel(node: Nod
     assert end.error_remedy == "check the name"
 
 
-async def test_images_are_pruned_but_for_what_is_assigned(node: Node) -> None:
+async def test_prune_keeps_assigned_images(node: Node) -> None:
     node.device.images = {name: Image(name, "sha256:1", 3) for name in ("i", "old")}
     frames = await node.open(prune_images=pb.PruneImagesOpen()).all()
     assert [f.image.reference for f in frames if f.WhichOneof("frame") == "image"] == ["old"]
@@ -476,7 +476,7 @@ def serve(offset: int = 0, digest: str = "sha256:1") -> dict[str, Any]:
     return {"serve_blob": pb.ServeBlobOpen(repository="r.lan/team/app", digest=digest, offset=offset)}
 
 
-async def test_a_blob_is_given_as_far_as_it_is_acknowledged(sharing: Node) -> None:
+async def test_blob_transfer_is_flow_controlled(sharing: Node) -> None:
     pipe = sharing.open(**serve(offset=100))
     assert (await pipe.next()).channel_id
     assert (await pipe.next()).ready.blob_bytes == len(BLOB)

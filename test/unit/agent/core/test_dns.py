@@ -100,7 +100,7 @@ def test_names_have_addresses_of_the_families_that_their_service_asks_for(
 
 
 @pytest.mark.parametrize("name", ["example.com", "cloudless", "1.1.1.1.in-addr.arpa", "x.1.0.192.10.in-addr.arpa", ""])
-def test_other_names_are_asked_elsewhere(name: str) -> None:
+def test_external_names_are_forwarded_upstream(name: str) -> None:
     assert answer(name) is None
 
 

@@ -217,7 +217,7 @@ def test_each_field_comes_from_the_manifest_then_the_image_then_docker():
         (Resources(unlimited=True), "killed first; reserve what it needs with resources.requests.memory"),
     ],
 )
-def test_a_kill_for_memory_names_the_limit(resources, ending):
+def test_oom_kill_message_names_the_limit(resources, ending):
     h = started(replace(MAIN, resources=resources), restart_policy=RestartPolicy(RestartPolicyKind.NEVER))
     exits(h, "main", 137, oom=True)
     assert status_of(h.state).message.endswith(ending)

@@ -247,7 +247,7 @@ def node(tmp_path: Path) -> Node:
     return Node(tmp_path)
 
 
-async def test_replicas_go_one_by_one_while_memory_is_short(node: Node) -> None:
+async def test_memory_pressure_evicts_one_replica_at_a_time(node: Node) -> None:
     node.run("daemon", type=WorkloadType.SYSTEM, priority=0, used=900 * MIB)
     node.run("greedy", used=500 * MIB)
     node.run("modest", used=5 * MIB)
@@ -302,7 +302,7 @@ async def test_pressure_is_reported_with_nothing_to_evict(node: Node) -> None:
     assert node.evicted == []
 
 
-async def test_on_a_full_disk_unused_images_go_before_any_replica(node: Node) -> None:
+async def test_disk_pressure_prunes_images_before_evicting(node: Node) -> None:
     node.run("web")
     node.free_bytes = GIB // 2
     node.unused = [GIB // 4, GIB // 2, GIB // 2, GIB]

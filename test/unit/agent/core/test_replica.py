@@ -148,14 +148,14 @@ def check(story: Story, h: Harness) -> None:
 
 
 @pytest.mark.parametrize("story", STORIES, ids=lambda s: s.name)
-def test_story(story: Story) -> None:
+def test_event_sequence(story: Story) -> None:
     h = tell(story, kill_at=None)
     check(story, h)
     for kill_at in range(1, h.steps + 1):
         check(story, tell(story, kill_at=kill_at))
 
 
-def test_every_event_may_come_twice() -> None:
+def test_duplicate_events_are_harmless() -> None:
     for story in STORIES:
         h = Harness(story.assignment)
         post = h.post
@@ -194,7 +194,7 @@ def test_unknown_replica_is_stopped_and_not_journaled() -> None:
     assert not any(isinstance(e, m.Remember) for e in effects)
 
 
-def test_an_end_is_announced_with_its_cause_and_the_pause() -> None:
+def test_exit_is_announced_with_its_cause_and_backoff() -> None:
     h = tell(Story("", assignment(K.ALWAYS), (exits(137, oom=True),), P.READY, 2), kill_at=None)
     ends = [a for a in h.announced if isinstance(a, m.AnnounceEnd)]
     assert ends == [m.AnnounceEnd("c0", 0, "OOMKilled", 137, restarts=True, delay_ms=1_000)]
@@ -224,7 +224,7 @@ def asked(h: Harness, kind: type) -> list:
 EXEC = PreStop(exec=ExecProbe(("drain",)))
 
 
-def test_the_hooks_time_is_part_of_the_grace() -> None:
+def test_hook_time_counts_against_the_grace_period() -> None:
     h = settled(assignment(K.ALWAYS, pre_stop=EXEC))
     h.pending.clear()
     stop(h)
@@ -286,7 +286,7 @@ def test_a_container_that_does_not_run_has_no_hook() -> None:
 
 
 @pytest.mark.parametrize("after_hook", [False, True])
-def test_an_agent_that_comes_back_goes_on_with_the_stop(after_hook: bool) -> None:
+def test_restarted_agent_resumes_the_stop(after_hook: bool) -> None:
     h = settled(assignment(K.ALWAYS, pre_stop=EXEC))
     h.pending.clear()
     stop(h)

@@ -241,7 +241,7 @@ def test_cgroup_v1_limits(make):
         (OwnerConfig(share=0.0), 0, 0),
     ],
 )
-def test_owners_offer_less_never_more(make, tmp_path, owner, cpu, memory):
+def test_owner_limits_only_reduce_capacity(make, tmp_path, owner, cpu, memory):
     offered = capacity.offered(make(VPS), owner, tmp_path)
     assert (offered.cpu_millis, offered.memory_bytes) == (cpu, memory)
 
@@ -314,7 +314,7 @@ def test_addresses_leave_out_the_replicas_bridge(make):
         ({}, "", False),
     ],
 )
-def test_the_link(make, files, interface, cellular):
+def test_metered_link_detection(make, files, interface, cellular):
     system = make(files)
     assert network.default_interface(system) == interface
     assert network.is_cellular(system, interface) is cellular
@@ -325,7 +325,7 @@ def test_the_speed_of_the_link(make):
     assert network.egress_bps(make(PHONE)) == 0
 
 
-def test_features_say_why_not(make):
+def test_unavailable_features_give_a_reason(make):
     pi = make(RASPBERRY_PI)
     assert found(pi, "landlock") == Feature("landlock", True, "ABI 4")
     assert found(pi, "cgroup-v2") == Feature("cgroup-v2", True, "cpu pids")
@@ -335,7 +335,7 @@ def test_features_say_why_not(make):
     assert "not permitted" in found(pi, "userns").detail
 
 
-def test_features_of_the_others(make, tmp_path):
+def test_features_of_other_devices(make, tmp_path):
     laptop = make(LAPTOP)
     assert found(laptop, "apparmor").available
     assert not found(laptop, "selinux").available
@@ -432,7 +432,7 @@ def sampler_of(directory, system, clock, *, metered=False):
     return UsageSampler(directory, system, conditions)
 
 
-def test_samples_tell_use_since_the_last_one(make, tmp_path):
+def test_sample_reports_usage_since_the_previous_one(make, tmp_path):
     files = LAPTOP | {"/proc/stat": STAT.format(user=100, idle=900)}
     clock = Clock()
     sampler = sampler_of(tmp_path, make(files), clock)
@@ -471,7 +471,7 @@ def test_power_and_link_state_are_refreshed_periodically(make, tmp_path):
         ('{"percentage": "unknown"}', power.Power("unknown", -1)),
     ],
 )
-async def test_android_is_asked_for_the_battery_that_it_hides(make, tmp_path, monkeypatch, said, expected):
+async def test_hidden_android_battery_is_read_through_termux(make, tmp_path, monkeypatch, said, expected):
     program = tmp_path / "bin" / "termux-battery-status"
     program.parent.mkdir()
     program.write_text(f"#!/bin/sh\necho '{said}'\n")
@@ -492,7 +492,7 @@ async def test_android_is_asked_for_the_battery_that_it_hides(make, tmp_path, mo
     assert power.termux_program(make(PHONE)) == ""  # where files tell, they are believed
 
 
-def test_a_battery_level_that_android_no_longer_tells_is_forgotten(make, monkeypatch):
+def test_stale_android_battery_level_is_dropped(make, monkeypatch):
     """Else the owner's floor would be held against a level of long ago."""
     files = {name: text for name, text in PHONE.items() if "power_supply" not in name}
     system = make(files, machine="aarch64")
@@ -515,7 +515,7 @@ def test_a_battery_level_that_android_no_longer_tells_is_forgotten(make, monkeyp
     assert run(story) == [("mains", 80), ("mains", 80), ("battery", 70), ("unknown", -1)]
 
 
-def test_power_supplies_can_be_shown_elsewhere(make, tmp_path):
+def test_power_supply_directory_is_configurable(make, tmp_path):
     system = make({"/host/supplies/BAT0/type": "Battery", "/host/supplies/BAT0/capacity": "12"})
     system = dataclasses.replace(system, supplies="/host/supplies")
     assert power.read(system).battery_percent == 12

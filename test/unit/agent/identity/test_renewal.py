@@ -68,7 +68,7 @@ class Device:
 
 @pytest.mark.parametrize("on_h", [5, 9, 15])
 @pytest.mark.parametrize("asleep", [False, True])
-def test_a_night_off_costs_no_device_its_certificate(tmp_path: Path, on_h: int, asleep: bool) -> None:
+def test_certificate_survives_a_device_that_is_off_at_night(tmp_path: Path, on_h: int, asleep: bool) -> None:
     async def main(loop: SimLoop) -> None:
         device = Device(loop, tmp_path)
         for _ in range(10):
@@ -113,7 +113,7 @@ def test_always_on_node_renews_at_two_thirds_after_its_first_day(tmp_path: Path)
     run(main, limit_s=1e7)
 
 
-def test_without_a_coordinator_nothing_is_asked_early(tmp_path: Path) -> None:
+def test_no_early_renewal_without_a_coordinator(tmp_path: Path) -> None:
     async def main(loop: SimLoop) -> None:
         device = Device(loop, tmp_path)
         device.connected = False
@@ -141,7 +141,7 @@ class NobodyAsked(Reentry):
         raise AssertionError("an administrator would be asked to approve of a node that is connected")
 
 
-def test_a_clock_that_is_ahead_asks_for_no_approval_while_a_session_stands(tmp_path: Path) -> None:
+def test_fast_clock_does_not_trigger_readmission_while_connected(tmp_path: Path) -> None:
     async def answer(_: bytes) -> tuple[bytes, int, tuple[str, ...]]:
         return b"chain", 7, ()
 

@@ -212,7 +212,7 @@ def test_failed_transfer_resumes_from_another_peer(first, at_most_s):
     story(tell, Others(n1=first, n2=gives(DATA)))
 
 
-def test_wrong_bytes_are_thrown_away_and_their_sender_is_not_asked_again():
+def test_corrupt_data_is_discarded_and_its_sender_excluded():
     async def tell(world):
         assert await world.layer() == ["n2"]
         second = world.others.starts[1]
@@ -265,7 +265,7 @@ def test_pull_falls_back_to_the_registry_when_all_peers_send_corrupt_data():
     story(tell, Others(n1=gives(ALTERED), n2=gives(ALTERED), n3=gives(ALTERED)))
 
 
-def test_a_busy_neighbour_is_waited_for_but_not_for_ever():
+def test_wait_for_a_busy_peer_is_bounded():
     busy = ResourceExhausted("they serve others", reason="NeighboursBusy")
 
     async def waits(world):
@@ -309,7 +309,7 @@ def test_order_of_blob_sources(registries, kinds, outcome):
     story(tell, Others(n1=gives(DATA)), **registries)
 
 
-def test_a_registry_that_is_away_is_not_waited_for_at_each_layer():
+def test_unreachable_registry_is_not_retried_for_each_layer():
     async def tell(world):
         await world.layer()
         await world.layer()
@@ -321,7 +321,7 @@ def test_a_registry_that_is_away_is_not_waited_for_at_each_layer():
     story(tell, Others(n1=gives(DATA)))
 
 
-def test_without_neighbours_the_registry_is_asked_as_ever():
+def test_without_peers_the_registry_gets_all_retries():
     async def tell(world):
         world.neighbours.dial = None
         with pytest.raises(Unavailable) as refused:

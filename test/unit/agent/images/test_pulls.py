@@ -201,7 +201,7 @@ class Shelf:
         ("r.lan/a", ImagePullPolicy.IF_NOT_PRESENT, True, AWAY, 0, ""),
     ],
 )
-def test_the_policy_decides(image, policy, here, answer, pulls, note):
+def test_pull_policy_decides_whether_to_pull(image, policy, here, answer, pulls, note):
     async def tell(world):
         shelf = Shelf(*([image] if here else []))
         shelf.answer = answer
@@ -214,7 +214,7 @@ def test_the_policy_decides(image, policy, here, answer, pulls, note):
     story(tell)
 
 
-def test_a_registry_that_is_away_delays_one_start_and_not_each():
+def test_unreachable_registry_delays_only_the_first_start():
     async def tell(world):
         shelf = Shelf("r.lan/a", "r.lan/b")
         shelf.answer = None

@@ -191,7 +191,7 @@ def test_a_key_that_is_a_url_names_its_host(keys, used):
         assert registry_credentials.find(known, "quay.io", "team/app") == Credential("u", "p")
 
 
-def test_the_file_of_credentials(tmp_path):
+def test_credentials_file(tmp_path):
     path = tmp_path / "config.json"
 
     def write(auths):
@@ -263,7 +263,7 @@ def test_a_workloads_own_credentials_win_and_are_for_their_registry_alone():
     assert asked == [mine] * 4  # each time: nothing is kept
 
 
-def test_progress_in_words():
+def test_progress_text():
     progress = Progress()
     assert str(progress) == "Contacting the registry"
     progress.begin([100, 300])

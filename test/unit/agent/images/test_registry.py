@@ -170,7 +170,7 @@ def start_of(handler):
     return int(asked.removeprefix("bytes=").removesuffix("-")) if asked else 0
 
 
-def test_a_manifest_is_hashed_here(serve):
+def test_manifest_digest_is_computed_locally(serve):
     server = serve(lambda h: h.reply(200, MANIFEST, Content_Type="application/x; charset=utf-8",
                                      Docker_Content_Digest=MANIFEST_DIGEST))  # fmt: skip
     got = run(server, manifest)
@@ -200,7 +200,7 @@ def test_invalid_digest_header_is_ignored(serve, said):
     ("status", "reason"),
     [(404, "ImageNotFound"), (403, "RegistryUnauthorized"), (401, "RegistryUnauthorized"), (400, "BadManifest")],
 )
-def test_refusals_are_told_apart_and_not_repeated(serve, status, reason):
+def test_permanent_errors_are_classified_and_not_retried(serve, status, reason):
     server = serve(lambda h: h.reply(status))
     refused = fails(server, manifest)
     assert refused.reason == reason
@@ -231,7 +231,7 @@ def test_unusable_proxy_setting_is_reported(serve, monkeypatch, proxy):
 @pytest.mark.parametrize(
     ("near", "through"), [("10.0.0.0/8, 127.0.0.0/8", False), ("127.0.0.1", False), ("::1/128", True)]
 )
-def test_networks_that_no_proxy_names_are_asked_without_one(serve, monkeypatch, near, through):
+def test_no_proxy_networks_bypass_the_proxy(serve, monkeypatch, near, through):
     proxy = serve(lambda h: h.reply(200, b"{}"))
     monkeypatch.setenv("HTTP_PROXY", f"http://{proxy.address}")
     monkeypatch.setenv("NO_PROXY", near)
@@ -251,7 +251,7 @@ def test_documents_are_bounded(serve):
     assert fails(server, manifest).reason == "BadManifest"
 
 
-def test_a_blob_goes_on_where_it_was_cut(serve):
+def test_interrupted_blob_download_resumes(serve):
     def answer(handler):
         start = start_of(handler)
         rest = DATA[start:]
@@ -272,12 +272,12 @@ def start_of_header(headers):
     return int(asked.removeprefix("bytes=").removesuffix("-")) if asked else 0
 
 
-def test_a_server_without_ranges_is_read_past_what_is_there(serve):
+def test_resume_skips_bytes_if_the_server_ignores_ranges(serve):
     server = serve(lambda h: h.reply(200, DATA))
     assert run(server, lambda r, ref: blob(r, ref, offset=1_234_567)) == DATA[1_234_567:]
 
 
-def test_a_blob_that_never_comes_ends(serve):
+def test_blob_download_without_progress_fails(serve):
     server = serve(lambda h: h.cut(200, b"", len(DATA)))
     assert fails(server, blob).reason == "RegistryUnavailable"
     assert len(server.seen) == 4
@@ -340,7 +340,7 @@ async def test_explicit_default_port_is_the_same_host_for_redirects():
     assert [said for _, said in shown] == ["Basic x", "Basic x", None]
 
 
-def test_no_session_of_one_workload_serves_another(serve):
+def test_cookies_are_not_shared_between_workloads(serve):
     """Some registries know by a cookie who logged in."""
 
     def answer(handler):
@@ -457,7 +457,7 @@ def test_answers_without_a_token(serve, body):
     assert fails(server, manifest).reason == "RegistryUnauthorized"
 
 
-def test_a_token_that_never_ends_is_kept_for_a_day(serve):
+def test_token_lifetime_is_capped_at_a_day(serve):
     endless = b'{"token": "x", "expires_in": 1' + b"0" * 400 + b"}"
     assert login._read_token(endless) == ("x", 24 * 3600.0)
 
@@ -489,7 +489,7 @@ def test_mirror_is_skipped_when_its_credentials_are_missing(serve):
     assert fails(mirror, manifest, credential=missing).reason == "SecretMissing"
 
 
-def test_a_mirror_is_asked_with_the_registrys_name_and_left_alone_when_it_is_away(serve):
+def test_mirror_gets_the_registry_name_and_is_skipped_when_unreachable(serve):
     mirror = serve(lambda h: h.reply(503))
     server = serve(lambda h: h.reply(200, MANIFEST))
 
@@ -504,7 +504,7 @@ def test_a_mirror_is_asked_with_the_registrys_name_and_left_alone_when_it_is_awa
     assert len(server.seen) == 2
 
 
-def test_plain_http_is_told_from_tls(serve):
+def test_plain_http_registry_gives_a_hint(serve):
     server = serve(lambda h: h.reply(200, MANIFEST))
 
     async def secure(registry, reference):

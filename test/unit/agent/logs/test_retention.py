@@ -68,7 +68,7 @@ async def test_runs_over_a_rotation(tmp_path: Path, rotated_after: int) -> None:
     assert await read(path, watcher, previous=True, tail_lines=1) == b"3\n"
 
 
-async def test_a_previous_run_that_was_rotated_away_is_said_to_be(tmp_path: Path) -> None:
+async def test_previous_run_lost_to_rotation_is_reported(tmp_path: Path) -> None:
     path = tmp_path / "main.log"
     watcher = LogWatcher(max_bytes=1)
     watcher.watch([path])
@@ -144,7 +144,7 @@ def kept(tmp_path: Path, replica: str, kept_logs: KeptLogs, *, data: bytes, now_
         file.unlink()
 
 
-async def test_logs_of_gone_replicas_are_kept_within_limits(tmp_path: Path) -> None:
+async def test_logs_of_removed_replicas_are_retained_within_limits(tmp_path: Path) -> None:
     kept_logs = KeptLogs(tmp_path / "kept", bytes_max=50_000, hours=2)  # each takes a folder and four small files
     for number in range(4):
         kept(tmp_path, f"web-{number}", kept_logs, data=b"x" * 999 + b"\n", now_ms=number * 1000)

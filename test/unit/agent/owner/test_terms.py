@@ -175,7 +175,7 @@ def test_the_devices_own_zone_is_the_one_it_has_now(monkeypatch: pytest.MonkeyPa
         ("\x00", "owner.yaml"),
     ],
 )
-def test_a_bad_file_says_what_is_wrong(tmp_path: Path, text: str, said: str) -> None:
+def test_invalid_file_reports_the_cause(tmp_path: Path, text: str, said: str) -> None:
     path = tmp_path / "owner.yaml"
     path.write_text(text)
     with pytest.raises(InvalidArgument, match=said) as raised:
@@ -357,7 +357,7 @@ async def test_bad_file_keeps_the_last_good_terms_across_a_restart(tmp_path: Pat
     assert device.state()["problem"] == ""
 
 
-async def test_a_first_start_on_a_bad_file_takes_nothing(tmp_path: Path) -> None:
+async def test_first_start_with_an_invalid_file_accepts_no_work(tmp_path: Path) -> None:
     device = Device(tmp_path)
     device.file.write_text("share: lots\n")
     watch = await device.agent()
@@ -411,7 +411,7 @@ class Supervisor:
         return dict(self.assigned)
 
 
-async def test_the_node_is_held_to_the_terms(tmp_path: Path) -> None:
+async def test_terms_are_enforced_on_the_node(tmp_path: Path) -> None:
     device, supervisor = Device(tmp_path), Supervisor()
     watch = await device.agent()
     rules = OwnerRules(watch, supervisor)
@@ -511,7 +511,7 @@ def test_set_warns_that_a_size_of_zero_is_the_default(run) -> None:
     assert (code, err.count("warning"), "--allow-volumes false" in err) == (0, 1, True)
 
 
-def test_set_changes_what_is_named_and_unset_gives_it_back(run, tmp_path: Path) -> None:
+def test_set_changes_named_terms_and_unset_reverts_them(run, tmp_path: Path) -> None:
     assert run("set", "--share", "0.5", "--hours", "22:00-06:00, Sat 00:00-24:00", "--memory", "1Gi")[0] == 0
     assert run("set", "--allow-metered", "true", "--unset", "memory")[0] == 0
     found = terms_file.read_terms(OwnerConfig(), tmp_path / "agent" / "owner.yaml")
@@ -539,7 +539,7 @@ def test_wrong_usage_exits_with_status_2_and_changes_nothing(run, tmp_path: Path
     assert not folder.exists() or list(folder.iterdir()) == []
 
 
-def test_a_bad_file_is_shown_and_not_written_over_and_does_not_keep_from_pausing(run, tmp_path: Path) -> None:
+def test_invalid_file_is_reported_and_kept_and_pause_still_works(run, tmp_path: Path) -> None:
     path = tmp_path / "agent" / "owner.yaml"
     path.parent.mkdir()
     path.write_text("share: lots\n")
@@ -567,7 +567,7 @@ def test_show_prints_the_state_of_the_running_agent(run, tmp_path: Path) -> None
     assert "has applied the change" in run("resume")[1]
 
 
-async def test_settings_that_the_running_agent_got_otherwise_are_shown(run, tmp_path: Path) -> None:
+async def test_show_includes_settings_from_the_agents_flags(run, tmp_path: Path) -> None:
     """By flags, for example, of which the other program knows nothing."""
     folder = tmp_path / "agent"
     folder.mkdir()

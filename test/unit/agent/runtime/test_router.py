@@ -36,7 +36,7 @@ def two(tmp_path: Path) -> tuple[RouterRuntime, FakeDevice, FakeDevice]:
     return RouterRuntime(runtimes), one, other
 
 
-async def test_images_and_processes_go_where_they_run(two) -> None:
+async def test_images_and_processes_are_routed_to_their_runtimes(two) -> None:
     router, one, other = two
     for name, container in (("r1", IMAGE), ("r2", PROCESS)):
         await router.ensure_sandbox(sandbox(name, container))

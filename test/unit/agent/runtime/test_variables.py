@@ -22,7 +22,7 @@ def test_variable_that_refers_to_a_secret_is_secret() -> None:
     assert values(shown, {"NODE": "n1"}) == {"PORT": "80", "HOST": "n1"}
 
 
-def test_without_secrets_all_is_shown() -> None:
+def test_without_secrets_all_variables_are_public() -> None:
     assert apart((EnvVar("A", "$(B)"),), {}, {}) == ((EnvVar("A", "$(B)"),), {})
 
 

@@ -219,7 +219,7 @@ def test_a_first_report_that_is_too_long_for_one_message_is_sent_in_parts(on_wor
     on_world(story)
 
 
-def test_no_report_before_the_node_knows_what_runs(on_world) -> None:
+def test_no_report_before_the_first_listing(on_world) -> None:
     async def story(w: World) -> None:
         w.node.ready.clear()
         async with w.running():
@@ -326,7 +326,7 @@ def test_a_flapping_coordinator_is_not_hammered(on_world) -> None:
     on_world(story)
 
 
-def test_rotation_makes_the_new_link_before_it_breaks_the_old(on_world) -> None:
+def test_rotation_opens_the_new_link_before_closing_the_old(on_world) -> None:
     async def story(w: World) -> None:
         connected: list[bool] = []
         async with w.running():
@@ -382,7 +382,7 @@ def test_links_that_ended_leave_nothing_to_the_garbage_collector(on_world) -> No
         gc.enable()
 
 
-def test_goodbye_is_said_and_a_device_change_told(on_world) -> None:
+def test_goodbye_and_device_changes_are_sent(on_world) -> None:
     async def story(w: World) -> None:
         async with w.running():
             await w.until(lambda: w.peers and w.peers[0].heartbeats())
@@ -585,7 +585,7 @@ def test_a_silent_coordinator_is_left_before_the_node_counts_as_unreachable(on_w
     on_world(story)
 
 
-def test_the_only_coordinator_is_not_given_up_so_soon(on_world) -> None:
+def test_only_coordinator_gets_the_full_silence_timeout(on_world) -> None:
     async def story(w: World) -> None:
         async with w.running():
             await w.until(lambda: w.session.connected)

@@ -18,7 +18,7 @@ FACTS = (ContainerFacts("main", attempt=3, ended_attempt=2, failures=2, last_rea
 WANTED = (Assignment("r1", "web", "default", 4, WorkloadSpec(replicas=2, containers=(Container("main", "image"),))),)
 
 
-async def test_both_files_come_back(tmp_path: Path) -> None:
+async def test_assignments_and_facts_round_trip(tmp_path: Path) -> None:
     journal = j.Journal(tmp_path / "j", fabric="f")
     assert journal.load() == j.Remembered()
     await journal.save_assignments(7, WANTED)
@@ -30,7 +30,7 @@ async def test_both_files_come_back(tmp_path: Path) -> None:
     assert (tmp_path / "j").stat().st_mode & 0o777 == 0o700
 
 
-async def test_an_empty_set_is_not_no_set(tmp_path: Path) -> None:
+async def test_empty_set_differs_from_a_missing_one(tmp_path: Path) -> None:
     journal = j.Journal(tmp_path, fabric="f")
     journal.load()
     await journal.save_assignments(7, ())
@@ -90,7 +90,7 @@ async def test_partial_temporary_file_is_removed_on_load(tmp_path: Path) -> None
     assert not (tmp_path / ".assignments.abc123").exists()
 
 
-async def test_a_disk_that_refuses_leaves_the_old_set(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_failed_write_keeps_the_old_set(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     journal = j.Journal(tmp_path, fabric="f")
     journal.load()
     await journal.save_assignments(7, WANTED)
@@ -123,7 +123,7 @@ class SlowCard:
         self.ended.set()
 
 
-async def test_a_write_whose_caller_has_left_ends_before_a_newer_one(tmp_path: Path, monkeypatch) -> None:
+async def test_cancelled_write_finishes_before_a_newer_one(tmp_path: Path, monkeypatch) -> None:
     """A link that breaks leaves while its set is being written."""
     journal, card = j.Journal(tmp_path, fabric="f"), SlowCard(monkeypatch)
     journal.load()

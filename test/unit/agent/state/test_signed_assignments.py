@@ -43,7 +43,7 @@ def test_a_set_that_a_coordinator_signed_is_read(fabric: Fabric) -> None:
     assert grants(fabric).granted(Coordinator(fabric, fabric.clock).grant(8)).assignments == ()
 
 
-def test_the_first_refusal_is_an_increase() -> None:
+def test_refusal_counter_starts_at_zero() -> None:
     """Prometheus sees none in a series that begins with 1, and the alert looks at nothing else."""
     for reason in ("OtherNode", "AssignmentsAltered", "SignatureInvalid", "SignerMissing", "SignerNotTrusted"):
         assert REGISTRY.get_sample_value("cloudless_assignments_refused_total", {"reason": reason}) is not None
@@ -55,7 +55,7 @@ def test_the_lease_of_another_node_is_refused(fabric: Fabric) -> None:
     assert refusal(grants(fabric, "n2"), message) == ""
 
 
-def test_another_fabrics_is_refused(fabric: Fabric, tmp_path: Path) -> None:
+def test_set_signed_by_another_fabric_is_refused(fabric: Fabric, tmp_path: Path) -> None:
     stranger = Fabric(tmp_path, trust_domain=fabric.trust_domain)
     assert refusal(grants(fabric), Coordinator(stranger, fabric.clock).grant(7, WANTED)) == "SignerNotTrusted"
     elsewhere = Grants(fabric.ca.trust_bundle_pem, SpiffeId("other.example", NODE, "n1"))
@@ -68,7 +68,7 @@ def test_node_or_user_certificate_cannot_sign_assignments(fabric: Fabric, kind: 
     assert refusal(grants(fabric), message) == "SignerNotTrusted"
 
 
-def test_nobody_signs_with_a_certificate_that_has_expired(fabric: Fabric) -> None:
+def test_expired_signer_certificate_is_refused(fabric: Fabric) -> None:
     late = Coordinator(fabric, fabric.clock, ttl_ms=10_000, issued_ago_ms=60_000)
     message = late.grant(7, WANTED)
     said = grants(fabric).granted(message).lease  # an honest one says that it signs for the end of its certificate

@@ -105,7 +105,7 @@ def test_evicted_replica_gets_no_connections_during_its_hook(on_node) -> None:
     on_node(story)
 
 
-def test_an_agents_restart_takes_nobody_out_of_traffic(on_node) -> None:
+def test_agent_restart_keeps_host_ports_forwarding(on_node) -> None:
     async def story(node: Node) -> None:
         async with node.agent() as supervisor:
             await supervisor.assign(1, [web(readiness=PROBE)])

@@ -118,7 +118,7 @@ def test_hold_cancels_a_pull_and_release_restarts_it(on_node) -> None:
 
 
 @pytest.mark.parametrize("error", [FailedPrecondition, InvalidArgument])
-def test_an_image_that_cannot_be_had_is_no_crash_and_no_failure(on_node, error) -> None:
+def test_unavailable_image_does_not_count_as_a_crash_or_failure(on_node, error) -> None:
     async def story(node: Node) -> None:
         registry = Registry(node)
         registry.error = error("registry.lan has no image 1 of app", reason="ImageNotFound")
@@ -137,7 +137,7 @@ def test_an_image_that_cannot_be_had_is_no_crash_and_no_failure(on_node, error) 
     on_node(story)
 
 
-def test_a_start_from_the_cache_says_so_for_as_long_as_it_runs(on_node) -> None:
+def test_cached_start_is_reported_while_the_container_runs(on_node) -> None:
     async def story(node: Node) -> None:
         registry = Registry(node)
         registry.note = "started from this node's cache: the registry is away"
@@ -156,7 +156,7 @@ def test_a_start_from_the_cache_says_so_for_as_long_as_it_runs(on_node) -> None:
     on_node(story)
 
 
-def test_an_agent_that_ends_in_the_middle_leaves_no_trace_of_the_wait(on_node) -> None:
+def test_agent_restart_during_a_pull_clears_the_wait_status(on_node) -> None:
     async def story(node: Node) -> None:
         registry = Registry(node)
         async with node.agent() as supervisor:

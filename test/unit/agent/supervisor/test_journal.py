@@ -52,7 +52,7 @@ async def runs_offline(node: LeasedNode) -> list[str]:
 
 
 @pytest.mark.parametrize("settled", [True, False])
-def test_a_set_that_a_full_disk_refused_is_kept_as_soon_as_there_is_room(on_node, disk: Disk, settled: bool) -> None:
+def test_set_is_written_once_a_full_disk_has_space(on_node, disk: Disk, settled: bool) -> None:
     async def story(node: LeasedNode) -> None:
         async with node.agent(settled=settled):
             await node.told(1, OLD)

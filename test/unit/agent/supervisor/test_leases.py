@@ -130,7 +130,7 @@ async def _started(node: LeasedNode, *assignments: Assignment) -> None:
         await node.until_phase(each.replica_id, ReplicaPhase.READY)
 
 
-def test_a_node_without_a_coordinator_runs_on_until_the_lease_ends_and_no_longer(on_node) -> None:
+def test_disconnected_node_runs_until_the_lease_expires(on_node) -> None:
     async def story(node: LeasedNode) -> None:
         async with node.agent() as supervisor:
             await _started(node, leased(assignment("short"), 600_000), leased(assignment("long"), HOUR_MS))
@@ -151,7 +151,7 @@ def test_a_node_without_a_coordinator_runs_on_until_the_lease_ends_and_no_longer
     on_node(story)
 
 
-def test_renewals_let_it_run_for_as_long_as_they_come(on_node) -> None:
+def test_renewals_keep_replicas_running(on_node) -> None:
     async def story(node: LeasedNode) -> None:
         async with node.agent():
             await _started(node, leased(assignment(), 60_000))
@@ -210,7 +210,7 @@ def test_a_reboot_without_a_coordinator_starts_what_the_lease_allows(on_node) ->
     on_node(story)
 
 
-def test_a_device_without_a_clock_counts_on_from_what_it_saved(on_node) -> None:
+def test_device_without_a_clock_resumes_from_the_saved_time(on_node) -> None:
     """Off time does not count, and of the time before, at most what had not been saved is lost."""
 
     async def story(node: LeasedNode) -> None:
@@ -273,7 +273,7 @@ def test_a_clean_end_saves_the_time(on_node) -> None:
 
 
 @pytest.mark.parametrize("days", [-400, 400])
-def test_a_jump_of_the_wall_clock_ends_and_lengthens_nothing(on_node, days: int) -> None:
+def test_wall_clock_jump_does_not_affect_leases(on_node, days: int) -> None:
     async def story(node: LeasedNode) -> None:
         async with node.agent():
             await _started(node, leased(assignment(), 600_000))
@@ -349,7 +349,7 @@ def test_tampered_journal_starts_nothing_and_stops_nothing(on_node) -> None:
     on_node(story)
 
 
-def test_links_that_come_and_go_write_the_journal_seldom(on_node) -> None:
+def test_flapping_link_causes_few_journal_writes(on_node) -> None:
     async def story(node: LeasedNode) -> None:
         wanted = assignment()
         async with node.agent():

@@ -107,7 +107,7 @@ def test_the_device_restarts_without_a_coordinator_and_work_comes_back(on_node) 
     on_node(story)
 
 
-def test_restarts_back_off_and_start_afresh_after_ten_good_minutes(on_node) -> None:
+def test_restart_backoff_resets_after_ten_minutes(on_node) -> None:
     async def story(node: Node) -> None:
         node.device.behave = lambda s, c, a: Behaviour(exit_after_ms=10, exit_code=1) if a < 12 else ALWAYS
         async with node.agent() as supervisor:
@@ -356,7 +356,7 @@ def test_each_call_may_fail_for_a_while(on_node, call: str) -> None:
     on_node(story)
 
 
-def test_an_exit_that_no_event_told_of_is_found_by_the_resync(on_node) -> None:
+def test_resync_finds_an_exit_without_an_event(on_node) -> None:
     async def story(node: Node) -> None:
         async with node.agent() as supervisor:
             await supervisor.assign(1, [assignment()])

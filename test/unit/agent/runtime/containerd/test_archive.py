@@ -105,7 +105,7 @@ def test_an_archive_without_a_name_asks_for_one(tmp_path, name):
     assert refused.value.reason == "BadReference"
 
 
-def test_the_own_builder_writes_what_is_read_and_the_same_bytes_twice(tmp_path):
+def test_builder_output_is_readable_and_reproducible(tmp_path):
     one, two = (build_image(tmp_path / f"{n}.tar", "box:1", files={"/www/a": "x"}, cmd=["sh"]) for n in (1, 2))
     assert one == two
     assert (tmp_path / "1.tar").read_bytes() == (tmp_path / "2.tar").read_bytes()

@@ -57,7 +57,7 @@ class Device:
         return view
 
 
-async def test_a_job_that_was_made_and_not_started_is_started() -> None:
+async def test_created_but_unstarted_job_is_started() -> None:
     """By an agent that was killed between the two."""
     view = await Device(process_pb2.CREATED).look()
     assert view.state is ContainerState.CREATED
@@ -68,7 +68,7 @@ async def test_a_job_that_was_made_and_not_started_is_started() -> None:
     assert m.StartContainer(job, "main", 0) in effects
 
 
-async def test_an_end_is_seen_while_an_operation_on_its_replica_hangs(monkeypatch) -> None:
+async def test_exit_is_seen_while_an_operation_on_its_replica_hangs(monkeypatch) -> None:
     monkeypatch.setattr(containers, "_LOCK_PATIENCE_S", 0.01)
     device = Device(process_pb2.STOPPED, exit_status=3)
     async with device.locks["job-1"]:

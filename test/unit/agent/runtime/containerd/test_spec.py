@@ -146,7 +146,7 @@ def test_a_containers_context_overrides_the_workloads_field_by_field():
     )
 
 
-def test_the_filter_allows_programs_and_refuses_what_changes_the_machine():
+def test_filter_allows_ordinary_calls_and_denies_host_changes():
     allowed = calls(build())
     assert {"read", "openat", "execve", "futex", "epoll_wait", "accept4", "arch_prctl", "mmap"} <= allowed
     dangerous = {"mount", "unshare", "setns", "bpf", "kexec_load", "init_module", "reboot", "keyctl", "io_uring_setup"}
@@ -159,7 +159,7 @@ def test_a_capability_opens_the_calls_that_need_it():
     assert "reboot" not in allowed
 
 
-def test_clone_may_not_make_namespaces_and_clone3_says_it_does_not_exist():
+def test_clone_cannot_create_namespaces_and_clone3_returns_enosys():
     rules = build()["linux"]["seccomp"]["syscalls"]
     (clone,) = [rule for rule in rules if "clone" in rule["names"]]
     assert clone["args"] == [{"index": 0, "value": 0x7E020000, "valueTwo": 0, "op": "SCMP_CMP_MASKED_EQ"}]
@@ -348,7 +348,7 @@ def test_categories_of_two_replicas_differ():
     assert len(found) == 200
 
 
-def test_kernel_settings_of_the_replicas_own_namespaces_only():
+def test_only_namespaced_sysctls_are_allowed():
     context = {"sysctls": (Sysctl("kernel.shmmax", "65536"), Sysctl("net.ipv4.ping_group_range", "1 0"))}
     linux = build(with_context(**context))["linux"]
     assert linux["sysctl"] == {
@@ -365,7 +365,7 @@ def test_kernel_settings_of_the_replicas_own_namespaces_only():
         build(with_context(sysctls=(Sysctl("kernel.shmmax", "1"),), host_ipc=True))
 
 
-def test_kernel_settings_of_the_workload_hold_where_a_container_states_others():
+def test_workload_sysctls_apply_beside_container_sysctls():
     wide = SecurityContext(sysctls=(Sysctl("kernel.shmmax", "1"),))
     container = with_context(run_as_user=5)
     assert build(container, workload=wide)["linux"]["sysctl"]["kernel.shmmax"] == "1"
@@ -637,7 +637,7 @@ def test_ids_fit_containerd_and_are_distinct(replica, container):
 
 
 @pytest.mark.parametrize("replica", ["", "..", "../x", "a/b", "-a", "a-", "x" * 200, "a b"])
-def test_an_id_that_would_leave_its_folder_is_refused(replica):
+def test_id_that_escapes_its_directory_is_refused(replica):
     with pytest.raises(InvalidArgument):
         labels.check_replica_id(replica)
 

@@ -79,7 +79,7 @@ def test_hybrid_takes_each_controller_where_it_is(prepare, tmp_path):
     assert groups.parents["memory"] == tmp_path / "cg/memory/a/b/process"
 
 
-def test_no_cgroups_say_so(prepare):
+def test_missing_cgroups_are_reported(prepare):
     groups = prepare("proc /proc proc rw 0 0\n")
     assert set(groups.missing) == {"cpu", "cpuacct", "memory", "pids"}
     assert groups.folders("x") == groups.oom_files("x") == groups.existing() == []
@@ -88,7 +88,7 @@ def test_no_cgroups_say_so(prepare):
     groups.remove("x")
 
 
-def test_read_only_cgroups_say_where(tmp_path, monkeypatch):
+def test_read_only_cgroups_are_reported_with_their_path(tmp_path, monkeypatch):
     (tmp_path / "proc").mkdir()
     (tmp_path / "proc/mounts").write_text(V1)
     (tmp_path / "cg").write_text("not a folder")

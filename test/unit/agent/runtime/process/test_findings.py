@@ -32,7 +32,7 @@ def broken(request, monkeypatch, tmp_path):
     monkeypatch.setattr(findings, "_TIMEOUT_S", 1.0)
 
 
-def test_every_question_is_answered_here():
+def test_every_probe_gives_a_result():
     assert set(findings.run()) == set(findings.NAMES)
 
 
