@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -39,56 +40,52 @@ if TYPE_CHECKING:
 log = structlog.get_logger(__name__)
 
 
+@dataclass(eq=False)
 class Runtimes:
-    """The configured runtimes; `router` holds those that are ready. Event loop only."""
+    """The configured runtimes; `router` holds those that are ready. Event loop only.
 
-    def __init__(
-        self,
-        config: AgentConfig,
-        clock: Clock,
-        *,
-        node_name: str,
-        ask_secrets: AskSecrets,
-        read_secret: ReadSecret,
-        neighbours: Neighbours,
-        resolver: ServerFor | None = None,
-        subnets: Subnets | None = None,
-        isolation: Isolation | None = None,
-        proxy: NodeProxy | None = None,
-        device: Callable[[], DeviceInfo] = DeviceInfo,
-    ) -> None:
-        """`resolver` returns the DNS server for a replica with its own address; None or empty: the host's server."""
+    `resolver` returns the DNS server for a replica with its own address; None or empty: the host's server.
+    """
+
+    config: AgentConfig
+    clock: Clock
+    _: KW_ONLY
+    node_name: str
+    ask_secrets: AskSecrets
+    read_secret: ReadSecret
+    neighbours: Neighbours
+    resolver: ServerFor | None = None
+    subnets: Subnets | None = None
+    isolation: Isolation | None = None
+    proxy: NodeProxy | None = None
+    device: Callable[[], DeviceInfo] = DeviceInfo
+
+    def __post_init__(self) -> None:
         self.router = RouterRuntime(())
         self.accounts = ServiceAccounts()
-        self.volume_store = VolumeStore(config.data_dir, floor_bytes=2 * config.pressure.disk_bytes)
+        self.volume_store = VolumeStore(self.config.data_dir, floor_bytes=2 * self.config.pressure.disk_bytes)
         self.host_access = HostAccess(
-            [config.data_dir, terms_file(config), pause_file(config), Path(config.runtime.containerd_address)]
+            [
+                self.config.data_dir,
+                terms_file(self.config),
+                pause_file(self.config),
+                Path(self.config.runtime.containerd_address),
+            ]
         )
-        self._ask_secrets = ask_secrets
-        self._read_secret = read_secret
-        self._neighbours = neighbours
-        self._config = config
-        self._clock = clock
-        self._node_name = node_name
-        self._resolver = resolver
-        self._subnets = subnets
-        self._isolation = isolation
-        self._proxy = proxy
-        self._device = device
-        self._used = config.data_dir / "runtimes"
+        self._used = self.config.data_dir / "runtimes"
         self._missing: dict[str, str] = {}  # the cause, by runtime name
 
     async def open(self) -> None:
         """Starts the available runtimes, and waits for those used before. Raises InvalidArgument for an unknown
         name."""
         known = {"containerd", "process", "wasm"}
-        for name in self._config.runtime.names:
+        for name in self.config.runtime.names:
             if name not in known:
                 raise InvalidArgument(
                     f"unknown runtime {name!r}", reason="BadSetting", remedy=f"use {', '.join(sorted(known))}"
                 )
         used = self._read_used()
-        for name in self._config.runtime.names:
+        for name in self.config.runtime.names:
             backoff = Backoff(first_s=1.0, max_s=30.0)
             while not await self._try(name) and name in used:
                 log.error(
@@ -128,26 +125,24 @@ class Runtimes:
         return True
 
     def _make(self, name: str) -> Runtime:
-        config = self._config
+        config = self.config
         if name == "containerd":
-            if not Path(config.runtime.containerd_address).is_socket():
-                raise Unavailable(
-                    f"the socket {config.runtime.containerd_address} does not exist", reason="RuntimeUnavailable"
-                )
+            if not Path(address := config.runtime.containerd_address).is_socket():
+                raise Unavailable(f"the socket {address} does not exist", reason="RuntimeUnavailable")
             from cloudless.agent.runtime.containerd import ContainerdRuntime
 
             return ContainerdRuntime(
                 config.runtime,
                 data_dir=config.data_dir,
-                clock=self._clock,
-                node_name=self._node_name,
+                clock=self.clock,
+                node_name=self.node_name,
                 registries=config.registries,
-                ask_secrets=self._ask_secrets,
-                read_secret=self._read_secret,
-                neighbours=self._neighbours,
-                resolver=self._resolver,
-                subnets=self._subnets,
-                isolation=self._isolation,
+                ask_secrets=self.ask_secrets,
+                read_secret=self.read_secret,
+                neighbours=self.neighbours,
+                resolver=self.resolver,
+                subnets=self.subnets,
+                isolation=self.isolation,
                 volume_store=self.volume_store,
                 host_access=self.host_access,
                 accounts=self.accounts,
@@ -158,29 +153,29 @@ class Runtimes:
 
             return WasmRuntime(
                 config.data_dir / "wasm",
-                clock=self._clock,
+                clock=self.clock,
                 cgroup_prefix=config.runtime.cgroup_prefix,
                 registries=config.registries,
-                ask_secrets=self._ask_secrets,
-                read_secret=self._read_secret,
+                ask_secrets=self.ask_secrets,
+                read_secret=self.read_secret,
                 node=self._node,
             )
         from cloudless.agent.runtime.process.runtime import ProcessRuntime
 
         return ProcessRuntime(
             config.data_dir / "process",
-            clock=self._clock,
+            clock=self.clock,
             cgroup_prefix=config.runtime.cgroup_prefix,
             address=config.runtime.process_address,
-            proxy=self._proxy.environment if self._proxy is not None else lambda _: {},
-            read_secret=self._read_secret,
+            proxy=self.proxy.environment if self.proxy is not None else lambda _: {},
+            read_secret=self.read_secret,
             accounts=self.accounts,
             node=self._node,
         )
 
     def _node(self) -> NodeFacts:
-        device = self._device()
-        return NodeFacts(self._node_name, next(iter(device.addresses), "127.0.0.1"), device.capacity)
+        device = self.device()
+        return NodeFacts(self.node_name, next(iter(device.addresses), "127.0.0.1"), device.capacity)
 
     def _read_used(self) -> set[str]:
         try:

@@ -12,6 +12,7 @@ import random
 import time
 from collections import OrderedDict
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
+from dataclasses import KW_ONLY, dataclass
 from typing import Final, TypeAlias
 
 import structlog
@@ -65,13 +66,9 @@ class Neighbours:
         """Whether other nodes can be asked at all."""
         return self.dial is not None
 
-    def transfer(self, reference: Reference, *, digest: str, size: int | None, progress: Progress) -> Transfer:
-        """Starts the transfer of one blob. `size` None: unknown, but at most the size limit of a document."""
-        return Transfer(self, reference, digest=digest, size=size, progress=progress)
-
     async def document(self, reference: Reference, digest: str, progress: Progress) -> bytes | None:
         """A small blob, verified; None if no other node provides it."""
-        transfer = self.transfer(reference, digest=digest, size=None, progress=progress)
+        transfer = Transfer(self, reference, digest=digest, size=None, progress=progress)
         while True:
             data = bytearray()
             try:
@@ -95,17 +92,19 @@ class Neighbours:
         return {node for node, until_s in self._avoided.get(digest, {}).items() if now_s < until_s}
 
 
+@dataclass(eq=False)
 class Transfer:
-    """The transfer of one blob, from one node after another until it is complete."""
+    """The transfer of one blob, from one node after another until it is complete. `size` None: unknown, but at
+    most the size limit of a document."""
 
-    def __init__(
-        self, neighbours: Neighbours, reference: Reference, *, digest: str, size: int | None, progress: Progress
-    ) -> None:
-        self._neighbours = neighbours
-        self._reference = reference
-        self._digest = digest
-        self._size = size
-        self._progress = progress
+    neighbours: Neighbours
+    reference: Reference
+    _: KW_ONLY
+    digest: str
+    size: int | None
+    progress: Progress
+
+    def __post_init__(self) -> None:
         self._senders: list[str] = []  # the senders of the bytes so far, in order
         self._failed: set[str] = set()  # nodes that disconnected or were too slow
         self._altered_by = ""  # a node that sent wrong data, to be reported
@@ -118,29 +117,29 @@ class Transfer:
             self._senders.clear()
         elif not self._senders:
             self._senders.append(UNKNOWN)
-        most = DOCUMENT_BYTES_MAX if self._size is None else self._size
-        position, complete = offset, self._size is not None and offset >= self._size
+        most = DOCUMENT_BYTES_MAX if self.size is None else self.size
+        position, complete = offset, self.size is not None and offset >= self.size
         while not complete:
             stream, frame = await self._open(position), bytearray()
             try:
-                pace = Pace(self._neighbours.now_s())
+                pace = Pace(self.neighbours.now_s())
                 with self._sending() as node:
                     async with contextlib.aclosing(self._received(stream, pace)) as received:
                         async for data in received:
                             room = most - position - len(frame)
-                            if len(data) > room and self._size is None:
-                                raise mismatch(f"{self._digest} from node {node} exceeds the size limit for documents")
+                            if len(data) > room and self.size is None:
+                                raise mismatch(f"{self.digest} from node {node} exceeds the size limit for documents")
                             frame += data[:room]
                             while len(frame) >= FRAME_BYTES:
                                 full = bytes(frame[:FRAME_BYTES])
                                 del frame[:FRAME_BYTES]
                                 position += len(full)
-                                before_s = self._neighbours.now_s()
+                                before_s = self.neighbours.now_s()
                                 yield full
-                                pace.excuse(self._neighbours.now_s() - before_s)
+                                pace.excuse(self.neighbours.now_s() - before_s)
                             if len(data) > room:
                                 break  # the data so far may still match the digest
-                complete = self._size is None or position + len(frame) == self._size
+                complete = self.size is None or position + len(frame) == self.size
                 if not complete:
                     self._fail("it sent an incomplete blob")
             except CloudlessError as error:
@@ -164,8 +163,8 @@ class Transfer:
         senders, self._senders = self._senders, []
         if not senders or senders[0] == UNKNOWN:
             return
-        self._neighbours.avoid(self._digest, senders[0])
-        log.warning("image.blob_altered", blob=self._digest, image=str(self._reference), from_node=senders[0])
+        self.neighbours.avoid(self.digest, senders[0])
+        log.warning("image.blob_altered", blob=self.digest, image=str(self.reference), from_node=senders[0])
         ALTERED.inc()
         if set(senders) == {senders[0]}:
             self._altered_by = senders[0]
@@ -176,8 +175,8 @@ class Transfer:
         while True:
             stream = None
             try:
-                assert self._neighbours.dial is not None
-                stream = self._neighbours.dial()
+                assert self.neighbours.dial is not None
+                stream = self.neighbours.dial()
                 start = self._start(offset)
                 await stream.send(pb.FetchBlobRequest(start=start))
                 async with asyncio.timeout(ANSWER_TIMEOUT_S):
@@ -193,24 +192,24 @@ class Transfer:
                 busy = isinstance(error, CloudlessError) and error.reason == BUSY
                 if not busy or waited_s >= BUSY_S:
                     why = error.message if isinstance(error, CloudlessError) else "the coordinator does not respond"
-                    log.info("image.no_neighbour", blob=self._digest, image=str(self._reference), cause=why)
+                    log.info("image.no_neighbour", blob=self.digest, image=str(self.reference), cause=why)
                     raise FailedPrecondition(
-                        f"no other node can provide {self._digest}: {why}", reason=NO_NEIGHBOUR
+                        f"no other node can provide {self.digest}: {why}", reason=NO_NEIGHBOUR
                     ) from None
             except BaseException:
                 if stream is not None:
                     await stream.close()
                 raise
-            delay_s = backoff.fail() * (0.5 + self._neighbours.jitter())
+            delay_s = backoff.fail() * (0.5 + self.neighbours.jitter())
             await asyncio.sleep(delay_s)
             waited_s += delay_s
 
     def _start(self, offset: int) -> pb.FetchBlobStart:
         return pb.FetchBlobStart(
-            image=str(self._reference),
-            digest=self._digest,
+            image=str(self.reference),
+            digest=self.digest,
             offset=offset,
-            not_from=sorted(self._failed | self._neighbours.avoided(self._digest)),
+            not_from=sorted(self._failed | self.neighbours.avoided(self.digest)),
             altered_by=self._altered_by,
         )
 
@@ -230,25 +229,25 @@ class Transfer:
                     return
                 yield message.data
                 took(len(message.data))
-                if not pace.keeps(len(message.data), self._neighbours.now_s()):
+                if not pace.keeps(len(message.data), self.neighbours.now_s()):
                     raise Unavailable("it is too slow", reason=_BROKEN)
 
     def _fail(self, cause: str) -> None:
         node = self._senders[-1]
-        log.info("image.neighbour_failed", blob=self._digest, from_node=node, cause=cause)
+        log.info("image.neighbour_failed", blob=self.digest, from_node=node, cause=cause)
         self._failed.add(node)
         if len(self._failed) > _FAILED_MAX:
-            raise FailedPrecondition(f"too many nodes failed to provide {self._digest}", reason=NO_NEIGHBOUR)
+            raise FailedPrecondition(f"too many nodes failed to provide {self.digest}", reason=NO_NEIGHBOUR)
 
     @contextlib.contextmanager
     def _sending(self) -> Iterator[str]:
         """Shows the current sender in the progress."""
         node = self._senders[-1]
-        self._progress.senders.append(node)
+        self.progress.senders.append(node)
         try:
             yield node
         finally:
-            self._progress.senders.remove(node)
+            self.progress.senders.remove(node)
 
 
 @contextlib.asynccontextmanager

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -28,7 +27,6 @@ class Progress:
     pulled: Counter[str] = field(default_factory=Counter)  # bytes that came over the network, by kind of source
     senders: list[str] = field(default_factory=list)  # the nodes that are currently sending
     from_nodes: set[str] = field(default_factory=set)  # the nodes that supplied layers
-    listeners: list[Callable[[Progress], None]] = field(default_factory=list)
     was_full: bool = False  # the previous attempt filled the disk: check for space before fetching layers
 
     def begin(self, sizes: list[int]) -> None:
@@ -43,10 +41,6 @@ class Progress:
         """Counts layer bytes that came over the network."""
         self.bytes_done += count
         self.pulled[source] += count
-
-    @property
-    def pulled_bytes(self) -> int:
-        return self.pulled.total()
 
     @property
     def percent(self) -> int:

@@ -216,7 +216,7 @@ class Pulls:
                 "image.pulled",
                 image=image.reference,
                 digest=image.digest,
-                bytes=progress.pulled_bytes,
+                bytes=progress.pulled.total(),
                 sources=dict(progress.pulled),
                 from_nodes=list(image.from_nodes),
                 seconds=round(took_s, 3),

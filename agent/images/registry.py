@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import hashlib
 import random
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
@@ -24,7 +23,14 @@ from cloudless.agent.images.credentials import (
     FileCredentials,
     WorkloadCredentials,
 )
-from cloudless.agent.images.documents import DOCUMENT_BYTES_MAX, INDEXES, MANIFESTS, BadDocument, check_digest
+from cloudless.agent.images.documents import (
+    DOCUMENT_BYTES_MAX,
+    INDEXES,
+    MANIFESTS,
+    BadDocument,
+    check_digest,
+    digest_of,
+)
 from cloudless.agent.images.login import UNAUTHORIZED, Login
 from cloudless.agent.images.reference import PullSecrets, Reference
 from cloudless.agent.images.settings import Host, hosts_of
@@ -134,7 +140,7 @@ class Registry:
 
         async def ask(host: Host) -> str:
             async with self._get(host, reference, f"manifests/{reference.wanted}", method="HEAD", accept=ACCEPT) as got:
-                return _said(got)
+                return _header_digest(got)
 
         return await self.first(reference, ask, attempts=1)
 
@@ -147,10 +153,10 @@ class Registry:
         async def ask(host: Host) -> Document:
             async with self._get(host, reference, f"manifests/{wanted}", accept=ACCEPT) as response:
                 data = await read_all(host, response, limit=DOCUMENT_BYTES_MAX)
-                said = _said(response)
+                announced = _header_digest(response)
                 media_type = str(response.headers.get("content-type", "")).partition(";")[0].strip()
-            digest = "sha256:" + hashlib.sha256(data).hexdigest()
-            expected = wanted if wanted.startswith("sha256:") else said or digest
+            digest = digest_of(data)
+            expected = wanted if wanted.startswith("sha256:") else announced or digest
             if digest != expected:
                 raise mismatch(f"the manifest of {reference} from {host.address} is {digest}, not {expected}")
             return Document(digest, media_type, data)
@@ -162,13 +168,16 @@ class Registry:
         if size > DOCUMENT_BYTES_MAX:
             raise FailedPrecondition(f"the document {digest} of {reference} is too large", reason="BadManifest")
 
-        async def ask(host: Host) -> bytes:
-            data = await self.read(host, reference, f"blobs/{digest}", limit=DOCUMENT_BYTES_MAX)
-            if "sha256:" + hashlib.sha256(data).hexdigest() != digest:
-                raise mismatch(f"the data from {host.address} for {digest} of {reference} does not match its digest")
-            return data
+        return await self.first(reference, lambda host: self.read_blob(host, reference, digest), hasty=hasty)
 
-        return await self.first(reference, ask, attempts=_ATTEMPTS, hasty=hasty)
+    async def read_blob(
+        self, host: Host, reference: Reference, digest: str, *, limit: int = DOCUMENT_BYTES_MAX
+    ) -> bytes:
+        """A small blob of `host`, checked against its digest. Raises as `manifest`."""
+        data = await self.read(host, reference, f"blobs/{digest}", limit=limit)
+        if digest_of(data) != digest:
+            raise mismatch(f"the data from {host.address} for {digest} of {reference} does not match its digest")
+        return data
 
     async def blob(
         self, reference: Reference, host: Host, *, digest: str, size: int, offset: int = 0, hasty: bool = False
@@ -315,7 +324,7 @@ class Registry:
                 await self._login.answer(host, reference, asked, refused=shown)
 
 
-def _said(response: Any) -> str:
+def _header_digest(response: Any) -> str:
     """The digest in a response's header; empty if it is missing or invalid."""
     try:
         return check_digest(response.headers.get("docker-content-digest"))

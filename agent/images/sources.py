@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import AsyncGenerator, Awaitable, Callable
+from dataclasses import KW_ONLY, dataclass
 from typing import Final, TypeVar
 
-from cloudless.agent.images.peers import NO_NEIGHBOUR, Neighbours
+from cloudless.agent.images.peers import NO_NEIGHBOUR, Neighbours, Transfer
 from cloudless.agent.images.progress import MIRROR, NEIGHBOUR, REGISTRY, Progress
 from cloudless.agent.images.reference import Reference
 from cloudless.agent.images.registry import ELSEWHERE, MISMATCH, Document, Registry
@@ -84,39 +85,36 @@ class Sources:
         if data is not None:
             return made_of(data)
         if not isinstance(refused, Unavailable):
-            raise _alone(refused)
+            raise _also_not_on_nodes(refused)
         try:
             return await ask(False)
         except CloudlessError as error:
-            raise _alone(error) from None
+            raise _also_not_on_nodes(error) from None
 
 
+@dataclass(eq=False)
 class Route:
     """The sources of one layer. `pieces` reads from the current source; after a failure, `goes_on` moves to the
     next."""
 
-    def __init__(
-        self,
-        registry: Registry,
-        neighbours: Neighbours,
-        reference: Reference,
-        digest: str,
-        *,
-        size: int,
-        progress: Progress,
-    ) -> None:
-        self._registry = registry
-        self._reference = reference
-        self._digest = digest
-        self._size = size
-        self._progress = progress
+    registry: Registry
+    neighbours: Neighbours
+    reference: Reference
+    digest: str
+    _: KW_ONLY
+    size: int
+    progress: Progress
+
+    def __post_init__(self) -> None:
         self._refused: CloudlessError | None = None  # the registry's own error
         self._asked_nodes = False
-        self._transfer = neighbours.transfer(reference, digest=digest, size=size, progress=progress)
-        *mirrors, own = registry.hosts(reference)
+        self._transfer = Transfer(
+            self.neighbours, self.reference, digest=self.digest, size=self.size, progress=self.progress
+        )
+        *mirrors, own = self.registry.hosts(self.reference)
         self._steps: deque[Host | None] = deque(mirrors)
-        if neighbours.reachable:
-            if registry.away(own) is None:
+        if self.neighbours.reachable:
+            if self.registry.away(own) is None:
                 self._steps.append(own)
             self._steps.append(_OTHER_NODES)
         self._steps.append(own)
@@ -134,9 +132,7 @@ class Route:
         if host is _OTHER_NODES:
             return self._transfer.pieces(offset)
         hasty = len(self._steps) > 1
-        return self._registry.blob(
-            self._reference, host, digest=self._digest, size=self._size, offset=offset, hasty=hasty
-        )
+        return self.registry.blob(self.reference, host, digest=self.digest, size=self.size, offset=offset, hasty=hasty)
 
     def goes_on(self, error: CloudlessError, *, continued: bool) -> bool:
         """Whether there is a source to try after this failure. `continued`: the attempt resumed earlier data, which may
@@ -156,23 +152,23 @@ class Route:
             return True
         self._steps.popleft()
         if host.mirrors:
-            return self._registry.pass_over(host, self._reference, error)
+            return self.registry.pass_over(host, self.reference, error)
         self._refused = error
         if error.reason == UNAVAILABLE:
-            self._registry.note_away(host, error)
+            self.registry.note_away(host, error)
         return bool(self._steps) and error.reason in _NO_ANSWER
 
     def arrived(self) -> None:
         """Records that the layer is complete and verified."""
-        self._progress.from_nodes |= self._transfer.senders
+        self.progress.from_nodes |= self._transfer.senders
 
     def verdict(self, error: CloudlessError) -> CloudlessError:
         """The error for a layer that no source provides: the registry's, if there is one."""
         if self._refused is None:
             return error
-        return _alone(self._refused) if self._asked_nodes else self._refused
+        return _also_not_on_nodes(self._refused) if self._asked_nodes else self._refused
 
 
-def _alone(error: CloudlessError) -> CloudlessError:
+def _also_not_on_nodes(error: CloudlessError) -> CloudlessError:
     """The registry's error, extended to say that other nodes were asked too."""
     return type(error)(f"{error.message}; no other node can provide it", reason=error.reason, remedy=error.remedy)

@@ -7,7 +7,6 @@ arrive with the signed assignment. Every start is verified again; an earlier res
 from __future__ import annotations
 
 import dataclasses
-import hashlib
 from collections.abc import Sequence
 from typing import Final, Protocol
 
@@ -17,7 +16,7 @@ from prometheus_client import Counter
 from cloudless.agent.images import reference as references
 from cloudless.agent.images.documents import DOCUMENT_BYTES_MAX, INDEX, MANIFEST, BadDocument, parse_document
 from cloudless.agent.images.reference import PullSecrets, Reference
-from cloudless.agent.images.registry import BAD_MANIFEST, NOT_FOUND, Registry, mismatch
+from cloudless.agent.images.registry import BAD_MANIFEST, NOT_FOUND, Registry
 from cloudless.agent.images.settings import Host
 from cloudless.agent.images.simplesigning import Signed, parse_layers, tag_of, why_not
 from cloudless.core.access.signatures import SIGNATURE_INVALID, SIGNATURE_MISSING, is_by
@@ -128,11 +127,7 @@ class Trust:
         )
         found = []
         for payload_digest, _, signature in parse_layers(parse_document(manifest)):
-            payload = await self._registry.read(host, reference, f"blobs/{payload_digest}", limit=_PAYLOAD_BYTES_MAX)
-            if "sha256:" + hashlib.sha256(payload).hexdigest() != payload_digest:
-                raise mismatch(
-                    f"the data from {host.address} for {payload_digest} of {reference} does not match its digest"
-                )
+            payload = await self._registry.read_blob(host, reference, payload_digest, limit=_PAYLOAD_BYTES_MAX)
             found.append(Signed(payload, signature))
         return found
 

@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import KW_ONLY, dataclass
 from typing import Final, TypeAlias
 
 import structlog
@@ -57,24 +57,20 @@ class _Live:
     opened_s: float
 
 
+@dataclass(eq=False)
 class Session:
     """One per agent. `addresses` returns the known coordinator addresses; `jitter` returns numbers in [0, 1).
 
     `connect` opens a stream to one address with the current credentials, and raises a CloudlessError or OSError.
     """
 
-    def __init__(
-        self,
-        connect: Connect,
-        services: LinkServices,
-        *,
-        addresses: Callable[[], Sequence[str]],
-        jitter: Callable[[], float],
-    ) -> None:
-        self._connect = connect
-        self._services = services
-        self._addresses = addresses
-        self._jitter = jitter
+    connect: Connect
+    services: LinkServices
+    _: KW_ONLY
+    addresses: Callable[[], Sequence[str]]
+    jitter: Callable[[], float]
+
+    def __post_init__(self) -> None:
         self._live: _Live | None = None
         self._wake = asyncio.Event()  # the live link ended, or a rotation is wanted
         self._rotate = False
@@ -186,8 +182,8 @@ class Session:
         if isinstance(error, CloudlessError) and error.reason in CONTESTED:
             await self._yield_to_other(live.address, error)
             return 0
-        log.warning("session.lost", coordinator=live.address, cause=_words(error), lasted_ms=int(lasted_s * 1000))
-        if lasted_s >= (_LASTED_S if len(self._addresses()) == 1 else _LASTED_S_OF_SEVERAL):
+        log.warning("session.lost", coordinator=live.address, cause=_cause(error), lasted_ms=int(lasted_s * 1000))
+        if lasted_s >= (_LASTED_S if len(self.addresses()) == 1 else _LASTED_S_OF_SEVERAL):
             failures = 0
         if failures:
             await self._pause(failures)
@@ -196,7 +192,7 @@ class Session:
     async def _yield_to_other(self, address: str, error: CloudlessError) -> None:
         self._contested += 1
         delay_s = exponential_delay(self._contested - 1, first=CONTESTED_DELAY_S_MIN, limit=CONTESTED_DELAY_S_MAX)
-        delay_s *= 0.5 + 0.5 * self._jitter()
+        delay_s *= 0.5 + 0.5 * self.jitter()
         log.error(
             "session.contested",
             coordinator=address,
@@ -211,19 +207,19 @@ class Session:
 
     async def _pause(self, failures: int, *, until: asyncio.Task[None] | None = None) -> None:
         """Backs off after each full round of addresses. Returns early if `until`, the current link's task, ends."""
-        count = max(1, len(self._addresses()))
+        count = max(1, len(self.addresses()))
         rounds, place = divmod(failures, count)
         if place:
             return
         longest_s = LEADERLESS_DELAY_S_MAX if self._doubt() == LEADERLESS else RETRY_DELAY_S_MAX
-        delay_s = exponential_delay(rounds, first=RETRY_DELAY_S_MIN, limit=longest_s) * (0.5 + 0.5 * self._jitter())
+        delay_s = exponential_delay(rounds, first=RETRY_DELAY_S_MIN, limit=longest_s) * (0.5 + 0.5 * self.jitter())
         if until is None:
             await asyncio.sleep(delay_s)
         else:
             await asyncio.wait([until], timeout=delay_s)
 
     async def _open_next(self, failures: int) -> _Live | None:
-        addresses = tuple(dict.fromkeys(self._addresses()))
+        addresses = tuple(dict.fromkeys(self.addresses()))
         if not addresses:
             log.error("session.no_address", cause="no coordinator is known", remedy="set coordinators")
             return None
@@ -260,7 +256,7 @@ class Session:
         live = self._live
         if live is None or live.task.done() or self._rotate:
             return ""
-        return live.link.doubt if any(address != live.address for address in self._addresses()) else ""
+        return live.link.doubt if any(address != live.address for address in self.addresses()) else ""
 
     def _next_address(self, addresses: Sequence[str], doubt: str) -> str:
         """The next address of this round. A new round shuffles all addresses and puts the one that failed last at the
@@ -269,7 +265,7 @@ class Session:
         wanted = (doubt, live.address if live is not None else "")
         self._round = [address for address in self._round if address in addresses]
         if self._round_for != wanted or not self._round:
-            shuffled = sorted(addresses, key=lambda _: self._jitter())
+            shuffled = sorted(addresses, key=lambda _: self.jitter())
             if live is not None and doubt:
                 self._round = [address for address in shuffled if address != live.address]
             elif live is not None:
@@ -280,9 +276,9 @@ class Session:
         return self._round.pop(0)
 
     async def _greet(self, address: str, *, only_with_leader: bool) -> Link:
-        stream = await self._connect(address)
+        stream = await self.connect(address)
         try:
-            link = Link(stream, self._services, on_doubt=self._wake.set)
+            link = Link(stream, self.services, on_doubt=self._wake.set)
             await link.greet(only_with_leader=only_with_leader)
             return link
         except BaseException:
@@ -307,5 +303,5 @@ def _failure(task: asyncio.Task[None]) -> BaseException | None:
     return error
 
 
-def _words(error: BaseException | None) -> str:
+def _cause(error: BaseException | None) -> str:
     return "the coordinator closed the stream" if error is None else str(error) or type(error).__name__

@@ -14,12 +14,14 @@ from typing import Final, Protocol, TypeAlias
 
 import structlog
 
+from cloudless.agent.overlay.membership import Membership
 from cloudless.agent.session.catalogue_position import CataloguePosition
 from cloudless.agent.session.heartbeats import Heartbeats
 from cloudless.agent.state.assignment_patches import ReceivedSets
 from cloudless.agent.state.config_maps import ReceivedConfigMaps
 from cloudless.agent.state.signed_assignments import REFUSED, Granted, Grants, Renewal
 from cloudless.agent.state.status import Observation, ReportBook
+from cloudless.agent.supervisor.volumes import Volumes
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
 from cloudless.aio.streams import MessageStream
@@ -28,7 +30,7 @@ from cloudless.api.v1 import types_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressTable
 from cloudless.api.v1.service_pb2 import NodePortReport
-from cloudless.core.model import Assignment, DeviceInfo, NodeUsage, VolumeObservation
+from cloudless.core.model import Assignment, DeviceInfo, NodeUsage
 from cloudless.errors import Corrupt, Unauthenticated, Unavailable
 
 log = structlog.get_logger(__name__)
@@ -54,24 +56,6 @@ class Node(Protocol):
     ) -> bool: ...
 
     async def renew(self, renewal: Renewal) -> bool: ...
-
-
-class Network(Protocol):
-    """The node's overlay membership, as used by a link."""
-
-    def endpoints(self) -> pb.NodeEndpoints: ...
-
-    def learn(self, message: pb.NetworkMap) -> None: ...
-
-
-class VolumeReports(Protocol):
-    """The node's persistent volumes, as used by a link."""
-
-    version: int
-
-    def reports(self) -> Sequence[VolumeObservation]: ...
-
-    async def wait_beyond(self, version: int) -> None: ...
 
 
 class Ingress(Protocol):
@@ -106,9 +90,9 @@ class LinkServices:
     grants: Grants | None = None
     journal_refused: Callable[[], str] = str
     learn_catalogue: Callable[[Sequence[pb.Catalogue]], None] | None = None
-    network: Network | None = None
+    network: Membership | None = None
     learn_causes: Callable[[Mapping[str, str]], None] | None = None
-    volumes: VolumeReports | None = None
+    volumes: Volumes | None = None
     learn_authority_step: Callable[[int], None] = lambda step: None
     learn_storage_role: Callable[[bool, bool], None] = lambda wanted, gateway: None
     ingress: Ingress | None = None

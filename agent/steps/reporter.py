@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
 from typing import Any, Final, Protocol, TypeVar
 
@@ -47,25 +48,24 @@ class Replicas(Protocol):
     def assignment(self, replica_id: str) -> Assignment | None: ...
 
 
+@dataclass(eq=False)
 class StepReporter:
     """Event loop only. `call` calls a method of StepJobService, `secret_of` returns the secret of an access key, and
     `gateway` the URL of this node's S3 gateway."""
 
-    def __init__(
-        self,
-        runtime: Runtime,
-        *,
-        call: Callable[[str, Any], Awaitable[Any]],
-        secret_of: Callable[[str], Awaitable[str]],
-        gateway: Callable[[], Awaitable[str]],
-    ) -> None:
-        self._runtime, self._call, self._secret_of, self._gateway = runtime, call, secret_of, gateway
+    runtime: Runtime
+    _: KW_ONLY
+    call: Callable[[str, Any], Awaitable[Any]]
+    secret_of: Callable[[str], Awaitable[str]]
+    gateway: Callable[[], Awaitable[str]]
+
+    def __post_init__(self) -> None:
         self._results: dict[str, asyncio.Task[None]] = {}  # by replica, until it is stopped
         self._file_uploads = asyncio.Semaphore(UPLOADS_MAX)
         self._log_uploads = asyncio.Semaphore(UPLOADS_MAX)
 
     async def input_of(self, replica_id: str) -> str:
-        return str((await self._call("GetStepInput", pb.GetStepInputRequest(replica_id=replica_id))).input)
+        return str((await self.call("GetStepInput", pb.GetStepInputRequest(replica_id=replica_id))).input)
 
     async def run(self, replicas: Replicas) -> None:
         """Until cancelled."""
@@ -89,7 +89,7 @@ class StepReporter:
         result = pb.ReportStepResultRequest(replica_id=replica_id, status=to_proto(status, types_pb2.ReplicaStatus))
         succeeded, mask = status.phase is ReplicaPhase.SUCCEEDED, redaction.masker(replica_id)
         try:
-            directory = (await _retried(lambda: self._runtime.step_directory(sandbox))).path
+            directory = (await _retried(lambda: self.runtime.step_directory(sandbox))).path
             result.output = await asyncio.to_thread(outputs.read_output, directory, mask)
             if succeeded and step.bucket:
                 result.files = await self._store_files(replica_id, step, directory)
@@ -101,7 +101,7 @@ class StepReporter:
             log.exception("step.output_unreadable", replica=replica_id)
             result.problem, result.problem_message = "OutputNotStored", "the agent failed to read it; see its log"
         try:
-            await _retried(lambda: self._call("ReportStepResult", result), final=(NotFound,))
+            await _retried(lambda: self.call("ReportStepResult", result), final=(NotFound,))
         except NotFound:
             log.info("step.result_unwanted", replica=replica_id)
         else:
@@ -119,10 +119,10 @@ class StepReporter:
     ) -> None:
         key_id = STEP_KEY_PREFIX + replica_id
         location = S3Location(
-            endpoint=await self._gateway(),
+            endpoint=await self.gateway(),
             bucket=step.bucket,
             access_key_id=key_id,
-            secret_access_key=await _retried(lambda: self._secret_of(key_id)),
+            secret_access_key=await _retried(lambda: self.secret_of(key_id)),
             prefix=prefix,
             region=REGION,
         )
@@ -155,7 +155,7 @@ class StepReporter:
             data, omitted = outputs.read_log(path, bytes_max)
             return mask(data.decode(errors="surrogateescape")).encode(errors="surrogateescape"), omitted
 
-        paths = {name: self._runtime.log_path(replica_id, name) for name in names}
+        paths = {name: self.runtime.log_path(replica_id, name) for name in names}
         if not await asyncio.to_thread(lambda: any(map(Path.exists, paths.values()))):
             return  # it never started, or an earlier removal has saved them and then failed
         request = pb.SaveStepLogsRequest(replica_id=replica_id)
@@ -164,7 +164,7 @@ class StepReporter:
             tail = outputs.tail_of(data, tail_bytes)
             url = step_jobs.log_key(step, name) if step.bucket and data else ""
             request.logs.add(container=name, tail=tail, omitted_bytes=omitted + len(data) - len(tail), url=url)
-        await _retried(lambda: self._call("SaveStepLogs", request))
+        await _retried(lambda: self.call("SaveStepLogs", request))
         if not any(each.url for each in request.logs):
             return
         try:
@@ -176,7 +176,7 @@ class StepReporter:
             for each in request.logs:
                 each.url = ""
             with contextlib.suppress(CloudlessError):
-                await self._call("SaveStepLogs", request)
+                await self.call("SaveStepLogs", request)
             raise
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
+from dataclasses import KW_ONLY, dataclass
 from typing import Final
 
 import structlog
@@ -27,6 +28,7 @@ _RETRY_DELAY_S_MAX: Final = 10.0
 _SUBSCRIBED_DELAY_S: Final = 1.0
 
 
+@dataclass(eq=False)
 class Looking:
     """Observes the runtime for one agent. Event loop only.
 
@@ -35,22 +37,15 @@ class Looking:
     listing. `resyncing` is called when a full resync starts.
     """
 
-    def __init__(
-        self,
-        runtime: Runtime,
-        *,
-        resync_interval_s: float,
-        post: Callable[[str, m.Event], None],
-        operations_ended: Callable[[str], int | None],
-        surveyed: Callable[[Mapping[str, SandboxView], frozenset[str]], None],
-        resyncing: Callable[[], None],
-    ) -> None:
-        self._runtime = runtime
-        self._resync_interval_s = resync_interval_s
-        self._post = post
-        self._operations_ended = operations_ended
-        self._surveyed = surveyed
-        self._resyncing = resyncing
+    runtime: Runtime
+    _: KW_ONLY
+    resync_interval_s: float
+    post: Callable[[str, m.Event], None]
+    operations_ended: Callable[[str], int | None]
+    surveyed: Callable[[Mapping[str, SandboxView], frozenset[str]], None]
+    resyncing: Callable[[], None]
+
+    def __post_init__(self) -> None:
         self._marked: set[str] = set()
         self._wanted = asyncio.Event()
         self._survey_wanted = True
@@ -69,7 +64,7 @@ class Looking:
         """Observes every replica again, and looks for orphaned sandboxes."""
         self._survey_wanted = True
         self._wanted.set()
-        self._resyncing()
+        self.resyncing()
 
     async def run(self) -> None:
         """Until cancelled."""
@@ -86,10 +81,10 @@ class Looking:
             late = loop.call_later(_SUBSCRIBED_DELAY_S, self.resync)
             cause = "the stream ended"
             try:
-                async for event in self._runtime.events():
+                async for event in self.runtime.events():
                     backoff.reset()
                     if event.kind != "start":  # the agent caused the start, and already has its result
-                        self._post(event.replica_id, m.SomethingChanged())
+                        self.post(event.replica_id, m.SomethingChanged())
             except CloudlessError as error:
                 cause = str(error)
             finally:
@@ -100,7 +95,7 @@ class Looking:
 
     async def _resync_now_and_then(self) -> None:
         while True:
-            await asyncio.sleep(self._resync_interval_s)
+            await asyncio.sleep(self.resync_interval_s)
             self.resync()
 
     async def _look_when_wanted(self) -> None:
@@ -112,10 +107,10 @@ class Looking:
             marked, self._marked = self._marked, set()
             survey, self._survey_wanted = self._survey_wanted, False
             self._gone.clear()
-            ended = {replica_id: self._operations_ended(replica_id) for replica_id in sorted(marked)}
+            ended = {replica_id: self.operations_ended(replica_id) for replica_id in sorted(marked)}
             try:
                 async with asyncio.timeout(LIST_TIMEOUT_S):
-                    views = {view.replica_id: view for view in await self._runtime.list()}
+                    views = {view.replica_id: view for view in await self.runtime.list()}
             except ListedInPart as error:
                 log.warning("runtime.listed_in_part", cause=str(error), retry_in_ms=backoff.delay_ms)
                 views = {view.replica_id: view for view in error.views}
@@ -137,12 +132,12 @@ class Looking:
             else:
                 backoff.reset()
             for replica_id, before in ended.items():
-                now = self._operations_ended(replica_id)
+                now = self.operations_ended(replica_id)
                 if before is None or now is None:
                     continue
                 if now != before:
                     self.mark(replica_id)
                 else:
-                    self._post(replica_id, m.Observed(views.get(replica_id)))
+                    self.post(replica_id, m.Observed(views.get(replica_id)))
             if survey:
-                self._surveyed(views, frozenset(self._gone))
+                self.surveyed(views, frozenset(self._gone))

@@ -13,7 +13,7 @@ import grpc
 import grpc.aio
 import pytest
 
-from cloudless.agent.images.peers import Neighbours
+from cloudless.agent.images.peers import Neighbours, Transfer
 from cloudless.agent.images.progress import Progress
 from cloudless.agent.images.reference import parse
 from cloudless.agent.session.transport import Connection
@@ -462,7 +462,7 @@ async def test_a_blob_goes_on_from_another_node_when_the_first_one_goes(c: Runni
     neighbours.dial = lambda: Connection(c.api_address, credentials, c.coordinator.clock).fetch_blob()
 
     async def fetch(image: str) -> bytes:
-        transfer = neighbours.transfer(parse(image), digest=digest, size=len(layer), progress=Progress())
+        transfer = Transfer(neighbours, parse(image), digest=digest, size=len(layer), progress=Progress())
         return b"".join([piece async for piece in transfer.pieces(0)])
 
     async with Agent(c, credentials, never):

@@ -274,4 +274,4 @@ def test_progress_text():
     assert str(progress) == "Pulling layer 2 of 2, 50 %"
     progress.layers_done = 2
     assert str(progress) == "Unpacking layer 1 of 2"
-    assert progress.pulled_bytes == 150
+    assert progress.pulled.total() == 150

@@ -438,7 +438,7 @@ def test_garbage_instead_of_a_welcome_is_a_failed_attempt(on_world) -> None:
             w.attempts.append((0.0, address))
             return near
 
-        w.session._connect = connect  # type: ignore[method-assign]
+        w.session.connect = connect
         async with w.running():
             await w.until(lambda: len(w.attempts) >= 3)
             assert not w.session.connected
@@ -464,12 +464,12 @@ class Contested:
 def test_an_agent_whose_identity_is_taken_over_waits_for_minutes(on_world) -> None:
     async def story(w: World) -> None:
         w.acks = False
-        plain = w.session._connect
+        plain = w.session.connect
 
         async def contested(address: str) -> Any:
             return Contested(await plain(address))
 
-        w.session._connect = contested  # type: ignore[method-assign]
+        w.session.connect = contested
         async with w.running():
             await asyncio.sleep(400)
         times = [at for at, _ in w.attempts]
@@ -490,14 +490,14 @@ def test_an_agent_whose_identity_is_in_use_asks_again_after_minutes(on_world) ->
             async def receive(self) -> Any:
                 raise FailedPrecondition("another agent is connected", reason="IdentityInUse", remedy="stop one")
 
-        plain = w.session._connect
+        plain = w.session.connect
 
         async def refusing(address: str) -> Any:
             stream = await plain(address)
             return Taken(stream) if taken else stream
 
         taken = True
-        w.session._connect = refusing  # type: ignore[method-assign]
+        w.session.connect = refusing
         with structlog.testing.capture_logs() as logs:
             async with w.running():
                 await asyncio.sleep(400)
