@@ -28,16 +28,16 @@ from cloudless.coordinator.backup.schedule import ScheduledBackups
 from cloudless.coordinator.bootstrap import Identity
 from cloudless.coordinator.cluster import clone_detection, join, membership
 from cloudless.coordinator.cluster.addresses import Directory
-from cloudless.coordinator.cluster.ca_renewal import IssuingKeeper
+from cloudless.coordinator.cluster.ca_renewal import IssuerRenewer
 from cloudless.coordinator.cluster.ca_rotation import RotationFollower
 from cloudless.coordinator.cluster.keyring import Keyring
-from cloudless.coordinator.cluster.readiness import Presence
+from cloudless.coordinator.cluster.readiness import Readiness
 from cloudless.coordinator.cluster.rejected_peers import MemberRefusals
 from cloudless.coordinator.cluster.trust_domain import with_trust_domain
 from cloudless.coordinator.core import subsystems
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.engine.members import one_of_several
-from cloudless.coordinator.engine_factory import Prepared, Wiring
+from cloudless.coordinator.engine_factory import EngineInputs, PreparedEngine
 from cloudless.coordinator.metrics import collector, endpoint
 from cloudless.coordinator.network.ingress.feed import Feed
 from cloudless.coordinator.network.relay import RelayPort
@@ -73,14 +73,14 @@ class Coordinator:
         self.new_admin_context: Path | None = None  # set at the first start of a fabric only
         self.metrics_address = self.metrics_tls_address = ""
         self.identity: Identity
-        self.engine: Prepared
+        self.engine: PreparedEngine
         self.machine: FabricMachine
         self.store: Store[State]
         self.hub: SessionHub
         self.directory: Directory
         self.keyring: Keyring
         self.rpc: RpcServer
-        self.presence: Presence
+        self.presence: Readiness
         self._grace_s = STOP_GRACE_S
         self._stack = AsyncExitStack()
         self._tasks: list[asyncio.Task[Any]] = []
@@ -178,7 +178,7 @@ class Coordinator:
             stack.callback(relay.close)
         await self.hub.start()
         stack.push_async_callback(self.hub.close)
-        self.presence = Presence(
+        self.presence = Readiness(
             store,
             directory,
             clock,
@@ -189,7 +189,7 @@ class Coordinator:
         stack.push_async_callback(self._stop_tasks)
         renewer = bootstrap.certificate_renewer(config, identity, clock)
         self._run(renewer.run(), "certificate-renewal")
-        keeper = IssuingKeeper(
+        keeper = IssuerRenewer(
             identity.authority, others=directory.others_enroll, on_renewed=renewer.renew_soon, clock=clock
         )
         self._run(keeper.run(), "issuing-certificate")
@@ -269,7 +269,7 @@ class Coordinator:
         if config.store.engine == "single" and not begin:
             raise one_of_several(())
         self.engine = await engine_factory.prepare(
-            Wiring(config, self.identity, self.clock, self._refusals, begin=begin)
+            EngineInputs(config, self.identity, self.clock, self._refusals, begin=begin)
         )
         try:
             self.store = await Store.open(

@@ -21,7 +21,7 @@ from cloudless.coordinator.wal.machine import FabricMachine
 
 
 @dataclass(frozen=True, slots=True)
-class Wiring:
+class EngineInputs:
     """`begin`: if nothing is stored yet, bootstrap a new cluster instead of joining one."""
 
     config: CoordinatorConfig
@@ -36,7 +36,7 @@ async def _nothing() -> None:
 
 
 @dataclass(frozen=True, slots=True)
-class Prepared:
+class PreparedEngine:
     """An engine that is ready to be opened.
 
     `listening` is the bound address of the member listener and `advertised` is the host:port given to peers; both are
@@ -51,11 +51,11 @@ class Prepared:
     close: Callable[[], Awaitable[None]] = _nothing
 
 
-async def _single(wiring: Wiring) -> Prepared:
-    return Prepared(open_single)
+async def _single(wiring: EngineInputs) -> PreparedEngine:
+    return PreparedEngine(open_single)
 
 
-async def _etcd(wiring: Wiring) -> Prepared:
+async def _etcd(wiring: EngineInputs) -> PreparedEngine:
     from cloudless.coordinator.etcd.consistency_check import Fabric
     from cloudless.coordinator.etcd.engine import open_etcd
 
@@ -65,10 +65,10 @@ async def _etcd(wiring: Wiring) -> Prepared:
         machine=FabricMachine(authority.trust_domain, member=wiring.config.id),
         begun=not wiring.begin or join.log_begun(wiring.config),
     )
-    return Prepared(functools.partial(open_etcd, fabric=fabric))
+    return PreparedEngine(functools.partial(open_etcd, fabric=fabric))
 
 
-async def _raft(wiring: Wiring) -> Prepared:
+async def _raft(wiring: EngineInputs) -> PreparedEngine:
     from cloudless.coordinator.raft.engine import RaftEngine, open_raft
     from cloudless.coordinator.raft.network.transport import TlsTransport
     from cloudless.coordinator.raft.options import RaftOptions
@@ -95,7 +95,7 @@ async def _raft(wiring: Wiring) -> Prepared:
         address=advertised, bootstrap=wiring.begin, cluster_id=secrets.token_hex(8) if wiring.begin else ""
     )
 
-    return Prepared(
+    return PreparedEngine(
         functools.partial(open_raft, transport=transport, options=options, on_recovered=opened.append),
         listening=transport.address,
         advertised=advertised,
@@ -104,14 +104,14 @@ async def _raft(wiring: Wiring) -> Prepared:
     )
 
 
-ENGINES: Final[Mapping[str, Callable[[Wiring], Awaitable[Prepared]]]] = {
+ENGINES: Final[Mapping[str, Callable[[EngineInputs], Awaitable[PreparedEngine]]]] = {
     "single": _single,
     "raft": _raft,
     "etcd": _etcd,
 }
 
 
-async def prepare(wiring: Wiring) -> Prepared:
+async def prepare(wiring: EngineInputs) -> PreparedEngine:
     """Prepares the configured engine and binds its listener. Raises FailedPrecondition (PortInUse), InvalidArgument
     (BadSetting)."""
     return await ENGINES[wiring.config.store.engine](wiring)

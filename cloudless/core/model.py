@@ -155,6 +155,9 @@ class DeviceInfo:
     owner: OwnerTerms | None = None  # None: the agent does not support terms, and accepts all work
     spec_schema: int = 0  # log schema of the newest workload spec that the agent understands; 0: 13 or older
 
+    def has_feature(self, name: str) -> bool:
+        return any(feature.name == name and feature.available for feature in self.features)
+
 
 @quick_frozen
 class NodeUsage:

@@ -51,13 +51,13 @@ def last_download(state: State, place: str) -> BackupCopy | None:
 
 
 @dataclass(frozen=True, slots=True)
-class Pace:
+class BackupThrottle:
     """Spaces early backups: the first follows a change at once, and the gap doubles while changes keep coming."""
 
     gap_ms: int = GAP_MS_MIN
     not_before_ms: int = 0  # monotonic
 
-    def after_backup(self, *, now_ms: int, took_ms: int) -> Pace:
+    def after_backup(self, *, now_ms: int, took_ms: int) -> BackupThrottle:
         quiet = now_ms - took_ms - self.not_before_ms > GAP_MS_MAX
         gap_ms = GAP_MS_MIN if quiet else min(2 * self.gap_ms, GAP_MS_MAX)
-        return Pace(gap_ms, now_ms + max(gap_ms, _DUTY_FACTOR * took_ms))
+        return BackupThrottle(gap_ms, now_ms + max(gap_ms, _DUTY_FACTOR * took_ms))

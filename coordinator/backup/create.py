@@ -153,8 +153,5 @@ def _encode(taken: Snapshot[State], read_identity: ReadIdentity) -> tuple[bytes,
 
 async def _in_threads(pieces: Iterator[bytes]) -> AsyncIterator[bytes]:
     """Produces the pieces in a thread, because hashing one would block the event loop for milliseconds."""
-    while True:
-        piece = await asyncio.to_thread(next, pieces, b"")
-        if not piece:
-            return
+    while piece := await asyncio.to_thread(next, pieces, b""):
         yield piece

@@ -46,7 +46,7 @@ def restore_time_ms(data_dir: Path) -> int | None:
         return None
 
 
-class BackupFolder:
+class BackupDirectory:
     """Every method blocks, and raises OSError if the directory cannot be used.
 
     `ahead_ms` is the backup interval. A file dated further than that in the future was named under a wrong clock, and
@@ -70,7 +70,7 @@ class BackupFolder:
         self._ahead_ms = ahead_ms
         whole = rf"fabric-(\d{{8}}T\d{{6}}Z)-{re.escape(coordinator_id)}\.backup"
         self._whole = re.compile(whole)
-        self._half = re.compile(rf"\.{whole}\.[a-z0-9_]+")  # as BackupWriter names them
+        self._partial = re.compile(rf"\.{whole}\.[a-z0-9_]+")  # as BackupWriter names them
 
     def newest(self, *, now_ms: int) -> StoredBackup | None:
         """Returns this coordinator's newest backup, or None."""
@@ -83,8 +83,8 @@ class BackupFolder:
         Corrupt if the data read back differs from the data written.
         """
         OsFilesystem().make_dir(self.directory)
-        self._remove_halves()
-        self._check_room(size_bytes)
+        self._remove_partial()
+        self._check_free_space(size_bytes)
         path = self.directory / f"fabric-{datetime.fromtimestamp(now_ms / 1000, UTC):{_TIME}}-{self._id}.backup"
         with BackupWriter(path) as writer:
             for piece in pieces:
@@ -138,7 +138,7 @@ class BackupFolder:
         """Sorts the oldest first."""
         return lambda stored: (stored.made_at_ms <= now_ms + self._ahead_ms, stored.made_at_ms)
 
-    def _check_room(self, size_bytes: int) -> None:
+    def _check_free_space(self, size_bytes: int) -> None:
         usage = shutil.disk_usage(self.directory)
         if disk_room.nearly_full(free_bytes=usage.free - size_bytes, total_bytes=usage.total):
             raise DiskFull(
@@ -146,10 +146,10 @@ class BackupFolder:
                 remedy="free space, or set backup.directory to another disk",
             )
 
-    def _remove_halves(self) -> None:
+    def _remove_partial(self) -> None:
         """Deletes partial files left by a killed process. Only one process at a time writes here under this id."""
         for name in OsFilesystem().list_names(self.directory):
-            if self._half.fullmatch(name):
+            if self._partial.fullmatch(name):
                 (self.directory / name).unlink(missing_ok=True)
 
     def _remove_old(self, written: Path, now_ms: int) -> None:
@@ -181,13 +181,13 @@ def _read_identity(path: Path) -> tuple[backup.BackupInfo, dict[str, bytes]]:
     found: dict[str, io.BytesIO] = {}
 
     def open_section(name: str, length: int) -> backup.Sink:
-        return _Nowhere() if name in (backup.STATE, backup.TABLES) else found.setdefault(name, io.BytesIO())
+        return _NullSink() if name in (backup.STATE, backup.TABLES) else found.setdefault(name, io.BytesIO())
 
     with path.open("rb") as file:
         info = backup.read_backup(file, open_section, source=str(path))
     return info, {name: kept.getvalue() for name, kept in found.items()}
 
 
-class _Nowhere:
+class _NullSink:
     def write(self, data: bytes, /) -> None:
         """Discards the data; only its hash is needed."""

@@ -60,18 +60,14 @@ def begin_if_asked(config: CoordinatorConfig) -> None:
     if info is None and not request.exists():
         return
     if not (data_dir / backup.REQUEST_FILE).exists():
-        info = info or _save(config, saved)
+        with ExitStack() as temporaries:
+            info = info or _write_backup(config, saved, temporaries)
         _move_away(data_dir, data_dir / f"{LEFT}{info.index}")
         saved.rename(data_dir / backup.REQUEST_FILE)
         sync_directory(data_dir)
         log.warning("recovery.begun", index=info.index, term=info.term, state_hash=info.state_hash)
     request.unlink(missing_ok=True)  # from here on, the recovery no longer needs the request
     sync_directory(data_dir)
-
-
-def _save(config: CoordinatorConfig, path: Path) -> BackupInfo:
-    with ExitStack() as temporaries:
-        return _write_backup(config, path, temporaries)
 
 
 def _write_backup(config: CoordinatorConfig, path: Path, temporaries: ExitStack) -> BackupInfo:

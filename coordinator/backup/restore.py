@@ -94,7 +94,7 @@ def restore(path: Path, data_dir: Path, *, coordinator_id: str) -> BackupInfo:
     """Restores the backup at `path` into an empty data directory, as a new cluster with only this coordinator. Blocks.
     See the module.
 
-    Raises Corrupt (nothing of it was used), FailedPrecondition (DataDirNotEmpty, BackupTooNew, OldCoordinatorsRun),
+    Raises Corrupt (nothing was restored), FailedPrecondition (DataDirNotEmpty, BackupTooNew, OldCoordinatorsRun),
     InvalidArgument (CoordinatorIdUsed), DiskFull, OSError.
     """
     known = {path.name for path in data_dir.iterdir() if quorum_recovery.may_stay(path.name)}
@@ -127,9 +127,9 @@ def _extract(path: Path, draft: Path, coordinator_id: str) -> BackupInfo:
             remedy=f"restore it with version {info.version} or later",
         )
     found = {str(file.relative_to(draft)) for file in draft.rglob("*") if file.is_file()} - {STATE, TABLES}
-    strange = found - set(IDENTITY_FILES) or set(IDENTITY_FILES) - IDENTITY_OPTIONAL - found
-    if strange:
-        raise _unusable(path, f"its identity files are not those of a coordinator: {', '.join(sorted(strange))}")
+    mismatched = found - set(IDENTITY_FILES) or set(IDENTITY_FILES) - IDENTITY_OPTIONAL - found
+    if mismatched:
+        raise _unusable(path, f"its identity files are not those of a coordinator: {', '.join(sorted(mismatched))}")
     with gc_tuning.paused():
         state, _, _ = states.decode((draft / STATE).read_bytes())
         if state.trust_domain != info.trust_domain:

@@ -20,7 +20,7 @@ from cloudless.aio.clock import Clock
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.backup import coverage, purge, upload
 from cloudless.coordinator.backup.create import Contents, ReadIdentity, read_contents
-from cloudless.coordinator.backup.directory import BackupFolder, StoredBackup, holds, restore_time_ms
+from cloudless.coordinator.backup.directory import BackupDirectory, StoredBackup, holds, restore_time_ms
 from cloudless.coordinator.core.commands import RecordEvent
 from cloudless.coordinator.core.maintenance import maintenance_of
 from cloudless.coordinator.core.state import State
@@ -66,11 +66,11 @@ class ScheduledBackups:
     ) -> None:
         settings = config.backup
         directory = settings.directory if settings.directory != Path() else config.data_dir / FOLDER
-        self._folder = BackupFolder(
+        self._directory = BackupDirectory(
             directory, config.id, keep=settings.keep, ahead_ms=settings.interval_ms, restored_at_ms=self._restored_at_ms
         )
         upload.check_settings(settings)
-        self._uploads = upload.BackupUploads(settings, self._folder, clock, self._announce_failed_upload)
+        self._uploads = upload.BackupUploads(settings, self._directory, clock, self._announce_failed_upload)
         self._s3 = settings.s3
         self._actor = f"coordinator/{config.id}"
         self._interval_ms = settings.interval_ms
@@ -84,7 +84,7 @@ class ScheduledBackups:
         self._newest: Path | None = None
         self._uploaded: coverage.BackupCopy | None = None
         self._place = DISK
-        self._pace = coverage.Pace()
+        self._pace = coverage.BackupThrottle()
         self._failure = ""
         self._failures = 0  # in a row
         self._retry_at_ms = 0  # monotonic
@@ -146,7 +146,7 @@ class ScheduledBackups:
         """Writes a new backup. With `delete`, then deletes those in the data directory that were taken up to this
         entry. Returns descriptions of the copies that the operator must delete. Raises CloudlessError, OSError."""
         async with self._writing:
-            default, own = (self._data_dir / FOLDER).resolve(), self._folder.directory.resolve()
+            default, own = (self._data_dir / FOLDER).resolve(), self._directory.directory.resolve()
             inside = {default, own} if own.is_relative_to(self._data_dir.resolve()) else {default}
             old = [path for each in inside for path in await asyncio.to_thread(purge.backups_up_to, each, index)]
             elsewhere = [] if own in inside else await asyncio.to_thread(purge.backups_up_to, own, index)
@@ -182,12 +182,12 @@ class ScheduledBackups:
 
     async def _find_newest(self) -> StoredBackup | None:
         try:
-            return await asyncio.to_thread(self._folder.newest, now_ms=self._clock.now_ms())
+            return await asyncio.to_thread(self._directory.newest, now_ms=self._clock.now_ms())
         except OSError:
             return None  # an attempt is then due, and reports the error
 
     def _find_place(self) -> str:
-        return NETWORK_DIRECTORY if is_network_directory(self._folder.directory) else DISK
+        return NETWORK_DIRECTORY if is_network_directory(self._directory.directory) else DISK
 
     def _delay_ms(self) -> int:
         if self._failures:
@@ -200,7 +200,7 @@ class ScheduledBackups:
         now_ms = self._clock.now_ms()
         covered_ms = await asyncio.to_thread(coverage.fabric_changed_at_ms, self._store.snapshot.state)
         async with read_contents(self._store, self._read_identity, self._clock) as made:
-            newest = await asyncio.to_thread(self._folder.newest, now_ms=now_ms)
+            newest = await asyncio.to_thread(self._directory.newest, now_ms=now_ms)
             # After a restart without a leader, a coordinator does not know yet whether its last entries are committed.
             uncertain = not self._store.leader_id
             if newest is not None and await asyncio.to_thread(holds, newest.path, made, or_newer=uncertain):
@@ -217,7 +217,7 @@ class ScheduledBackups:
         stopping = threading.Event()
         try:
             path = await asyncio.to_thread(
-                self._folder.write,
+                self._directory.write,
                 made.pieces(),
                 size_bytes=made.size_bytes(),
                 now_ms=now_ms,
@@ -244,6 +244,6 @@ class ScheduledBackups:
         remedy = error.remedy if isinstance(error, CloudlessError) else ""
         SCHEDULED.labels("failed").inc()
         # Once for each cause: a disk may be full for days.
-        say = log.debug if cause == self._failure else log.warning
-        say("backup.failed", cause=cause, remedy=remedy, retry_in_ms=retry_ms)
+        write_log = log.debug if cause == self._failure else log.warning
+        write_log("backup.failed", cause=cause, remedy=remedy, retry_in_ms=retry_ms)
         self._failure = cause

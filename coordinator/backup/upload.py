@@ -21,7 +21,7 @@ from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
 from cloudless.backups import remote as remote_backup
 from cloudless.config import BackupConfig
-from cloudless.coordinator.backup.directory import BackupFolder
+from cloudless.coordinator.backup.directory import BackupDirectory
 from cloudless.errors import CloudlessError, InvalidArgument
 from cloudless.observe.counters import from_zero
 from cloudless.s3.endpoint import S3Directory
@@ -49,12 +49,16 @@ class BackupUploads:
     """Event loop only. `announce` records an event for a failure, and may raise CloudlessError."""
 
     def __init__(
-        self, settings: BackupConfig, folder: BackupFolder, clock: Clock, announce: Callable[[str], Awaitable[None]]
+        self,
+        settings: BackupConfig,
+        directory: BackupDirectory,
+        clock: Clock,
+        announce: Callable[[str], Awaitable[None]],
     ) -> None:
         self.failure = ""  # why the last attempt failed, or empty
         self.uploaded: Path | None = None  # the newest backup that is known to be in the bucket; set by its thread
         self._s3 = settings.s3
-        self._folder = folder
+        self._directory = directory
         self._clock = clock
         self._announce = announce
         self._due = asyncio.Event()
@@ -97,7 +101,7 @@ class BackupUploads:
             credentials_file=s3.credentials_file,
             ca_file=None if s3.ca_file == Path() else s3.ca_file,
         )
-        if not self._folder.directory.exists() or (newest := self._folder.newest(now_ms=now_ms)) is None:
+        if not self._directory.directory.exists() or (newest := self._directory.newest(now_ms=now_ms)) is None:
             return
         suffix = remote_backup.SUFFIX
         with contextlib.closing(S3Directory(destination.location)) as bucket:
@@ -108,7 +112,7 @@ class BackupUploads:
                     bucket.upload(newest.path.name + suffix, remote_backup.encrypt(pieces, destination.password))
                 log.info("backup.uploaded", url=bucket.url + newest.path.name + suffix)
             self.uploaded = newest.path
-            for old in self._folder.surplus(names, newest=newest.path.name, keep=s3.keep, now_ms=now_ms):
+            for old in self._directory.surplus(names, newest=newest.path.name, keep=s3.keep, now_ms=now_ms):
                 bucket.delete(old + suffix)
         UPLOADS.labels("present" if present else "uploaded").inc()
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from dataclasses import KW_ONLY, dataclass, field
 from typing import Final
 
 import structlog
@@ -30,23 +31,17 @@ WARN_AHEAD_MS: Final = 90 * WARN_INTERVAL_MS
 log = structlog.get_logger(__name__)
 
 
-class IssuingKeeper:
+@dataclass(eq=False)
+class IssuerRenewer:
     """`others` returns the current host:port of the other coordinators' enrolment listeners. `on_renewed` is called for
     a new issuing certificate, so that this coordinator presents it to the others."""
 
-    def __init__(
-        self,
-        authority: CertificateAuthority,
-        *,
-        others: Callable[[], Sequence[str]],
-        on_renewed: Callable[[], None],
-        clock: Clock,
-    ) -> None:
-        self._authority = authority
-        self._others = others
-        self._on_renewed = on_renewed
-        self._clock = clock
-        self._warned: tuple[str, int] | None = None  # the last warning's cause and monotonic time
+    authority: CertificateAuthority
+    _: KW_ONLY
+    others: Callable[[], Sequence[str]]
+    on_renewed: Callable[[], None]
+    clock: Clock
+    _warned: tuple[str, int] | None = field(default=None, init=False)  # the last warning's cause and monotonic time
 
     async def run(self) -> None:
         """Runs until cancelled."""
@@ -58,31 +53,31 @@ class IssuingKeeper:
         """Renews the certificate if that is due and possible. Otherwise warns once a day: from 90 days before its
         expiry, or from the first day if the root key is present but unusable."""
         cause = ""
-        if self._authority.issuing_is_due():
+        if self.authority.issuing_is_due():
             try:
-                if await asyncio.to_thread(self._authority.renew_issuing) or await self._adopt():
-                    log.info("authority.issuing_renewed", expires_at_ms=self._authority.issuing_expires_at_ms)
-                    self._on_renewed()
+                if await asyncio.to_thread(self.authority.renew_issuing) or await self._adopt():
+                    log.info("authority.issuing_renewed", expires_at_ms=self.authority.issuing_expires_at_ms)
+                    self.on_renewed()
             except (CloudlessError, OSError) as error:
                 cause = str(error)
-        expires_at_ms = self._authority.issuing_expires_at_ms
+        expires_at_ms = self.authority.issuing_expires_at_ms
         EXPIRES.set(expires_at_ms / 1000)
-        left_ms = expires_at_ms - self._clock.now_ms()
+        left_ms = expires_at_ms - self.clock.now_ms()
         if cause or left_ms < WARN_AHEAD_MS:
             self._warn(cause or "ca/root.key is missing", left_ms=left_ms)
 
     async def _adopt(self) -> bool:
-        for address in self._others():
+        for address in self.others():
             try:
-                chain = await asyncio.to_thread(fetch_chain, address, self._authority.trust_domain)
+                chain = await asyncio.to_thread(fetch_chain, address, self.authority.trust_domain)
             except CloudlessError:
                 continue  # retried in the next round
-            if await asyncio.to_thread(self._authority.adopt_issuing, b"".join(chain)):
+            if await asyncio.to_thread(self.authority.adopt_issuing, b"".join(chain)):
                 return True
         return False
 
     def _warn(self, cause: str, *, left_ms: int) -> None:
-        now_ms = self._clock.monotonic_ms()
+        now_ms = self.clock.monotonic_ms()
         if self._warned is not None and self._warned[0] == cause and now_ms - self._warned[1] < WARN_INTERVAL_MS:
             return
         self._warned = cause, now_ms
@@ -90,7 +85,7 @@ class IssuingKeeper:
             "authority.issuing_not_renewed",
             cause=cause,
             days_left=max(left_ms, 0) // WARN_INTERVAL_MS,
-            expires_at_ms=self._authority.issuing_expires_at_ms,
+            expires_at_ms=self.authority.issuing_expires_at_ms,
             remedy="put root.key back into ca/ in one coordinator's data directory until the log shows "
             "authority.issuing_renewed; otherwise no certificates can be issued after the expiry",
         )

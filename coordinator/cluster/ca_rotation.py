@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import dataclasses
 from collections.abc import Callable
+from dataclasses import KW_ONLY, dataclass, field
 from pathlib import Path
 from typing import Final
 
@@ -39,92 +40,85 @@ PROPOSE_TIMEOUT_S: Final = 10.0
 log = structlog.get_logger(__name__)
 
 
+@dataclass(eq=False)
 class RotationFollower:
     """`renewer` keeps this coordinator's own certificate. `on_changed` is called when the accepted roots may have
     changed."""
 
-    def __init__(
-        self,
-        config: CoordinatorConfig,
-        authority: CertificateAuthority,
-        store: Store[State],
-        directory: Directory,
-        clock: Clock,
-        *,
-        renewer: Renewer,
-        recorder: CertificateRecorder,
-        on_changed: Callable[[], None],
-    ) -> None:
-        self._config = config
-        self._authority = authority
-        self._store = store
-        self._directory = directory
-        self._clock = clock
-        self._renewer = renewer
-        self._recorder = recorder
-        self._on_changed = on_changed
-        self._folder = config.data_dir / join.AUTHORITY
-        self._followed = Authority()  # the last step that this process has completed
+    config: CoordinatorConfig
+    authority: CertificateAuthority
+    store: Store[State]
+    directory: Directory
+    clock: Clock
+    _: KW_ONLY
+    renewer: Renewer
+    recorder: CertificateRecorder
+    on_changed: Callable[[], None]
+    _followed: Authority = field(default_factory=Authority, init=False)  # the last step that this process has completed
+
+    @property
+    def _ca_directory(self) -> Path:
+        return self.config.data_dir / join.AUTHORITY
 
     async def run(self) -> None:
         """Runs until cancelled."""
         backoff = Backoff(first_s=LOOK_INTERVAL_S, max_s=10.0)
         while True:
             try:
-                await self.look()
+                await self.reconcile()
                 backoff.reset()
             except (CloudlessError, OSError, TimeoutError) as error:
                 log.warning("authority.rotation_delayed", cause=str(error) or type(error).__name__)
                 backoff.fail()
             await asyncio.sleep(backoff.delay_s)
 
-    async def look(self) -> None:
+    async def reconcile(self) -> None:
         """Runs one round. Raises CloudlessError, OSError or TimeoutError, after which it should be retried."""
-        wanted = authority_of(self._store.snapshot.state)
-        if not wanted.step or wanted.step < self._authority.rotation.step:
+        wanted = authority_of(self.store.snapshot.state)
+        if not wanted.step or wanted.step < self.authority.rotation.step:
             return  # never rotated, or the log is still being replayed
         if wanted.step != self._followed.step:
-            async with self._authority.changing:
+            async with self.authority.changing:
                 await self._follow(wanted)
         async with asyncio.timeout(PROPOSE_TIMEOUT_S):
-            if wanted.phase != STABLE and self._config.id not in wanted.acknowledged:
-                command = AcknowledgeAuthority(self._config.id, wanted.step)
-                await self._store.propose(command, actor=f"coordinator/{self._config.id}")
-            await self._recorder.flush()
+            if wanted.phase != STABLE and self.config.id not in wanted.acknowledged:
+                command = AcknowledgeAuthority(self.config.id, wanted.step)
+                await self.store.propose(command, actor=f"coordinator/{self.config.id}")
+            await self.recorder.flush()
 
     async def _follow(self, wanted: Authority) -> None:
-        folder, authority = self._folder, self._authority
+        directory, authority = self._ca_directory, self.authority
         await self._obtain(wanted.root(wanted.signing))
         if ca_files.as_stored(wanted) != authority.rotation:
             # Before the phase is written, so that a crash cannot leave aborted keys for the next rotation to reuse.
-            await asyncio.to_thread(ca_files.discard_unused, folder, wanted)
-            await asyncio.to_thread(ca_files.write_rotation, folder, wanted)
-        authority.take(await asyncio.to_thread(CertificateAuthority.load, folder, self._clock))
-        await self._renewer.adopt(authority.with_trust(self._renewer.credentials))
-        if authority.root_of(self._renewer.credentials.chain_pem) != wanted.signing:
-            await self._renewer.renew_now()
-        self._on_changed()
+            await asyncio.to_thread(ca_files.discard_unused, directory, wanted)
+            await asyncio.to_thread(ca_files.write_rotation, directory, wanted)
+        authority.take(await asyncio.to_thread(CertificateAuthority.load, directory, self.clock))
+        await self.renewer.adopt(authority.with_trust(self.renewer.credentials))
+        if authority.root_of(self.renewer.credentials.chain_pem) != wanted.signing:
+            await self.renewer.renew_now()
+        self.on_changed()
         if wanted.phase == PREPARING:
             await self._obtain(wanted.root(wanted.other))
-        await self._renew_admin_context(self._config.data_dir / admin_context.CONTEXT_FILE)
+        await self._renew_admin_context(self.config.data_dir / admin_context.CONTEXT_FILE)
         self._followed = wanted
         log.info("authority.phase_followed", phase=wanted.phase, signing=wanted.signing)
 
     async def _obtain(self, root: AuthorityRoot) -> None:
         """Fetches the keys of `root` from the other coordinators, unless they are here."""
-        if await asyncio.to_thread(ca_files.holds, self._folder, root):
+        if await asyncio.to_thread(ca_files.holds, self._ca_directory, root):
             return
         request = member_pb2.FetchIdentityRequest()
-        holders = authority_of(self._store.snapshot.state).acknowledged
-        for other in sorted(self._directory.others(), key=lambda other: other.id not in holders):
+        holders = authority_of(self.store.snapshot.state).acknowledged
+        for other in sorted(self.directory.others(), key=lambda other: other.id not in holders):
             with contextlib.suppress(CloudlessError):
                 answer = await join.first_answer(
                     other.api_addresses,
-                    self._renewer.credentials,
+                    self.renewer.credentials,
                     lambda stub, options: stub.FetchIdentity(request, **options),
                 )
                 files = {file.path: file.content for file in answer.files}
-                if await asyncio.to_thread(ca_files.store_fetched, self._folder, root, files):
+                if await asyncio.to_thread(ca_files.store_fetched, self._ca_directory, root, files):
                     return
         raise Unavailable(
             f"no reachable coordinator has the keys of root {root.sha256[:16]}",
@@ -134,7 +128,7 @@ class RotationFollower:
 
     async def _renew_admin_context(self, path: Path) -> None:
         """Keeps key and expiry time. The old certificate is recorded, because copies of the file may have it."""
-        authority = self._authority
+        authority = self.authority
         try:
             stored = await asyncio.to_thread(contexts.load, path)
             for context in stored.contexts:
@@ -143,9 +137,9 @@ class RotationFollower:
                 if not authority.rotation.accepts(root):
                     continue
                 info, fresh = read_certificate(old.chain_pem), authority.with_trust(old)
-                left_ms = info.expires_at_ms - self._clock.now_ms()
+                left_ms = info.expires_at_ms - self.clock.now_ms()
                 if root != authority.root_sha256 and left_ms > 0:
-                    self._recorder.saw(info, root)
+                    self.recorder.saw(info, root)
                     csr_der = make_csr(load_key_pem(old.key_pem), info.spiffe_id)
                     fresh = fresh.renewed(authority.sign_csr(csr_der, info.spiffe_id, left_ms).chain_pem)
                 renewed = dataclasses.replace(

@@ -80,7 +80,7 @@ log = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class Joining:
+class JoinPlan:
     """A join in progress: `coordinators` are the mTLS listeners (host:port) of the fabric, `root_sha256` is its
     root."""
 
@@ -137,12 +137,12 @@ def mark_log_begun(config: CoordinatorConfig) -> None:
         write_private(path, b"")
 
 
-def under_way(config: CoordinatorConfig) -> Joining | None:
+def under_way(config: CoordinatorConfig) -> JoinPlan | None:
     """The join that the other coordinators have not completed yet. Raises Corrupt (JoiningDamaged)."""
     path = directory(config) / _PLAN_FILE
     try:
         document = json.loads(path.read_bytes())
-        return Joining(tuple(map(str, document["coordinators"])), str(document["root_sha256"]))
+        return JoinPlan(tuple(map(str, document["coordinators"])), str(document["root_sha256"]))
     except FileNotFoundError:
         return None
     except (ValueError, KeyError, TypeError) as error:
@@ -198,34 +198,35 @@ async def join_if_asked(config: CoordinatorConfig, clock: Clock, *, jitter: Call
             remedy="to continue with that fabric, unset join_token_file; "
             "to join another, first move the directory away",
         )
-    await _join(config, clock, _Retries(jitter))
-    return True
-
-
-async def _join(config: CoordinatorConfig, clock: Clock, retries: _Retries) -> None:
-    plan, credentials = await _admission(config, clock, retries)
-    files = await retries.run(
-        "join.identity_not_fetched", lambda: _fetch_identity(plan.coordinators, credentials), of=config.id
+    plan, credentials = await _admission(config, clock, jitter)
+    files = await _retry(
+        "join.identity_not_fetched",
+        lambda: _fetch_identity(plan.coordinators, credentials),
+        of=config.id,
+        jitter=jitter,
     )
     await asyncio.to_thread(_store_identity, config, plan, files, clock)
     log.info("join.identity_fetched", id=config.id, trust_domain=credentials.trust_domain)
+    return True
 
 
-async def _admission(config: CoordinatorConfig, clock: Clock, retries: _Retries) -> tuple[Joining, Credentials]:
+async def _admission(
+    config: CoordinatorConfig, clock: Clock, jitter: Callable[[], float]
+) -> tuple[JoinPlan, Credentials]:
     """Exchanges the token for a join plan and credentials, or returns those from an earlier attempt."""
-    folder = directory(config)
-    known_plan, known_credentials = under_way(config), _stored_credentials(folder, clock)
+    member_dir = directory(config)
+    known_plan, known_credentials = under_way(config), _stored_credentials(member_dir, clock)
     if known_plan is not None and known_credentials is not None:
         return known_plan, known_credentials
     token, claims = _token(config)
-    make_private_directory(folder)
-    credentials, plan = await retries.run(
-        "join.not_admitted_yet", lambda: _ask_to_join(config, token, claims), of=config.id
+    make_private_directory(member_dir)
+    credentials, plan = await _retry(
+        "join.not_admitted_yet", lambda: _ask_to_join(config, token, claims), of=config.id, jitter=jitter
     )
     claim_id(config)  # only now, so that a start with a wrong id can be corrected
-    credentials.save(folder)
+    credentials.save(member_dir)
     document = {"coordinators": plan.coordinators, "root_sha256": plan.root_sha256}
-    write_private(folder / _PLAN_FILE, json.dumps(document).encode())
+    write_private(member_dir / _PLAN_FILE, json.dumps(document).encode())
     log.info("join.admitted", id=config.id, trust_domain=claims.trust_domain, token=claims.id)
     return plan, credentials
 
@@ -258,7 +259,7 @@ def _unreadable(config: CoordinatorConfig, error: OSError | ValueError) -> Inval
     return InvalidArgument(f"cannot read join_token_file {path}: {cause}", reason="BadSetting", remedy=remedy)
 
 
-async def _ask_to_join(config: CoordinatorConfig, token: str, claims: TokenClaims) -> tuple[Credentials, Joining]:
+async def _ask_to_join(config: CoordinatorConfig, token: str, claims: TokenClaims) -> tuple[Credentials, JoinPlan]:
     key = ensure_private_key(directory(config) / _KEY_FILE)
     who = SpiffeId(claims.trust_domain, COORDINATOR, config.id)
     request = control_pb2.JoinCoordinatorRequest(
@@ -281,12 +282,12 @@ async def _ask_to_join(config: CoordinatorConfig, token: str, claims: TokenClaim
         chain_pem=answer.certificate_chain_pem.encode(),
         bundle_pem=answer.trust_bundle_pem.encode() or root_pem,
     )
-    return credentials, Joining(tuple(answer.coordinators), claims.root_sha256.lower())
+    return credentials, JoinPlan(tuple(answer.coordinators), claims.root_sha256.lower())
 
 
-def _stored_credentials(folder: Path, clock: Clock) -> Credentials | None:
+def _stored_credentials(member_dir: Path, clock: Clock) -> Credentials | None:
     try:
-        credentials = stored.load(folder)
+        credentials = stored.load(member_dir)
     except NotFound:
         return None
     return credentials if credentials.expires_at_ms > clock.now_ms() else None
@@ -334,7 +335,7 @@ def read_identity(data_dir: Path) -> dict[str, bytes]:
     return found
 
 
-def _store_identity(config: CoordinatorConfig, plan: Joining, files: dict[str, bytes], clock: Clock) -> None:
+def _store_identity(config: CoordinatorConfig, plan: JoinPlan, files: dict[str, bytes], clock: Clock) -> None:
     """Installs the CA's files atomically, and writes the completion marker last."""
     data = config.data_dir
     draft = data / f".{AUTHORITY}.fetched"
@@ -367,10 +368,11 @@ async def become_learner(
 
     Raises their permanent errors: Unauthenticated (CoordinatorRemoved), PermissionDenied, FailedPrecondition.
     """
-    await _Retries(jitter).run(
+    await _retry(
         "join.not_added_yet",
         lambda: _add(addresses(), credentials(), member_address),
         of=member_address,
+        jitter=jitter,
         also=("ChangeUnderWay",),
     )
     log.info("join.added", member_address=member_address)
@@ -432,21 +434,16 @@ async def _check_health(stub: Any, options: dict[str, Any]) -> Any:
     return await stub.Check(health_pb2.HealthCheckRequest(), **options)
 
 
-class _Retries:
-    """Retries calls to other coordinators with exponential backoff."""
-
-    def __init__(self, jitter: Callable[[], float]) -> None:
-        self._jitter = jitter
-
-    async def run(self, event: str, work: Callable[[], Awaitable[T]], *, of: str, also: tuple[str, ...] = ()) -> T:
-        """`also`: further error reasons to retry."""
-        backoff = Backoff(first_s=0.1, max_s=10.0)
-        while True:
-            try:
-                return await work()
-            except CloudlessError as error:
-                if not error.retryable and error.reason not in also:
-                    raise
-                delay_s = backoff.fail()
-                log.warning(event, of=of, reason=error.reason, cause=error.message, again_in_s=round(delay_s, 1))
-            await asyncio.sleep(delay_s * (0.5 + self._jitter()))
+async def _retry(
+    event: str, work: Callable[[], Awaitable[T]], *, of: str, jitter: Callable[[], float], also: tuple[str, ...] = ()
+) -> T:
+    """Retries a call to other coordinators with backoff. `also`: further error reasons to retry."""
+    backoff = Backoff(first_s=0.1, max_s=10.0)
+    while True:
+        try:
+            return await work()
+        except CloudlessError as error:
+            if not error.retryable and error.reason not in also:
+                raise
+            log.warning(event, of=of, reason=error.reason, cause=error.message, again_in_s=round(backoff.delay_s, 1))
+        await asyncio.sleep(backoff.fail() * (0.5 + jitter()))

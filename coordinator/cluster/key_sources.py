@@ -41,7 +41,7 @@ class RootKey:
 
 
 @dataclass(frozen=True, slots=True)
-class Material:
+class KeyMaterial:
     """The key or the passphrase that a source returned."""
 
     _value: bytes = field(repr=False)
@@ -59,7 +59,7 @@ def kind_of(source: str) -> str:
     return source.partition(":")[0]
 
 
-async def read(source: str, *, data_dir: Path, trust_domain: str, timeout_ms: int) -> Material:
+async def read(source: str, *, data_dir: Path, trust_domain: str, timeout_ms: int) -> KeyMaterial:
     """`source`: a valid `master_key.source`. Raises FailedPrecondition (MasterKeySourceFailed)."""
     kind, _, place = source.partition(":")
     what = {"command": "the key command", "env": f"variable {place}", "passphrase-env": f"variable {place}"}.get(
@@ -82,11 +82,11 @@ async def read(source: str, *, data_dir: Path, trust_domain: str, timeout_ms: in
     if len(value) > OUTPUT_BYTES_MAX:
         raise _failed(f"{what} gave more than {OUTPUT_BYTES_MAX} bytes")
     if not kind.startswith("passphrase"):
-        return Material(_decode(value, what, raw=kind == "file"))
+        return KeyMaterial(_decode(value, what, raw=kind == "file"))
     value = value.rstrip(b"\r\n")
     if len(value) < PASSPHRASE_BYTES_MIN:
         raise _failed(f"the passphrase in {what} is shorter than {PASSPHRASE_BYTES_MIN} bytes")
-    return Material(value, passphrase=True)
+    return KeyMaterial(value, passphrase=True)
 
 
 def _decode(value: bytes, what: str, *, raw: bool) -> bytes:

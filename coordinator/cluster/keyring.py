@@ -155,7 +155,7 @@ class Keyring:
             await asyncio.sleep(backoff.delay_s)
             backoff.failures = 0 if await self.refresh() else backoff.failures + 1
 
-    async def _read(self, source: str) -> key_sources.Material:
+    async def _read(self, source: str) -> key_sources.KeyMaterial:
         config = self._config
         return await key_sources.read(
             source,

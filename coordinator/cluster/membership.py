@@ -15,7 +15,7 @@ from cloudless.aio.clock import Clock
 from cloudless.config import CoordinatorConfig
 from cloudless.coordinator.cluster import clone_detection, join
 from cloudless.coordinator.cluster.addresses import Directory
-from cloudless.coordinator.cluster.readiness import Presence
+from cloudless.coordinator.cluster.readiness import Readiness
 from cloudless.identity.credentials import Credentials
 
 # Without a leader for this long, a coordinator asks the others why.
@@ -31,7 +31,7 @@ log = structlog.get_logger(__name__)
 async def keep(
     config: CoordinatorConfig,
     directory: Directory,
-    presence: Presence,
+    presence: Readiness,
     clock: Clock,
     *,
     credentials: Callable[[], Credentials],
@@ -79,7 +79,7 @@ async def keep(
 async def examine(
     config: CoordinatorConfig,
     directory: Directory,
-    presence: Presence,
+    presence: Readiness,
     *,
     status: Callable[[], Any],
     credentials: Callable[[], Credentials],

@@ -31,7 +31,7 @@ _FATAL: Final = frozenset({"CoordinatorRemoved", "CoordinatorTooOld"})
 log = structlog.get_logger(__name__)
 
 
-class Presence:
+class Readiness:
     """`log_schema` is the newest log schema that this coordinator understands. `on_ready` is called whenever readiness
     changes. Event loop only."""
 
@@ -136,7 +136,7 @@ class Presence:
         known = self._store.snapshot.state.coordinators.get(directory.coordinator_id)
         if known is None:
             return wanted
-        said = AnnounceCoordinator(
+        recorded = AnnounceCoordinator(
             known.id,
             known.version,
             known.schema,
@@ -144,7 +144,7 @@ class Presence:
             tuple(known.enroll_addresses),
             known.member_address,
         )
-        return None if known.removed or said == wanted else wanted
+        return None if known.removed or recorded == wanted else wanted
 
     async def _announce(self) -> None:
         command = self._announcement()

@@ -178,7 +178,7 @@ def stuck_agents(state: State) -> list[str]:
 
 
 def _follows(node: Node) -> bool:
-    return any(feature.name == FEATURE and feature.available for feature in node.device.features)
+    return node.device.has_feature(FEATURE)
 
 
 def _of_node(node: Node) -> tuple[bool, str]:

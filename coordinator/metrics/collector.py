@@ -113,21 +113,21 @@ async def count(store: Store[State], live: Callable[[str], LiveNode | None]) -> 
     """Recomputes the fabric-wide metrics. `live` returns the last report of a connected node."""
     families: Iterable[GaugeMetricFamily] = ()
     if store.leading:
-        sheet = _Sheet()
+        gauges = _Gauges()
         state = store.snapshot.state
-        await _count_nodes(sheet, state, live)
-        await _count_workloads(sheet, state)
-        _count_volumes(sheet, state)
+        await _count_nodes(gauges, state, live)
+        await _count_workloads(gauges, state)
+        _count_volumes(gauges, state)
         for name, value, labels in volume_snapshots.samples(state, now_ms=store.now_ms(), named_max=NAMED_MAX):
-            sheet.put(name, value, *labels)
+            gauges.put(name, value, *labels)
         for name, value, labels in certificates.samples(state, now_ms=store.now_ms(), named_max=NAMED_MAX):
-            sheet.put(name, value, *labels)
-        sheet.put("cloudless_policies", len(state.table(Policy)))
-        families = tuple(sheet.families.values())
+            gauges.put(name, value, *labels)
+        gauges.put("cloudless_policies", len(state.table(Policy)))
+        families = tuple(gauges.families.values())
     _latest.families = families if store.leading else ()
 
 
-class _Sheet:
+class _Gauges:
     def __init__(self) -> None:
         self.families = {name: GaugeMetricFamily(name, text, labels=labels) for name, (text, labels) in _GAUGES.items()}
 
@@ -135,7 +135,7 @@ class _Sheet:
         self.families[name].add_metric(labels, value)
 
 
-async def _count_nodes(sheet: _Sheet, state: State, live: Callable[[str], LiveNode | None]) -> None:
+async def _count_nodes(gauges: _Gauges, state: State, live: Callable[[str], LiveNode | None]) -> None:
     states: Counter[NodeState | None] = Counter()
     offered = reserved = used = resources.NOTHING
     closed = 0
@@ -143,23 +143,23 @@ async def _count_nodes(sheet: _Sheet, state: State, live: Callable[[str], LiveNo
     for number, node in enumerate(state.nodes.values(), 1):
         states[node.state] += 1
         closed += node.cordoned or node.draining
-        said = live(node.id)
-        holds, uses = node_reserved(state, node.id), _used(said)
+        report = live(node.id)
+        holds, uses = node_reserved(state, node.id), _used(report)
         if node.state is NodeState.READY:
             offered = resources.plus(offered, node.device.capacity)
             reserved, used = resources.plus(reserved, holds), resources.plus(used, uses)
         if node.id in named:
-            _tell_node(sheet, node, said, {"offered": node.device.capacity, "reserved": holds, "used": uses})
+            _add_node(gauges, node, report, {"offered": node.device.capacity, "reserved": holds, "used": uses})
         if number % _PER_TURN == 0:
             await asyncio.sleep(0)
     for each in NodeState:
-        sheet.put("cloudless_nodes", states[each], each)
-    sheet.put("cloudless_nodes_cordoned", closed)
+        gauges.put("cloudless_nodes", states[each], each)
+    gauges.put("cloudless_nodes_cordoned", closed)
     for amount, of in (("offered", offered), ("reserved", reserved), ("used", used)):
-        sheet.put("cloudless_cpu_cores", of.cpu_millis / 1000, amount)
-        sheet.put("cloudless_memory_bytes", of.memory_bytes, amount)
+        gauges.put("cloudless_cpu_cores", of.cpu_millis / 1000, amount)
+        gauges.put("cloudless_memory_bytes", of.memory_bytes, amount)
         if of is not used:  # nodes do not report the fabric's storage use separately from the owner's
-            sheet.put("cloudless_storage_bytes", of.storage_bytes, amount)
+            gauges.put("cloudless_storage_bytes", of.storage_bytes, amount)
 
 
 def _named(nodes: Mapping[str, Node]) -> Container[str]:
@@ -175,62 +175,62 @@ def _steadiness(node: Node) -> int:
     return node.reliability.available_permille if node.reliability is not None else 0
 
 
-def _used(said: LiveNode | None) -> ResourceAmounts:
-    if said is None or said.usage is None:
+def _used(report: LiveNode | None) -> ResourceAmounts:
+    if report is None or report.usage is None:
         return resources.NOTHING
-    return ResourceAmounts(cpu_millis=said.usage.cpu_millis, memory_bytes=said.usage.memory_bytes)
+    return ResourceAmounts(cpu_millis=report.usage.cpu_millis, memory_bytes=report.usage.memory_bytes)
 
 
-def _tell_node(sheet: _Sheet, node: Node, said: LiveNode | None, of: Mapping[str, ResourceAmounts]) -> None:
+def _add_node(gauges: _Gauges, node: Node, report: LiveNode | None, of: Mapping[str, ResourceAmounts]) -> None:
     device = node.device
     kind = str(device.device_class or "")
-    sheet.put("cloudless_node_info", 1, node.id, node.region, node.zone, kind, device.arch, device.agent_version)
-    sheet.put("cloudless_node_ready", node.state is NodeState.READY, node.id)
+    gauges.put("cloudless_node_info", 1, node.id, node.region, node.zone, kind, device.arch, device.agent_version)
+    gauges.put("cloudless_node_ready", node.state is NodeState.READY, node.id)
     if node.reliability is not None:
-        sheet.put("cloudless_node_available_ratio", node.reliability.available_permille / 1000, node.id)
-    if said is not None:
-        sheet.put("cloudless_node_heartbeat_age_seconds", said.heartbeat_age_ms / 1000, node.id)
-        if said.usage is not None:
-            sheet.put("cloudless_node_rtt_seconds", said.usage.rtt_us / 1e6, node.id)
-            if said.usage.battery_percent > 0:
-                sheet.put("cloudless_node_battery_ratio", said.usage.battery_percent / 100, node.id)
+        gauges.put("cloudless_node_available_ratio", node.reliability.available_permille / 1000, node.id)
+    if report is not None:
+        gauges.put("cloudless_node_heartbeat_age_seconds", report.heartbeat_age_ms / 1000, node.id)
+        if report.usage is not None:
+            gauges.put("cloudless_node_rtt_seconds", report.usage.rtt_us / 1e6, node.id)
+            if report.usage.battery_percent > 0:
+                gauges.put("cloudless_node_battery_ratio", report.usage.battery_percent / 100, node.id)
     for amount, value in of.items():
-        sheet.put("cloudless_node_cpu_cores", value.cpu_millis / 1000, node.id, amount)
-        sheet.put("cloudless_node_memory_bytes", value.memory_bytes, node.id, amount)
+        gauges.put("cloudless_node_cpu_cores", value.cpu_millis / 1000, node.id, amount)
+        gauges.put("cloudless_node_memory_bytes", value.memory_bytes, node.id, amount)
 
 
-def _count_volumes(sheet: _Sheet, state: State) -> None:
+def _count_volumes(gauges: _Gauges, state: State) -> None:
     """At most `NAMED_MAX` volumes get their own series: the fullest."""
     volumes = state.table(PersistentVolume).values()
     phases = Counter(volume.status.phase for volume in volumes)
     for phase in VolumePhase:
-        sheet.put("cloudless_volumes", phases[phase], phase)
+        gauges.put("cloudless_volumes", phases[phase], phase)
     ready = (volume for volume in volumes if volume.status.phase is VolumePhase.READY)
     for volume in heapq.nlargest(NAMED_MAX, ready, key=lambda v: v.status.used_bytes / max(1, v.status.size_bytes)):
         labels = (volume.metadata.namespace, volume.metadata.name)
-        sheet.put("cloudless_volume_bytes", volume.status.size_bytes, *labels, "size")
-        sheet.put("cloudless_volume_bytes", volume.status.used_bytes, *labels, "used")
+        gauges.put("cloudless_volume_bytes", volume.status.size_bytes, *labels, "size")
+        gauges.put("cloudless_volume_bytes", volume.status.used_bytes, *labels, "used")
 
 
-async def _count_workloads(sheet: _Sheet, state: State) -> None:
+async def _count_workloads(gauges: _Gauges, state: State) -> None:
     phases: Counter[WorkloadPhase | None] = Counter()
     replicas: Counter[ReplicaPhase | None] = Counter()
-    looked_at = named = 0
+    examined = named = 0
     for (namespace, name), record in state.workloads.items():
         status = workload_status(state, record)
         phases[status.phase] += 1
-        told = len(state.workloads) <= NAMED_MAX or (status.ready < status.desired and named < NAMED_MAX)
-        if told and record.spec.type not in RUN_TYPES:
+        has_series = len(state.workloads) <= NAMED_MAX or (status.ready < status.desired and named < NAMED_MAX)
+        if has_series and record.spec.type not in RUN_TYPES:
             named += 1
-            sheet.put("cloudless_workload_replicas_desired", status.desired, namespace, name)
-            sheet.put("cloudless_workload_replicas_ready", status.ready, namespace, name)
+            gauges.put("cloudless_workload_replicas_desired", status.desired, namespace, name)
+            gauges.put("cloudless_workload_replicas_ready", status.ready, namespace, name)
         ids = state.replicas_by_workload.get((namespace, name), ())
         replicas.update(state.replicas[replica_id].status.phase for replica_id in ids)
-        looked_at += 1 + len(ids)
-        if looked_at >= _PER_TURN:
-            looked_at = 0
+        examined += 1 + len(ids)
+        if examined >= _PER_TURN:
+            examined = 0
             await asyncio.sleep(0)
     for phase in WorkloadPhase:
-        sheet.put("cloudless_workloads", phases[phase], phase)
+        gauges.put("cloudless_workloads", phases[phase], phase)
     for each in ReplicaPhase:
-        sheet.put("cloudless_replicas", replicas[each], each)
+        gauges.put("cloudless_replicas", replicas[each], each)

@@ -54,7 +54,7 @@ class Catalogue:
         self._dirty: set[Key] = set()
         self._due = asyncio.Event()
         self._policies: Mapping[ServiceKey, NetworkPolicy] = {}  # the policies that the entries reflect
-        self._vocabulary: policies.Vocabulary | None = None
+        self._vocabulary: policies.ReferencedNames | None = None
         self._announced = 0  # the version that all sessions were told of
         self._sum = 0  # of the entries' hashes: the same on every coordinator, whatever the order of the changes was
         self._digest = b""
@@ -211,7 +211,7 @@ def _hash(entry: Entry | None) -> int:
     return int.from_bytes(hashlib.sha256(data).digest()[:_DIGEST_BYTES], "big")
 
 
-def _entry(state: State, key: Key, selection: Selection, vocabulary: policies.Vocabulary | None) -> Entry | None:
+def _entry(state: State, key: Key, selection: Selection, vocabulary: policies.ReferencedNames | None) -> Entry | None:
     """The catalog entry for `key`; None if it was deleted."""
     if isinstance(key, str):
         node = residents_of(state, key)

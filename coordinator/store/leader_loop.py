@@ -7,7 +7,6 @@ and never asks the store about leadership; `test_leader_loop.py` enforces that.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import contextvars
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Coroutine
@@ -16,6 +15,7 @@ from typing import Any, Final
 from prometheus_client import Counter
 
 from cloudless.aio.backoff import Backoff
+from cloudless.aio.waiting import wait_for_event
 from cloudless.coordinator.store.store import Store
 from cloudless.errors import CloudlessError
 
@@ -154,10 +154,7 @@ class LeaderLoop(ABC):
     async def __repeat(self, term: int | None) -> None:
         now_s = asyncio.get_running_loop().time
         while True:
-            if not self.__woken.is_set():
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout_at(self.__due_s):
-                        await self.__woken.wait()
+            await wait_for_event(self.__woken, None if self.__due_s is None else self.__due_s - now_s())
             try:
                 delay_s = await self.__step(term)
             except Exception as error:

@@ -22,10 +22,10 @@ from cloudless.coordinator.core.subsystems import Loop, Subsystem
 
 if TYPE_CHECKING:
     from cloudless.coordinator.rpc.backend import Backend
-    from cloudless.coordinator.workflows.runs.engine import Engine
+    from cloudless.coordinator.workflows.runs.engine import RunEngine
 
 
-def loops_of(engine: Engine) -> list[Loop]:
+def loops_of(engine: RunEngine) -> list[Loop]:
     from cloudless.coordinator.workflows.api.retention import Retention
     from cloudless.coordinator.workflows.api.telemetry import Telemetry
     from cloudless.coordinator.workflows.builtin.controller import WorkerController

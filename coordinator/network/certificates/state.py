@@ -90,7 +90,7 @@ def put_host_certificate(t: Transition, command: PutHostCertificate) -> ApplyRes
         if part is None and (NAMESPACE, name) in t.state.table(SecretRecord):
             delete_secret(t, DeleteSecret(NAMESPACE, name))
     t.events.clear()  # the secrets' events would duplicate the certificate's
-    _tell(t, before, record)
+    _emit_events(t, before, record)
     if replace(record, revision=0) != HostCertificate(host):
         t.put(TABLE, record)
     elif before.revision:
@@ -111,7 +111,7 @@ def _with_secret(t: Transition, record: HostCertificate, command: PutSecret) -> 
     return replace(record, stored=stored)
 
 
-def _tell(t: Transition, before: HostCertificate, record: HostCertificate) -> None:
+def _emit_events(t: Transition, before: HostCertificate, record: HostCertificate) -> None:
     def emit(word: str, description: str, severity: Severity = Severity.INFO) -> None:
         resource = f"ingress/{record.namespace}/{record.ingress}"
         t.emit(f"certificate.{word}", resource, description, namespace=record.namespace, severity=severity)

@@ -40,20 +40,20 @@ def nodes_touched(before: State, after: State, changes: Iterable[Change]) -> fro
     touched: set[str] = set()
     for change in changes:
         if change.kind == "replica":
-            said = {_lives(before, change.key), _lives(after, change.key)}
-            if len(said) == 2:
-                touched.update(node_id for node_id, _ in said)
-        elif change.kind == "node" and _place(before, change.key) != _place(after, change.key):
+            addresses = {_address_of(before, change.key), _address_of(after, change.key)}
+            if len(addresses) == 2:
+                touched.update(node_id for node_id, _ in addresses)
+        elif change.kind == "node" and _location(before, change.key) != _location(after, change.key):
             touched.add(change.key)
     return frozenset(touched - {""})
 
 
-def _lives(state: State, replica_id: str) -> tuple[str, str]:
+def _address_of(state: State, replica_id: str) -> tuple[str, str]:
     """The replica's node id and address; both empty if it has no address."""
     replica = state.replicas.get(replica_id)
     return (replica.node_id, replica.status.address) if replica is not None and replica.status.address else ("", "")
 
 
-def _place(state: State, node_id: str) -> tuple[object, ...]:
+def _location(state: State, node_id: str) -> tuple[object, ...]:
     node = state.nodes.get(node_id)
     return () if node is None or node.network is None else (node.network.subnets, node.region, node.zone)

@@ -221,20 +221,20 @@ def services_touched(before: State, after: State, changes: Iterable[Change]) -> 
             touched.add((change.namespace, change.key))
         elif change.kind == "workload":
             workloads.add((change.namespace, change.key))
-        elif change.kind == "replica" and _said(before, change.key) != _said(after, change.key):
+        elif change.kind == "replica" and _endpoint_fields(before, change.key) != _endpoint_fields(after, change.key):
             workloads.add((change.namespace, change.workload))
-        elif change.kind == "node" and _reach(before, change.key) != _reach(after, change.key):
+        elif change.kind == "node" and _reachability(before, change.key) != _reachability(after, change.key):
             for state in (before, after):
                 ids = state.replicas_by_node.get(change.key, ())
                 workloads.update((state.replicas[i].namespace, state.replicas[i].workload) for i in ids)
-        if change.kind == "node" and _describes(before, change.key) != _describes(after, change.key):
+        if change.kind == "node" and _selector_fields(before, change.key) != _selector_fields(after, change.key):
             touched.update(key for key, service in after.table(Service).items() if service.spec.node_selector)
     if workloads and after.table(Service):
         touched.update(_selecting(before, after, workloads))
     return frozenset(touched)
 
 
-def _said(state: State, replica_id: str) -> tuple[object, ...] | None:
+def _endpoint_fields(state: State, replica_id: str) -> tuple[object, ...] | None:
     """The replica's fields that affect endpoints; None if it cannot be an endpoint."""
     replica = state.replicas.get(replica_id)
     if replica is None or not _serves(replica, not_ready=True) or not is_reachable(replica.status.address):
@@ -242,12 +242,12 @@ def _said(state: State, replica_id: str) -> tuple[object, ...] | None:
     return replica.node_id, replica.status.address, replica.generation, replica.status.phase is ReplicaPhase.READY
 
 
-def _reach(state: State, node_id: str) -> tuple[object, ...] | None:
+def _reachability(state: State, node_id: str) -> tuple[object, ...] | None:
     node = state.nodes.get(node_id)
     return None if node is None else (node.state, node.zone, node.network.subnets if node.network else ())
 
 
-def _describes(state: State, node_id: str) -> tuple[object, ...] | None:
+def _selector_fields(state: State, node_id: str) -> tuple[object, ...] | None:
     """The node's fields that selectors match."""
     node = state.nodes.get(node_id)
     return None if node is None else (node.labels, node.region, node.zone, node.device)

@@ -59,5 +59,5 @@ def _chosen(name: str, ports: list[int], port: int) -> int:
     if ports and port in (0, *ports):
         return port or ports[0]
     what = f"TCP port {port}" if port else "TCP port"
-    told = f"it declares {', '.join(map(str, ports))}" if ports else "specify its node instead"
-    raise FailedPrecondition(f"{name} declares no {what}", reason="NoPort", remedy=told)
+    remedy = f"it declares {', '.join(map(str, ports))}" if ports else "specify its node instead"
+    raise FailedPrecondition(f"{name} declares no {what}", reason="NoPort", remedy=remedy)

@@ -27,7 +27,7 @@ KIND: Final = "networkpolicy"  # of a `Change`
 
 
 @dataclass(frozen=True, slots=True)
-class Vocabulary:
+class ReferencedNames:
     """The label keys and port names that policies refer to. Nodes learn no others."""
 
     labels: frozenset[str]
@@ -42,26 +42,26 @@ def has_policies(state: State) -> bool:
     return bool(state.table(NetworkPolicy))
 
 
-def vocabulary_of(state: State) -> Vocabulary | None:
+def vocabulary_of(state: State) -> ReferencedNames | None:
     """None: there are no policies."""
     if not has_policies(state):
         return None
     rules = [rule for policy in policies_of(state) for rule in _rules(policy)]
     selectors = [policy.spec.selector for policy in policies_of(state)]
     selectors += [peer.replicas for rule in rules for peer in rule.peers if peer.replicas is not None]
-    return Vocabulary(
+    return ReferencedNames(
         labels=frozenset(key for selector in selectors for key in _keys(selector)),
         ports=frozenset(port.port for rule in rules for port in rule.ports if port.port),
     )
 
 
-def members_of(state: State, node_id: str, vocabulary: Vocabulary) -> tuple[CatalogueReplica, ...]:
+def members_of(state: State, node_id: str, vocabulary: ReferencedNames) -> tuple[CatalogueReplica, ...]:
     """The replicas of a node, oldest first."""
     replicas = sorted(state.replicas_on(node_id), key=lambda replica: (replica.created_at_ms, replica.id))
     return tuple(_member(state, replica, vocabulary) for replica in replicas)
 
 
-def _member(state: State, replica: Replica, vocabulary: Vocabulary) -> CatalogueReplica:
+def _member(state: State, replica: Replica, vocabulary: ReferencedNames) -> CatalogueReplica:
     return CatalogueReplica(
         id=replica.id,
         namespace=replica.namespace,
@@ -83,8 +83,8 @@ def members_touched(before: State, after: State, changes: Iterable[Change]) -> f
     touched: set[str] = set()
     for change in changes if has_policies(after) else ():
         if change.kind == "replica":
-            said = {_place(before, change.key), _place(after, change.key)}
-            touched.update(node_id for node_id, _ in (said if len(said) == 2 else ()))
+            places = {_place(before, change.key), _place(after, change.key)}
+            touched.update(node_id for node_id, _ in (places if len(places) == 2 else ()))
         elif change.kind == "workload" and not same_for_nodes(before, after, (change.namespace, change.key)):
             touched.update(replica.node_id for replica in after.replicas_of(change.namespace, change.key))
     return frozenset(touched - {""})

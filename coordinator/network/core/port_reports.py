@@ -124,8 +124,7 @@ def _report(state: State, node: Node) -> NodePorts | None:
 
 
 def _forwards(node: Node) -> bool:
-    features = node.device.features if node.device is not None and node.state is NodeState.READY else ()
-    return any(feature.name == "containerd.services" and feature.available for feature in features)
+    return node.state is NodeState.READY and node.device.has_feature("containerd.services")
 
 
 def _text(text: str) -> str:

@@ -31,7 +31,7 @@ def is_understood(state: State) -> bool:
 def report(
     state: State,
     node_id: str,
-    told: session_pb2.NodeEndpoints,
+    reported: session_pb2.NodeEndpoints,
     *,
     replicas: str,
     seen: str,
@@ -44,18 +44,18 @@ def report(
     `own_subnets`, because all other nodes would route its traffic to this node.
     """
     found: dict[str, None] = {}
-    inside = (subnets.endpoint(text, told.port) for text in (*told.addresses, host_of_peer(seen)))
-    for text in (*told.outside, *inside):
+    inside = (subnets.endpoint(text, reported.port) for text in (*reported.addresses, host_of_peer(seen)))
+    for text in (*reported.outside, *inside):
         with contextlib.suppress(ValueError):
             host, port = subnets.parse_endpoint(text)
             address = ip_address(host)
             if not (address.is_loopback or address.is_unspecified or address.is_link_local or address.is_multicast):
                 found[subnets.endpoint(host, port)] = None
-    endpoints = tuple(found)[:ENDPOINTS_MAX] if 0 < told.port <= 65535 else ()
-    held = tuple(subnet[:_SUBNET_LENGTH_MAX] for subnet in told.held[:SUBNETS_MAX])
-    relays = told.relays and bool(endpoints) and versions.schema_of_all(state) >= _SCHEMA_OF_RELAYS
-    subnet = told.subnet[:_SUBNET_LENGTH_MAX]
-    refused = _outside(state, node_id, subnet, (replicas, *own_subnets)) or _too_much(state, node_id, subnet, held)
+    endpoints = tuple(found)[:ENDPOINTS_MAX] if 0 < reported.port <= 65535 else ()
+    held = tuple(subnet[:_SUBNET_LENGTH_MAX] for subnet in reported.held[:SUBNETS_MAX])
+    relays = reported.relays and bool(endpoints) and versions.schema_of_all(state) >= _SCHEMA_OF_RELAYS
+    subnet = reported.subnet[:_SUBNET_LENGTH_MAX]
+    refused = _outside(state, node_id, subnet, (replicas, *own_subnets)) or _excess(state, node_id, subnet, held)
     if refused:
         subnet = ""
         if versions.schema_of_all(state) < _SCHEMA_OF_REASONS:
@@ -75,7 +75,7 @@ def _outside(state: State, node_id: str, subnet: str, networks: Sequence[str]) -
     )
 
 
-def _too_much(state: State, node_id: str, subnet: str, held: Sequence[str]) -> str:
+def _excess(state: State, node_id: str, subnet: str, held: Sequence[str]) -> str:
     """Why the node cannot have this subnet in addition to those it still uses; empty if it can. A node's subnets
     together may not exceed the largest single subnet, or a few nodes could take the fabric's whole network."""
     node = state.nodes.get(node_id)

@@ -43,7 +43,7 @@ TOKENS_MAX: Final = 1024
 _SHARE: Final = "system/ingress"
 _SOURCES: Final = frozenset({"ingress", "certificate", "secret", "policy"})
 
-_Result = tuple[table.Built, list[pb.IngressTable] | None]
+_Result = tuple[table.RouteTable, list[pb.IngressTable] | None]
 
 
 class Feed:
@@ -56,7 +56,7 @@ class Feed:
         self._clock = clock
         self._envelope = envelope
         self._users: Users | None = None
-        self._built: table.Built | None = None
+        self._built: table.RouteTable | None = None
         self._ingresses: object = None  # the records that it was built from
         self._parts: list[pb.IngressTable] = []
         self._stale = True
@@ -130,7 +130,12 @@ class Feed:
         self._wake()
 
     def _keep(
-        self, snapshot: Snapshot[State], built: table.Built, parts: list[pb.IngressTable] | None, *, began_ms: float
+        self,
+        snapshot: Snapshot[State],
+        built: table.RouteTable,
+        parts: list[pb.IngressTable] | None,
+        *,
+        began_ms: float,
     ) -> None:
         if self._deadline is not None:
             self._deadline.cancel()
@@ -147,7 +152,7 @@ class Feed:
 
 
 def _build(
-    snapshot: Snapshot[State], envelope: Envelope, users: Users, before: table.Built | None, now_ms: int
+    snapshot: Snapshot[State], envelope: Envelope, users: Users, before: table.RouteTable | None, now_ms: int
 ) -> _Result:
     """The parts are None if the table equals that of `before`."""
     built = table.build(snapshot.state, envelope, users, now_ms=now_ms)

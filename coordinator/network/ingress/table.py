@@ -33,7 +33,7 @@ _ENTRY_UNITS: Final = 8  # work allowance per route or certificate
 
 
 @dataclass(frozen=True, slots=True)
-class Built:
+class RouteTable:
     table: pb.IngressTable  # without a revision
     stale_at_ms: int | None  # when it must be built again although the state is the same
     locked: bool  # the certificates could not be decrypted
@@ -95,7 +95,7 @@ def _routes(
         yield route, message
 
 
-def build(state: State, envelope: Envelope, users: Users, *, now_ms: int) -> Built:
+def build(state: State, envelope: Envelope, users: Users, *, now_ms: int) -> RouteTable:
     rules = sum(len(each.spec.rules) + 1 + len(each.spec.allow_from) for each in state.table(Ingress).values())
     allowance.spend(_ENTRY_UNITS * (rules + len(state.table(HostCertificate))))
     table = pb.IngressTable(enabled=True)
@@ -130,7 +130,7 @@ def build(state: State, envelope: Envelope, users: Users, *, now_ms: int) -> Bui
     for (namespace, name), hashes in sorted(lists.items()):
         listed = [pb.IngressUser(name=user, password_hash=hashed) for user, hashed in hashes.items()]
         table.user_lists.add(id=f"{namespace}/{name}", users=listed)
-    return Built(table, min(deadlines, default=None), locked)
+    return RouteTable(table, min(deadlines, default=None), locked)
 
 
 def parts_of(table: pb.IngressTable, revision: int) -> list[pb.IngressTable]:

@@ -76,7 +76,9 @@ def put_service(t: Transition, command: PutService) -> ApplyResult:
     t.put(TABLE, made)
     changed = "created" if before is None else "updated"
     without = f"an alias of {spec.external_name}" if spec.external_name else "headless"
-    _tell(t, metadata.namespace, metadata.name, changed, f"{changed}, {f'at {virtual_ip}' if virtual_ip else without}")
+    _emit_events(
+        t, metadata.namespace, metadata.name, changed, f"{changed}, {f'at {virtual_ip}' if virtual_ip else without}"
+    )
     return t.accepted(changed)
 
 
@@ -86,7 +88,7 @@ def delete_service(t: Transition, command: DeleteService) -> ApplyResult:
         raise NotFound(f"service {command.namespace}/{command.name} does not exist", reason="ServiceUnknown")
     expect_revision(before, command.expected_revision, resource=f"service {command.namespace}/{command.name}")
     t.remove(TABLE, (command.namespace, command.name))
-    _tell(t, command.namespace, command.name, "deleted", "deleted")
+    _emit_events(t, command.namespace, command.name, "deleted", "deleted")
     return t.accepted("deleted")
 
 
@@ -120,7 +122,7 @@ def _schema(command: PutService) -> int:
     return 1
 
 
-def _tell(t: Transition, namespace: str, name: str, word: str, description: str) -> None:
+def _emit_events(t: Transition, namespace: str, name: str, word: str, description: str) -> None:
     t.emit(f"network.service_{word}", f"service/{namespace}/{name}", description, namespace=namespace)
 
 

@@ -14,7 +14,7 @@ from cloudless.coordinator.fsm.registry import TABLES
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.services.usage import ask_nodes
 from cloudless.coordinator.volumes.core import at_stake
-from cloudless.coordinator.volumes.core.at_stake import Reports, Stake
+from cloudless.coordinator.volumes.core.at_stake import NodeReports, Stake
 from cloudless.coordinator.workloads.core.records.resources import template_of
 from cloudless.coordinator.workloads.core.scheduler.weights import weights_of
 from cloudless.core.model import Replica, RolloutAction
@@ -86,12 +86,12 @@ def _exposed(state: State, command: Any) -> Iterable[Replica]:
     return ()
 
 
-def _listed(before: State, forecast: Forecast, reports: Reports, away: Collection[str]) -> list[Stake]:
+def _listed(before: State, forecast: Forecast, reports: NodeReports, away: Collection[str]) -> list[Stake]:
     concerned = {(step.namespace, step.workload) for step in forecast.steps}
     return at_stake.at_stake(before, forecast.after or before, reports, concerned=concerned, away=away)
 
 
-async def _reports(backend: Backend, state: State, replicas: Sequence[Replica]) -> Reports:
+async def _reports(backend: Backend, state: State, replicas: Sequence[Replica]) -> NodeReports:
     able = (
         replica
         for replica in replicas
@@ -111,4 +111,4 @@ async def _reports(backend: Backend, state: State, replicas: Sequence[Replica]) 
             written.update((each.replica_id, path) for path in own if path not in each.unwritten_volumes)
     holders = (holder for health in state.table(_STORAGE_HEALTH).values() for holder in health.holders)
     # Two containers of a replica may have different volumes at one path.
-    return Reports(paths, unwritten - written, {holder.node_id: holder.sole for holder in holders})
+    return NodeReports(paths, unwritten - written, {holder.node_id: holder.sole for holder in holders})

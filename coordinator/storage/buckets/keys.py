@@ -93,7 +93,7 @@ def add_bucket_key(t: Transition, command: AddBucketKey) -> ApplyResult:
     token = api_tokens.find(t.state, key.token_id)
     sealed_keys.add(t, command.secret, name=secret_name(key.id), namespace=key.namespace)
     t.put(TABLE, replace(key, created_at_ms=t.now_ms, expires_at_ms=0 if token is None else token.expires_at_ms))
-    _tell(t, "created", key)
+    _emit_event(t, "created", key)
     return t.accepted("created")
 
 
@@ -102,7 +102,7 @@ def remove_bucket_key(t: Transition, command: RemoveBucketKey) -> ApplyResult:
     if key is None or key.namespace != command.namespace:
         raise key_not_found(command.namespace)
     remove(t, key.id)
-    _tell(t, "revoked", key)
+    _emit_event(t, "revoked", key)
     return t.accepted("deleted")
 
 
@@ -128,7 +128,7 @@ def key_not_found(namespace: str) -> NotFound:
     )
 
 
-def _tell(t: Transition, word: str, key: BucketKey) -> None:
+def _emit_event(t: Transition, word: str, key: BucketKey) -> None:
     scope = (f"bucket {key.bucket}" if key.bucket else "all buckets") + (", read-only" if key.read_only else "")
     resource = f"accesskey/{key.namespace}/{key.id}"
     t.emit(f"security.access_key_{word}", resource, f"of {key.owner}: {scope}", namespace=key.namespace)

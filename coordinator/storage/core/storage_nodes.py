@@ -43,14 +43,10 @@ def s3_endpoints(state: State) -> tuple[str, ...]:
     return tuple(url for record in connected for url in record.s3_endpoints)
 
 
-def has_feature(node: Node, name: str) -> bool:
-    return any(feature.name == name and feature.available for feature in node.device.features)
-
-
 def _holder(node: Node, record: StorageNode | None) -> Holder | None:
     if record is None or not record.disk_id:
         # It counts for write quorums already. Otherwise the first objects of a fabric would get a single copy.
-        expected = record is None and node.state is NodeState.READY and has_feature(node, HOLDER_FEATURE)
+        expected = record is None and node.state is NodeState.READY and node.device.has_feature(HOLDER_FEATURE)
         if not expected:
             return None
         return Holder(node_id=node.id, zone=node.zone, draining=node.draining, refusing=STARTING, capacity_bytes=1)

@@ -10,7 +10,7 @@ from typing import Any, Final
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.storage.buckets.grants import in_use, is_gateway, serves_buckets
-from cloudless.coordinator.storage.core.storage_nodes import has_feature, storage_node
+from cloudless.coordinator.storage.core.storage_nodes import storage_node
 from cloudless.coordinator.storage.holders.state import MarkStorageNode, RemoveStorageNode
 from cloudless.core.model import Node, NodeState
 from cloudless.core.quick import replace
@@ -35,8 +35,10 @@ def role(state: State, node_id: str) -> tuple[bool, bool]:
     if node is None:
         return False, False
     record = storage_node(state, node_id)
-    holds = (record is not None and record.used_bytes > 0) or (in_use(state) and has_feature(node, HOLDER_FEATURE))
-    wanted = (holds or serves_buckets(state, node_id)) and has_feature(node, STORAGE_FEATURE)
+    holds = (record is not None and record.used_bytes > 0) or (
+        in_use(state) and node.device.has_feature(HOLDER_FEATURE)
+    )
+    wanted = (holds or serves_buckets(state, node_id)) and node.device.has_feature(STORAGE_FEATURE)
     wanted = wanted and versions.schema_of_all(state) >= _LOG_SCHEMA
     return wanted, wanted and is_gateway(node)
 
@@ -44,7 +46,7 @@ def role(state: State, node_id: str) -> tuple[bool, bool]:
 def is_absent(node: Node, now_ms: int) -> bool:
     """Whether the node's agent is away, or says that it runs no storage process."""
     away = node.state is not NodeState.READY and now_ms - node.state_since_ms >= NODE_ABSENT_MS
-    return away or not has_feature(node, STORAGE_FEATURE)
+    return away or not node.device.has_feature(STORAGE_FEATURE)
 
 
 def reported(node: Node, request: Any, *, coordinator_id: str, probe: tuple[str, ...]) -> StorageNode:

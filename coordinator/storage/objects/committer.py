@@ -21,7 +21,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.storage.core.object_store import INLINE_BUDGET_BYTES
 from cloudless.coordinator.storage.core.storage_nodes import holders
 from cloudless.coordinator.storage.objects.commands import APPLIED, DIGEST_BYTES, STALE, ChangeObjects, ObjectChange
-from cloudless.coordinator.storage.objects.draft import Circumstances, Draft
+from cloudless.coordinator.storage.objects.draft import BatchContext, ObjectEdits
 from cloudless.coordinator.storage.objects.refusals import refusal
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.tables.view import View
@@ -54,7 +54,7 @@ class Write:
 
     bucket: Callable[[State], Bucket]
     keys: Sequence[bytes]
-    decide: Callable[[Draft], Message | None]
+    decide: Callable[[ObjectEdits], Message | None]
     request: bytes = b""  # a digest of the caller and its request id; empty: the write is never retried
     sent_s: float | None = None  # of a retry: when the request was first sent, by the store's timer
     attempts: int = 0
@@ -116,8 +116,8 @@ class Committer:
         await store.read_barrier()
         snapshot = store.snapshot
         items = self._admit(writes, snapshot.state)
-        circumstances = Circumstances(store.now_ms(), snapshot.index, snapshot.state, holders(snapshot.state))
-        read_index = await store.tables.read(lambda view: _decide_all(view, items, circumstances)) if items else 0
+        context = BatchContext(store.now_ms(), snapshot.index, snapshot.state, holders(snapshot.state))
+        read_index = await store.tables.read(lambda view: _decide_all(view, items, context)) if items else 0
         proposed = []
         for item in items:
             if isinstance(item.decision, ObjectChange):
@@ -164,12 +164,12 @@ def _settle(write: Write, change: ObjectChange, verdict: str) -> None:
         write.finish(change.response if verdict == APPLIED else refusal(verdict))
 
 
-def _decide_all(view: View, items: Sequence[_Item], circumstances: Circumstances) -> int:
+def _decide_all(view: View, items: Sequence[_Item], context: BatchContext) -> int:
     receipts = _receipts(view, [item.write.request for item in items])
     room = ENTRY_BYTES_MAX
     for item in items:
         decision = receipts.get(item.write.request)
-        decided = _decide(view, item, circumstances) if decision is None else decision
+        decided = _decide(view, item, context) if decision is None else decision
         if isinstance(decided, ObjectChange):
             size = len(convert.encode(decided, object_log_pb2.ObjectChange))
             if size > room < ENTRY_BYTES_MAX:
@@ -188,7 +188,7 @@ def _receipts(view: View, requests: list[bytes]) -> dict[bytes, bytes | Cloudles
     return {request: refusal(error) if error else response for request, error, response in rows}
 
 
-def _decide(view: View, item: _Item, circumstances: Circumstances) -> ObjectChange | bytes | CloudlessError:
+def _decide(view: View, item: _Item, context: BatchContext) -> ObjectChange | bytes | CloudlessError:
     write, bucket = item.write, item.bucket
     if item.overdue:
         return FailedPrecondition(
@@ -196,7 +196,7 @@ def _decide(view: View, item: _Item, circumstances: Circumstances) -> ObjectChan
             reason="AnswerForgotten",
             remedy="check the object, and send a new request if needed",
         )
-    draft = Draft(view, bucket, write.request, circumstances)
+    draft = ObjectEdits(view, bucket, write.request, context)
     try:
         response = write.decide(draft)
     except CloudlessError as error:

@@ -19,7 +19,7 @@ _RANKS_PER_INDEX: Final = 1024  # more than the versions that one change adds
 
 
 @quick_frozen
-class Circumstances:
+class BatchContext:
     """What the decisions of one batch know besides the rows."""
 
     now_ms: int
@@ -76,12 +76,12 @@ class History:
             self.stored[version.rank] = self.edited[version.rank] = version
 
 
-class Draft:
+class ObjectEdits:
     """`request` is the digest of the request id. Lives for one decision, in the thread of its query."""
 
-    def __init__(self, view: View, bucket: Bucket, request: bytes, circumstances: Circumstances) -> None:
-        self.view, self.bucket, self.circumstances = view, bucket, circumstances
-        self.now_ms = circumstances.now_ms
+    def __init__(self, view: View, bucket: Bucket, request: bytes, context: BatchContext) -> None:
+        self.view, self.bucket, self.context = view, bucket, context
+        self.now_ms = context.now_ms
         self.trash: list[PartRange] = []
         self.uploads = self.size_bytes = self.inline_bytes = 0  # to add to the usage, besides that of versions
         self.fields: dict[str, Any] = {}  # further ones of the ObjectChange

@@ -34,7 +34,9 @@ EXPIRED = LoopCounter(
     ["kind"],
     zeros=[table.name for table in (tables.OBJECTS, tables.VERSIONS, tables.UPLOADS)],
 )
-LAG = LoopGauge("cloudless_storage_expiry_lag_seconds", "How far expiry is behind the clock, because it distrusts it.")
+LAG = LoopGauge(
+    "cloudless_storage_expiry_lag_seconds", "Lag of expiry behind the clock, after a clock jump or an outage."
+)
 
 PERIOD_S: Final = 60.0
 PAGE_ROWS: Final = 250

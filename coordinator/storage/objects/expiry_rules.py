@@ -9,7 +9,7 @@ from cloudless.api.v1.object_pb2 import ObjectAttributes
 from cloudless.coordinator.core.fabric_time import Steadiness
 from cloudless.coordinator.storage.objects import records, uploads, writes
 from cloudless.coordinator.storage.objects.commands import StoredUpload, StoredVersion
-from cloudless.coordinator.storage.objects.draft import Draft
+from cloudless.coordinator.storage.objects.draft import ObjectEdits
 from cloudless.coordinator.tables.view import View
 from cloudless.core.model import Node, NodeState
 from cloudless.resources.bucket.model import Bucket, ExpiryRule
@@ -63,7 +63,7 @@ def upload_expired(bucket: Bucket, upload: StoredUpload, time_ms: int) -> bool:
     )
 
 
-def expire_version(key: bytes, version_id: str, time_ms: int, draft: Draft) -> None:
+def expire_version(key: bytes, version_id: str, time_ms: int, draft: ObjectEdits) -> None:
     """Judges again: the version, its tags or the rules may have changed since the scan."""
     history = draft.history(key)
     version = history.find(version_id)
@@ -75,7 +75,7 @@ def expire_version(key: bytes, version_id: str, time_ms: int, draft: Draft) -> N
         history.remove(version)
 
 
-def expire_upload(key: bytes, upload_id: str, time_ms: int, draft: Draft) -> None:
+def expire_upload(key: bytes, upload_id: str, time_ms: int, draft: ObjectEdits) -> None:
     upload = records.find_upload(draft.view, draft.bucket.uid, key, upload_id)
     if upload is not None and upload_expired(draft.bucket, upload, time_ms):
         uploads.abort_upload(draft, key, upload_id)

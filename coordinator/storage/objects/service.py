@@ -17,7 +17,7 @@ from cloudless.coordinator.storage.core.object_store import INLINE_BUDGET_BYTES
 from cloudless.coordinator.storage.objects import limits, listing, reads, uploads, writes
 from cloudless.coordinator.storage.objects.commands import PARTS_MAX, StoredPart, StoredVersion
 from cloudless.coordinator.storage.objects.committer import Committer, Write
-from cloudless.coordinator.storage.objects.draft import Draft
+from cloudless.coordinator.storage.objects.draft import ObjectEdits
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.tables.view import View
 from cloudless.resources.bucket.model import Bucket
@@ -172,7 +172,7 @@ class ObjectStore:
         request: Any,
         keys: Sequence[bytes],
         response: type[M],
-        decide: Callable[[Draft], M],
+        decide: Callable[[ObjectEdits], M],
         slice_number: int = 0,
     ) -> M:
         assert caller.request_id, "a write needs a request id"

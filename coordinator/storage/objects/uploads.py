@@ -20,7 +20,7 @@ from cloudless.coordinator.storage.objects.commands import (
     StoredUpload,
     StoredVersion,
 )
-from cloudless.coordinator.storage.objects.draft import Draft
+from cloudless.coordinator.storage.objects.draft import ObjectEdits
 from cloudless.coordinator.storage.objects.refusals import refusal
 from cloudless.core.quick import replace
 
@@ -28,13 +28,13 @@ PART_BYTES_MIN: Final = 5 * 2**20
 _REPEAT_DEPTH: Final = 100  # versions among which a repeated completion looks for its object
 
 
-def create_upload(draft: Draft, key: bytes, attributes: bytes) -> pb.CreateUploadResponse:
+def create_upload(draft: ObjectEdits, key: bytes, attributes: bytes) -> pb.CreateUploadResponse:
     upload = StoredUpload(key, draft.new_data_id(), draft.now_ms, attributes)
     draft.fields["started_upload"], draft.uploads = upload, 1
     return pb.CreateUploadResponse(upload=records.upload_record(upload))
 
 
-def put_part(draft: Draft, key: bytes, upload_id: str, part: StoredPart, blob: PackedBlob) -> pb.PutPartResponse:
+def put_part(draft: ObjectEdits, key: bytes, upload_id: str, part: StoredPart, blob: PackedBlob) -> pb.PutPartResponse:
     data = records.existing_upload(draft.view, draft.bucket.uid, key, upload_id).data
     writes.add_blob(draft, replace(blob, data=data, part=part.part))
     row = draft.view.get(tables.PARTS, (draft.bucket.uid, data, part.part))
@@ -43,7 +43,7 @@ def put_part(draft: Draft, key: bytes, upload_id: str, part: StoredPart, blob: P
     return pb.PutPartResponse(part=records.part_record(part))
 
 
-def abort_upload(draft: Draft, key: bytes, upload_id: str) -> pb.AbortUploadResponse:
+def abort_upload(draft: ObjectEdits, key: bytes, upload_id: str) -> pb.AbortUploadResponse:
     upload = records.existing_upload(draft.view, draft.bucket.uid, key, upload_id)
     _end(draft, upload, records.parts_of(draft.view, draft.bucket.uid, upload.data))
     draft.trash.append(PartRange(upload.data, 0, PARTS_MAX))
@@ -51,7 +51,7 @@ def abort_upload(draft: Draft, key: bytes, upload_id: str) -> pb.AbortUploadResp
 
 
 def complete_upload(
-    draft: Draft,
+    draft: ObjectEdits,
     key: bytes,
     upload_id: str,
     listed: Sequence[pb.PartRecord],
@@ -89,12 +89,12 @@ def complete_upload(
     return pb.CompleteUploadResponse(object=records.object_record(draft.bucket, draft.add_version(version)))
 
 
-def _end(draft: Draft, upload: StoredUpload, uploaded: Sequence[StoredPart]) -> None:
+def _end(draft: ObjectEdits, upload: StoredUpload, uploaded: Sequence[StoredPart]) -> None:
     draft.fields["ended_upload"] = StoredUpload(upload.key, upload.data)
     draft.uploads, draft.size_bytes = -1, -sum(part.size for part in uploaded)
 
 
-def _completed(draft: Draft, key: bytes, data: bytes, listed: Sequence[pb.PartRecord]) -> StoredVersion:
+def _completed(draft: ObjectEdits, key: bytes, data: bytes, listed: Sequence[pb.PartRecord]) -> StoredVersion:
     """The object that an earlier completion with the same parts made."""
     for version in records.newest_versions(draft.view, draft.bucket.uid, key, _REPEAT_DEPTH):
         if version.data == data and version.part_count:

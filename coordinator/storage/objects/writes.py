@@ -1,4 +1,4 @@
-"""Decides writes of objects by S3's rules. A function edits its `Draft` and returns the response, or refuses."""
+"""Decides writes of objects by S3's rules. A function edits its `ObjectEdits` and returns the response, or refuses."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from cloudless.api.v1.bucket_pb2 import BucketTag
 from cloudless.coordinator.storage.core.storage_nodes import storage_node
 from cloudless.coordinator.storage.objects import limits, records
 from cloudless.coordinator.storage.objects.commands import PackedBlob, StoredVersion
-from cloudless.coordinator.storage.objects.draft import Circumstances, Draft
+from cloudless.coordinator.storage.objects.draft import BatchContext, ObjectEdits
 from cloudless.coordinator.storage.objects.refusals import refusal
 from cloudless.core.quick import replace
 from cloudless.core.storage.chunk_placement import write_quorum
@@ -21,19 +21,19 @@ from cloudless.resources.bucket.model import Bucket
 _SETTINGS_CACHED_MS: Final = 120_000  # longer than a gateway keeps a bucket's settings
 
 
-def required_copies(bucket: Bucket, ticket: int, circumstances: Circumstances) -> int:
+def required_copies(bucket: Bucket, ticket: int, context: BatchContext) -> int:
     """One, if the upload may have followed an earlier replication factor; repair then adds the others."""
-    recently = bucket.revision > ticket or circumstances.now_ms < bucket.updated_at_ms + _SETTINGS_CACHED_MS
+    recently = bucket.revision > ticket or context.now_ms < bucket.updated_at_ms + _SETTINGS_CACHED_MS
     if recently and bucket.revision != bucket.uid:
         return 1
-    return write_quorum(bucket.spec.replication_factor, circumstances.holders.values())
+    return write_quorum(bucket.spec.replication_factor, context.holders.values())
 
 
-def add_blob(draft: Draft, blob: PackedBlob) -> None:
+def add_blob(draft: ObjectEdits, blob: PackedBlob) -> None:
     """Leaves out the copies that may be gone already."""
-    if blob.ticket > draft.circumstances.applied_index:
+    if blob.ticket > draft.context.applied_index:
         raise refusal("InvalidTicket")
-    known = [_still_holds(node_id, blob.ticket, draft.circumstances) for node_id in blob.nodes]
+    known = [_still_holds(node_id, blob.ticket, draft.context) for node_id in blob.nodes]
     if not all(known):
         extents = []
         for extent in blob.extents:
@@ -41,7 +41,7 @@ def add_blob(draft: Draft, blob: PackedBlob) -> None:
             extents.append(replace(extent, holders=limits.pack_positions(positions)))
         blob = replace(blob, extents=tuple(extents))
     if blob.nodes:
-        required = required_copies(draft.bucket, blob.ticket, draft.circumstances)
+        required = required_copies(draft.bucket, blob.ticket, draft.context)
         if any(extent.chunk and len(extent.holders) // 2 < required for extent in blob.extents):
             raise refusal("TooFewCopies")
     draft.inline_bytes = sum(len(extent.inline) for extent in blob.extents)
@@ -50,13 +50,13 @@ def add_blob(draft: Draft, blob: PackedBlob) -> None:
     draft.fields["blob"] = blob
 
 
-def _still_holds(node_id: str, ticket: int, circumstances: Circumstances) -> bool:
+def _still_holds(node_id: str, ticket: int, context: BatchContext) -> bool:
     """Not if the node was removed during the upload, or its disk was replaced."""
-    record = storage_node(circumstances.state, node_id)
-    return node_id in circumstances.holders and (record is None or record.disk_index <= ticket)
+    record = storage_node(context.state, node_id)
+    return node_id in context.holders and (record is None or record.disk_index <= ticket)
 
 
-def check_condition(draft: Draft, key: bytes, condition: pb.WriteCondition) -> None:
+def check_condition(draft: ObjectEdits, key: bytes, condition: pb.WriteCondition) -> None:
     latest = draft.history(key).latest()
     matching = ("*", latest.etag) if latest is not None and latest.visible else ()
     if condition.if_match and condition.if_match not in matching:
@@ -66,7 +66,7 @@ def check_condition(draft: Draft, key: bytes, condition: pb.WriteCondition) -> N
 
 
 def put_object(
-    draft: Draft, version: StoredVersion, blob: PackedBlob, condition: pb.WriteCondition
+    draft: ObjectEdits, version: StoredVersion, blob: PackedBlob, condition: pb.WriteCondition
 ) -> pb.PutObjectResponse:
     check_condition(draft, version.key, condition)
     data = draft.new_data_id()
@@ -75,7 +75,7 @@ def put_object(
     return pb.PutObjectResponse(object=records.object_record(draft.bucket, added))
 
 
-def tag_object(draft: Draft, key: bytes, version_id: str, tags: Sequence[BucketTag]) -> pb.TagObjectResponse:
+def tag_object(draft: ObjectEdits, key: bytes, version_id: str, tags: Sequence[BucketTag]) -> pb.TagObjectResponse:
     history = draft.history(key)
     version = history.find(version_id) if version_id else history.latest()
     if version is None:
@@ -87,11 +87,11 @@ def tag_object(draft: Draft, key: bytes, version_id: str, tags: Sequence[BucketT
     return pb.TagObjectResponse(version_id=records.shown_version_id(draft.bucket, version.version_id))
 
 
-def delete_objects(draft: Draft, deletions: Sequence[pb.ObjectDeletion]) -> pb.DeleteObjectsResponse:
+def delete_objects(draft: ObjectEdits, deletions: Sequence[pb.ObjectDeletion]) -> pb.DeleteObjectsResponse:
     return pb.DeleteObjectsResponse(results=[_delete(draft, deletion) for deletion in deletions])
 
 
-def _delete(draft: Draft, deletion: pb.ObjectDeletion) -> pb.DeletionResult:
+def _delete(draft: ObjectEdits, deletion: pb.ObjectDeletion) -> pb.DeletionResult:
     try:
         key = limits.key_bytes(deletion.key)
     except InvalidArgument as error:
@@ -113,7 +113,7 @@ def _delete(draft: Draft, deletion: pb.ObjectDeletion) -> pb.DeletionResult:
     )
 
 
-def delete_latest(draft: Draft, key: bytes) -> StoredVersion | None:
+def delete_latest(draft: ObjectEdits, key: bytes) -> StoredVersion | None:
     """Returns the delete marker, if the bucket has or had versioning."""
     if draft.bucket.spec.versioning:
         return draft.add_version(StoredVersion(key))

@@ -20,7 +20,7 @@ from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.method import LOCAL, READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.storage.core.storage_nodes import holders
-from cloudless.coordinator.storage.repair.fleet import Fleet, Member, Standing, basis_of, fleet_of
+from cloudless.coordinator.storage.repair.fleet import Availability, Fleet, Member, basis_of, fleet_of
 from cloudless.coordinator.storage.repair.holder_calls import HolderCalls
 from cloudless.coordinator.storage.repair.records import BucketHealth, batch_of, health_of
 from cloudless.coordinator.storage.repair.state import RequestMaintenance
@@ -133,7 +133,7 @@ def _status_of(member: Member) -> pb.HolderStatus:
     return pb.HolderStatus(
         node_id=holder.node_id,
         zone=holder.zone,
-        state="Online" if member.online else "Gone" if member.standing is Standing.GONE else "Away",
+        state="Online" if member.online else "Gone" if member.standing is Availability.GONE else "Away",
         absent_since_ms=member.absent_since_ms,
         gone_at_ms=member.gone_at_ms,
         refusing=holder.refusing,

@@ -19,7 +19,7 @@ from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.maintenance import maintenance_of
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.storage.repair import metrics, planning, queries
-from cloudless.coordinator.storage.repair.fleet import INDEX_BYTES, Fleet, Standing, basis_of, fleet_of
+from cloudless.coordinator.storage.repair.fleet import INDEX_BYTES, Availability, Fleet, basis_of, fleet_of
 from cloudless.coordinator.storage.repair.planning import Copy, Plan
 from cloudless.coordinator.storage.repair.queries import Chunk
 from cloudless.coordinator.storage.repair.records import ChunkCopy, RepairBatch, RepairTask, health_of
@@ -136,9 +136,9 @@ class _Repair:
         config, record, now_ms = self._config, maintenance_of(state), self._store.now_ms()
         due_ms = [record.marked_at_ms + config.collection_interval_ms] if record.garbage else []
         for member in fleet.members.values():
-            if member.standing is Standing.BRIEFLY_AWAY:
+            if member.standing is Availability.BRIEFLY_AWAY:
                 due_ms.append(member.absent_since_ms + config.urgent_delay_ms)
-            if member.standing in (Standing.BRIEFLY_AWAY, Standing.AWAY):
+            if member.standing in (Availability.BRIEFLY_AWAY, Availability.AWAY):
                 due_ms.append(member.gone_at_ms)
         return min([_QUIET_S_MAX, self._again_s - self._now_s(), *((each - now_ms) / 1000 for each in due_ms)])
 

@@ -27,7 +27,7 @@ _TOGETHER_MS: Final = 600_000
 _MANY_MIN: Final = 3
 
 
-class Standing(enum.IntEnum):
+class Availability(enum.IntEnum):
     ONLINE = 0
     BRIEFLY_AWAY = 1  # its copies count as if it were online
     AWAY = 2  # its copies count, unless the next loss would make a chunk unreadable
@@ -37,14 +37,14 @@ class Standing(enum.IntEnum):
 @dataclass(frozen=True, slots=True)
 class Member:
     holder: Holder
-    standing: Standing = Standing.ONLINE
+    standing: Availability = Availability.ONLINE
     disk_index: int = 0  # rows up to this log index are of an earlier disk
     absent_since_ms: int = 0
     gone_at_ms: int = 0
 
     @property
     def online(self) -> bool:
-        return self.standing is Standing.ONLINE
+        return self.standing is Availability.ONLINE
 
     @property
     def leaving(self) -> bool:
@@ -52,7 +52,7 @@ class Member:
 
     @property
     def stays(self) -> bool:
-        return self.standing is not Standing.GONE and not self.leaving
+        return self.standing is not Availability.GONE and not self.leaving
 
     @property
     def takes_chunks(self) -> bool:
@@ -98,7 +98,7 @@ def fleet_of(state: State, config: RepairConfig, now_ms: int) -> Fleet:
         record = records[node_id]
         disk_index = record.disk_index if record else 0
         if holder.online:
-            members[node_id] = Member(holder, Standing.ONLINE, disk_index)
+            members[node_id] = Member(holder, Availability.ONLINE, disk_index)
             continue
         since_ms = since.get(node_id, now_ms)
         longer_ms = config.delay_max_ms if node_id in together else usual_absence_ms(state.nodes[node_id].presence)
@@ -106,7 +106,7 @@ def fleet_of(state: State, config: RepairConfig, now_ms: int) -> Fleet:
         standing = standing_of(now_ms, away_at_ms=since_ms + config.urgent_delay_ms, gone_at_ms=gone_at_ms)
         members[node_id] = Member(holder, standing, disk_index, since_ms, gone_at_ms)
     policies = {bucket.uid: policy_of(bucket) for bucket in state.table(Bucket).values()}
-    return Fleet(members, policies, any(members[node_id].standing is not Standing.GONE for node_id in together))
+    return Fleet(members, policies, any(members[node_id].standing is not Availability.GONE for node_id in together))
 
 
 def policy_of(bucket: Bucket) -> Redundancy:
@@ -121,11 +121,11 @@ def basis_of(state: State, fleet: Fleet) -> bytes:
     return fleet.digest() + b"".join(index.to_bytes(INDEX_BYTES) for index in indexes)
 
 
-def standing_of(now_ms: int, *, away_at_ms: int, gone_at_ms: int) -> Standing:
+def standing_of(now_ms: int, *, away_at_ms: int, gone_at_ms: int) -> Availability:
     """Of a holder that is offline."""
     if now_ms >= gone_at_ms:
-        return Standing.GONE
-    return Standing.AWAY if now_ms >= away_at_ms else Standing.BRIEFLY_AWAY
+        return Availability.GONE
+    return Availability.AWAY if now_ms >= away_at_ms else Availability.BRIEFLY_AWAY
 
 
 def usual_absence_ms(presence: NodePresence | None) -> int:

@@ -13,7 +13,15 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from cloudless.coordinator.storage.objects.tables import WHOLE
-from cloudless.coordinator.storage.repair.fleet import DATA_SHARDS, SHARDS, Fleet, Member, Redundancy, Standing, spreads
+from cloudless.coordinator.storage.repair.fleet import (
+    DATA_SHARDS,
+    SHARDS,
+    Availability,
+    Fleet,
+    Member,
+    Redundancy,
+    spreads,
+)
 from cloudless.core.storage.chunk_placement import ranked
 
 RECODE_BYTES_MIN: Final = 64 << 10  # below this, six files take about as many blocks as three copies
@@ -114,7 +122,7 @@ def plan(
     if ensure:
         if not urgent and survives([c for c in rows.online if not fleet.members[c.node_id].holder.metered]) < 0:
             return Plan(waiting="Metered" if degraded else "")
-        short = survives([c for c in rows.valid if fleet.members[c.node_id].standing is not Standing.GONE])
+        short = survives([c for c in rows.valid if fleet.members[c.node_id].standing is not Availability.GONE])
         leaving = any(fleet.members[copy.node_id].leaving for copy in rows.valid)
         work = REPAIR if short < promised(policy) or (urgent and not leaving) else MOVE if leaving else RECODE
         return Plan(work, ensure, urgent=urgent)
@@ -135,7 +143,7 @@ class _Rows:
         self.valid = [copy for copy in copies if valid(copy, fleet)]
         self.valid.sort(key=lambda copy: fleet.members[copy.node_id].standing)
         self.online = where(lambda member: member.online)
-        self.near = where(lambda member: member.standing <= Standing.BRIEFLY_AWAY)
+        self.near = where(lambda member: member.standing <= Availability.BRIEFLY_AWAY)
         self.staying = where(lambda member: member.stays)
 
 

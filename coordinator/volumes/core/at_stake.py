@@ -46,8 +46,8 @@ class Stake:
 
 
 @dataclass(frozen=True, slots=True)
-class Reports:
-    """What nodes say. A replica that is missing from `image_volumes` is one whose node did not say."""
+class NodeReports:
+    """The nodes' reports. A replica is missing from `image_volumes` if its node did not report them."""
 
     image_volumes: Mapping[str, Sequence[str]] = field(default_factory=dict)  # paths, by replica id
     unwritten: Collection[tuple[str, str]] = ()  # replica id and path of volumes without a file of the application
@@ -55,7 +55,7 @@ class Reports:
 
 
 def at_stake(
-    before: State, after: State, reports: Reports, *, concerned: Collection[WorkloadKey], away: Collection[str]
+    before: State, after: State, reports: NodeReports, *, concerned: Collection[WorkloadKey], away: Collection[str]
 ) -> list[Stake]:
     """`concerned`: the workloads whose replicas change. `away`: the nodes that are gone in `after`."""
     objects = (
@@ -91,7 +91,7 @@ def has_started(replica: Replica) -> bool:
     return bool(replica.status.containers) and not replica.stopping
 
 
-def erased_with(state: State, replicas: Iterable[Replica], reports: Reports) -> Iterator[Stake]:
+def erased_with(state: State, replicas: Iterable[Replica], reports: NodeReports) -> Iterator[Stake]:
     """The volumes on disk that are deleted with these replicas. Those are protected that hold what an application
     wrote, unless a manifest declared them disposable: as `ephemeral`, or by making the workload a job."""
     for replica in replicas:

@@ -43,7 +43,7 @@ def is_unfilled(volume: PersistentVolume) -> bool:
 
 
 def takes_snapshots(node: Node) -> bool:
-    return any(each.name == FEATURE and each.available for each in node.device.features)
+    return node.device.has_feature(FEATURE)
 
 
 def lent_bytes(node: Node) -> int:

@@ -21,14 +21,14 @@ from cloudless.resources.volumesnapshot.model import SnapshotPhase, SnapshotTrig
 BUCKET_PREFIX: Final = "volume-"  # with the id of a repository in the fabric's store: the name of its bucket
 
 
-class Job(NamedTuple):
+class BoundTask(NamedTuple):
     """A task, and the key of the record that it reports to: a snapshot, a volume or a repository."""
 
     task: VolumeTask
     key: Key
 
 
-def jobs_of(state: State, node_id: str) -> list[Job]:
+def jobs_of(state: State, node_id: str) -> list[BoundTask]:
     node = state.nodes.get(node_id)
     if not state.table(VolumeRepository) or node is None or not takes_snapshots(node):
         return []
@@ -37,11 +37,11 @@ def jobs_of(state: State, node_id: str) -> list[Job]:
         name = repository.metadata.name
         prune = PruneTask(repository.horizon, tuple(map(_ref, stored_in(state, name))))
         task_id = f"prune-{name}-{repository.horizon}-{repository.prune_id}"
-        found.append(Job(VolumeTask(task_id, name, prune=prune), REPOSITORIES.key(repository)))
+        found.append(BoundTask(VolumeTask(task_id, name, prune=prune), REPOSITORIES.key(repository)))
     return found
 
 
-def job_named(state: State, node_id: str, task_id: str) -> Job | None:
+def job_named(state: State, node_id: str, task_id: str) -> BoundTask | None:
     return next((job for job in jobs_of(state, node_id) if job.task.id == task_id), None)
 
 
@@ -49,7 +49,7 @@ def assigned_tasks(state: State, node_id: str) -> tuple[VolumeTask, ...]:
     return tuple(job.task for job in jobs_of(state, node_id) if not is_withheld(state, job))
 
 
-def is_withheld(state: State, job: Job) -> bool:
+def is_withheld(state: State, job: BoundTask) -> bool:
     """Whether it is a prune that the node had before a restore, and that now reaches snapshots without a record."""
     prune = job.task.prune
     return prune is not None and is_sealed(state.table(VolumeRepository)[job.key], prune.horizon)
@@ -65,7 +65,7 @@ def bucket_grants(state: State, node_id: str) -> Mapping[str, bool]:
     return grants
 
 
-def jobs_on(state: State, volume: PersistentVolume) -> Iterator[Job]:
+def jobs_on(state: State, volume: PersistentVolume) -> Iterator[BoundTask]:
     """The captures of a volume, or the restore that fills it."""
     namespace, name, status = volume.metadata.namespace, volume.metadata.name, volume.status
     if volume.deleting:
@@ -74,13 +74,15 @@ def jobs_on(state: State, volume: PersistentVolume) -> Iterator[Job]:
         for each in snapshots_of(state, namespace, name):
             if each.status.phase is SnapshotPhase.CAPTURING and each.status.volume_uid == status.uid:
                 capture, task_id = _capture(state, volume, each), f"capture-{status.uid}-{each.status.id}"
-                yield Job(VolumeTask(task_id, each.status.repository, status.uid, capture), SNAPSHOTS.key(each))
+                yield BoundTask(VolumeTask(task_id, each.status.repository, status.uid, capture), SNAPSHOTS.key(each))
     # Not while it is Creating: the node could then replace a filled copy that it has lost with an empty one.
     elif status.phase is VolumePhase.RESTORING and status.fill is not None and not status.fill.finished_at_ms:
         source = state.table(VolumeSnapshot).get((namespace, status.fill.snapshot))
         if source is not None and source.status.phase is SnapshotPhase.READY:
             restore, task_id = RestoreTask(_ref(source)), f"restore-{status.uid}-{status.fill.id}"
-            yield Job(VolumeTask(task_id, source.status.repository, status.uid, restore=restore), (namespace, name))
+            yield BoundTask(
+                VolumeTask(task_id, source.status.repository, status.uid, restore=restore), (namespace, name)
+            )
 
 
 def _capture(state: State, volume: PersistentVolume, snapshot: VolumeSnapshot) -> CaptureTask:

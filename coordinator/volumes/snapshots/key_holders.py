@@ -5,7 +5,7 @@ from __future__ import annotations
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.inventory import takes_snapshots
 from cloudless.coordinator.volumes.core.snapshots import origin_of, stored_in
-from cloudless.coordinator.volumes.core.tasks import Job, is_withheld
+from cloudless.coordinator.volumes.core.tasks import BoundTask, is_withheld
 from cloudless.coordinator.volumes.snapshots import mounts
 from cloudless.coordinator.workloads.core.scheduler.volumes import broken_rule
 from cloudless.core.model import Node
@@ -41,7 +41,7 @@ def pruners(state: State, repository: VolumeRepository) -> list[str]:
     return found or (list(filter(permitted, sorted(state.nodes))) if mounts.users(state, namespace, name) else [])
 
 
-def require_trusted(state: State, node_id: str, job: Job) -> None:
+def require_trusted(state: State, node_id: str, job: BoundTask) -> None:
     """Rules may have changed since the task was assigned, and a user may name any node for a clone. Raises
     FailedPrecondition (NodeNotPermitted)."""
     namespace, why = job.key[0], ""

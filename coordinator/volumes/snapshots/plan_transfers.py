@@ -18,7 +18,7 @@ from cloudless.coordinator.volumes.snapshots import rules, starts
 from cloudless.coordinator.volumes.snapshots.commands import AdvanceVolumeTransfer, KeepVolumeCopy, TransferStep
 from cloudless.coordinator.volumes.snapshots.plan_snapshots import stalled
 from cloudless.coordinator.volumes.snapshots.rules import FAILOVER, MOVE, Members, transfer_of
-from cloudless.coordinator.volumes.snapshots.targets import Fit
+from cloudless.coordinator.volumes.snapshots.targets import TargetRequirements
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.core.model import NodeState, ReplicaPhase
 from cloudless.core.syntax.quantity import format_duration
@@ -270,7 +270,7 @@ def _before_stop(state: State, members: Members, deadlines: Deadlines) -> Step |
         return None
     if any(each.metadata.name not in transfer.volumes for one in members for each in starts.group_of(state, one)):
         return TransferStep.FAIL, "its workloads now use further volumes"
-    if why := Fit(state, members).replica_obstacle(state.nodes[transfer.to_node]):
+    if why := TargetRequirements(state, members).replica_obstacle(state.nodes[transfer.to_node]):
         return TransferStep.FAIL, f"node {transfer.to_node} no longer fits: {why}"
     captures = (each for one in members for each in snapshots_of(state, one.metadata.namespace, one.metadata.name))
     running = (f"waits for snapshot {s.metadata.name}" for s in captures if s.status.phase is SnapshotPhase.CAPTURING)

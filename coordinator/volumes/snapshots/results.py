@@ -13,7 +13,7 @@ from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.storage.buckets.state import remove_internal
 from cloudless.coordinator.volumes.core import table
 from cloudless.coordinator.volumes.core.snapshots import REPOSITORIES, SNAPSHOTS, stored_in
-from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, Job, job_named
+from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, BoundTask, job_named
 from cloudless.coordinator.volumes.snapshots import captures
 from cloudless.coordinator.volumes.snapshots import commands as c
 from cloudless.core.model import Severity
@@ -32,7 +32,7 @@ _AMOUNT_MAX: Final = 2**53
 _ROOT: Final = re.compile(r"[!-~]{1,128}")
 
 
-def assigned_job(state: State, node_id: str, task_id: str) -> Job:
+def assigned_job(state: State, node_id: str, task_id: str) -> BoundTask:
     """Raises NotFound (TaskNotAssigned)."""
     job = job_named(state, node_id, task_id)
     if job is None:
@@ -40,7 +40,7 @@ def assigned_job(state: State, node_id: str, task_id: str) -> Job:
     return job
 
 
-def check_status(job: Job, status: VolumeTaskStatus) -> None:
+def check_status(job: BoundTask, status: VolumeTaskStatus) -> None:
     """Raises InvalidArgument (BadTaskStatus)."""
     amounts = (status.done_bytes, status.total_bytes, status.transferred_bytes, status.size_bytes, status.files)
     rootless = job.task.capture and status.state is VolumeTaskState.DONE and not _ROOT.fullmatch(status.root)
@@ -54,7 +54,7 @@ def is_fenced(capture: CaptureTask | None, status: VolumeTaskStatus) -> bool:
     return capture is not None and status.state is VolumeTaskState.DONE and status.epoch != capture.epoch
 
 
-def progress_of(state: State, job: Job) -> TaskProgress | None:
+def progress_of(state: State, job: BoundTask) -> TaskProgress | None:
     if job.task.capture is not None:
         return state.table(VolumeSnapshot)[job.key].status.progress
     fill = state.table(PersistentVolume)[job.key].status.fill if job.task.restore is not None else None
@@ -74,7 +74,7 @@ def record_task(t: Transition, command: c.RecordVolumeTask) -> ApplyResult:
     return t.accepted("unchanged" if t.state is before else "updated")
 
 
-def _captured(t: Transition, job: Job, status: VolumeTaskStatus) -> None:
+def _captured(t: Transition, job: BoundTask, status: VolumeTaskStatus) -> None:
     snapshot = t.state.table(VolumeSnapshot)[job.key]
     if status.state is VolumeTaskState.FAILED:
         captures.fail(t, snapshot, _cause(status))
@@ -107,7 +107,7 @@ def _captured(t: Transition, job: Job, status: VolumeTaskStatus) -> None:
         captures.emit(t, snapshot, "snapshot_ready", text)
 
 
-def _restored(t: Transition, job: Job, status: VolumeTaskStatus, *, snapshot_id: int) -> None:
+def _restored(t: Transition, job: BoundTask, status: VolumeTaskStatus, *, snapshot_id: int) -> None:
     volume = t.state.table(PersistentVolume)[job.key]
     fill, phase, is_clone = volume.status.fill, volume.status.phase, not volume.status.copy_of
     assert fill is not None, "a restore task has a fill"
@@ -174,7 +174,7 @@ def _remove(t: Transition, repository: VolumeRepository) -> None:
         remove_internal(t, repository.metadata.namespace, BUCKET_PREFIX + repository.metadata.name)
 
 
-def _progress(t: Transition, job: Job, status: VolumeTaskStatus) -> TaskProgress:
+def _progress(t: Transition, job: BoundTask, status: VolumeTaskStatus) -> TaskProgress:
     before, step = progress_of(t.state, job), status.step[:WORDS_MAX]
     stalled = before is not None and (before.step, before.done_bytes) == (step, status.done_bytes)
     advanced_at_ms = before.advanced_at_ms if before is not None and stalled else t.now_ms

@@ -55,7 +55,7 @@ def choose(
 
     namespace = members[0].metadata.namespace
     origin = origin_of(state, namespace, source)
-    fit, causes = Fit(state, members), dict[str, list[str]]()
+    fit, causes = TargetRequirements(state, members), dict[str, list[str]]()
     for node in sorted((state.nodes[each] for each in among), key=rank):
         why = fit.space_obstacle(node) or fit.replica_obstacle(node)
         why = why or (key_holders.obstacle(state, node, namespace, origin) if origin else "")
@@ -66,7 +66,7 @@ def choose(
     return Target("", f"no node fits ({'; '.join(named[:_CAUSES_MAX])})" if named else "there is no other node")
 
 
-class Fit:
+class TargetRequirements:
     """What the volumes of one transfer and their replicas require of a node."""
 
     def __init__(self, state: State, members: Members) -> None:

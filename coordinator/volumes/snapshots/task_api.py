@@ -22,7 +22,7 @@ from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.rpc.method import READ, WRITE, Audit, Method, Servicer
 from cloudless.coordinator.storage.buckets.internal import internal_bucket
-from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, Job
+from cloudless.coordinator.volumes.core.tasks import BUCKET_PREFIX, BoundTask
 from cloudless.coordinator.volumes.snapshots import key_holders, results
 from cloudless.coordinator.volumes.snapshots.commands import RecordVolumeTask
 from cloudless.core.replacing import replace
@@ -136,7 +136,7 @@ class VolumeTasks:
         )
 
 
-def _verb(job: Job) -> str:
+def _verb(job: BoundTask) -> str:
     return "capture" if job.task.capture else "restore" if job.task.restore else "prune"
 
 

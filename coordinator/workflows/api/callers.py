@@ -9,14 +9,14 @@ from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.workflows.api import repeats
 from cloudless.coordinator.workflows.api.operations import Target
 from cloudless.coordinator.workflows.api.people import Person
-from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.core.model import Role
 from cloudless.errors import InvalidArgument
 from cloudless.identity.channel import REQUEST_ID_METADATA
 from cloudless.workflow.engine import limits
 
 
-def repeat_of(engine: Engine, request: Message) -> repeats.Request | None:
+def repeat_of(engine: RunEngine, request: Message) -> repeats.Request | None:
     """None if the caller gave no request id, and so cannot repeat the call."""
     call = current()
     if REQUEST_ID_METADATA not in call.metadata:
@@ -28,7 +28,7 @@ def repeat_of(engine: Engine, request: Message) -> repeats.Request | None:
     return repeats.Request(digest, engine.store.now_ms() - int((engine.store.seconds() - call.sent_s) * 1000))
 
 
-def target_of(engine: Engine, request: Message, namespace: str, run_id: int) -> Target:
+def target_of(engine: RunEngine, request: Message, namespace: str, run_id: int) -> Target:
     return Target(namespace_or_default(namespace), run_id, current().caller.actor, repeat_of(engine, request))
 
 

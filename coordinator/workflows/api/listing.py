@@ -13,7 +13,7 @@ from cloudless.coordinator.workflows.core.records import live_run
 from cloudless.coordinator.workflows.runs import tables
 from cloudless.coordinator.workflows.runs.commands import StoredRun
 from cloudless.coordinator.workflows.runs.decoding import graph_of
-from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.errors import InvalidArgument
 from cloudless.workflow.engine.graph import Graph
 from cloudless.workflow.engine.run import Phase, Run, Token
@@ -111,7 +111,7 @@ def count(view: View, wanted: RunFilter) -> int:
 
 
 async def tokens(
-    engine: Engine,
+    engine: RunEngine,
     kind: str,
     *,
     where: Callable[[Run, Token], bool] = lambda run, token: True,

@@ -9,7 +9,7 @@ from typing import Literal
 from cloudless.coordinator.workflows.api import reading, repeats
 from cloudless.coordinator.workflows.runs import starts
 from cloudless.coordinator.workflows.runs.decoding import graph_of
-from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.transaction import Outdated, Transaction
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 from cloudless.workflow.engine import events
@@ -28,7 +28,7 @@ class Target:
 
 
 @dataclass(frozen=True, slots=True)
-class Done:
+class OperationResult:
     """`repeated`: an earlier request has done it."""
 
     graph: Graph
@@ -37,21 +37,21 @@ class Done:
     repeated: bool = False
 
 
-def _changed(transaction: Transaction, run_id: int, answer: str) -> Done | str:
+def _changed(transaction: Transaction, run_id: int, answer: str) -> OperationResult | str:
     pending = transaction.runs.get(run_id)
-    return answer if pending is None else Done(graph_of(pending.version), pending.run, answer)
+    return answer if pending is None else OperationResult(graph_of(pending.version), pending.run, answer)
 
 
-async def _done(engine: Engine, namespace: str, run_id: int, result: Done | str) -> Done:
-    if isinstance(result, Done):
+async def _done(engine: RunEngine, namespace: str, run_id: int, result: OperationResult | str) -> OperationResult:
+    if isinstance(result, OperationResult):
         return result
     version, run = await reading.load(engine, namespace, run_id)
-    return Done(graph_of(version), run, result, repeated=True)
+    return OperationResult(graph_of(version), run, result, repeated=True)
 
 
 async def start(
-    engine: Engine, request: starts.StartRequest, *, version: int = 0, repeat: repeats.Request | None = None
-) -> Done:
+    engine: RunEngine, request: starts.StartRequest, *, version: int = 0, repeat: repeats.Request | None = None
+) -> OperationResult:
     """Only a start with a key reads the disk: a key lasts as long as its run."""
 
     def check(transaction: Transaction) -> None:
@@ -76,11 +76,11 @@ async def start(
         check(transaction)
         return str(starts.start(transaction, request).id)
 
-    def without_key(transaction: Transaction) -> Done | str:
+    def without_key(transaction: Transaction) -> OperationResult | str:
         answer = repeats.once(transaction, repeat, lambda: begin(transaction))
         return _changed(transaction, int(answer), answer)
 
-    def with_key(transaction: Transaction, found: int) -> Done | str:
+    def with_key(transaction: Transaction, found: int) -> OperationResult | str:
         if found:
             return str(found)
         check(transaction)
@@ -94,13 +94,15 @@ async def start(
         else:
             result = await engine.transact(without_key, namespace=request.namespace)
         try:
-            return await _done(engine, request.namespace, 0 if isinstance(result, Done) else int(result), result)
+            return await _done(
+                engine, request.namespace, 0 if isinstance(result, OperationResult) else int(result), result
+            )
         except NotFound:
             if not request.key:  # else its run was deleted just now, which has freed the key
                 raise
 
 
-async def change(engine: Engine, target: Target, act: Callable[[Transaction, Run], str | None]) -> Done:
+async def change(engine: RunEngine, target: Target, act: Callable[[Transaction, Run], str | None]) -> OperationResult:
     """Calls `act` with the live run, once for each request. Raises FailedPrecondition (RunFinished), NotFound."""
 
     def live(transaction: Transaction) -> str:
@@ -109,7 +111,7 @@ async def change(engine: Engine, target: Target, act: Callable[[Transaction, Run
             raise NotFound("the run is not live", reason="RunNotLive")
         return act(transaction, run) or ""
 
-    def decide(transaction: Transaction) -> Done | str:
+    def decide(transaction: Transaction) -> OperationResult | str:
         answer = repeats.once(transaction, target.request, lambda: live(transaction))
         return _changed(transaction, target.run_id, answer)
 
@@ -123,14 +125,14 @@ async def change(engine: Engine, target: Target, act: Callable[[Transaction, Run
     return await _done(engine, target.namespace, target.run_id, result)
 
 
-async def send(engine: Engine, target: Target, event: events.Event) -> Done:
+async def send(engine: RunEngine, target: Target, event: events.Event) -> OperationResult:
     def act(transaction: Transaction, _: Run) -> None:
         transaction.send(target.namespace, target.run_id, event)
 
     return await change(engine, target, act)
 
 
-async def cancel(engine: Engine, target: Target, event: events.Cancel) -> Done:
+async def cancel(engine: RunEngine, target: Target, event: events.Cancel) -> OperationResult:
     """A run that has ended in the wanted phase stays as it is."""
     try:
         return await send(engine, target, event)
@@ -141,7 +143,7 @@ async def cancel(engine: Engine, target: Target, event: events.Cancel) -> Done:
         return done
 
 
-async def rerun(engine: Engine, target: Target, event: events.Rerun) -> Done:
+async def rerun(engine: RunEngine, target: Target, event: events.Rerun) -> OperationResult:
     namespace, run_id = target.namespace, target.run_id
 
     def act(transaction: Transaction, found: reading.Archived | None) -> str:
@@ -153,7 +155,7 @@ async def rerun(engine: Engine, target: Target, event: events.Rerun) -> Done:
             transaction.revive(found.version, found.parts, event)
         return ""
 
-    def decide(transaction: Transaction, found: reading.Archived | None) -> Done | str:
+    def decide(transaction: Transaction, found: reading.Archived | None) -> OperationResult | str:
         return _changed(transaction, run_id, repeats.once(transaction, target.request, lambda: act(transaction, found)))
 
     await engine.store.read_barrier()  # the lookup raises if it does not know the run
@@ -164,14 +166,14 @@ async def rerun(engine: Engine, target: Target, event: events.Rerun) -> Done:
 
 
 async def resolve(
-    engine: Engine,
+    engine: RunEngine,
     target: Target,
     action: Literal["retry", "skip", "fail"],
     *,
     token: int = 0,
     step: str = "",
     sequence: int = 0,
-) -> Done:
+) -> OperationResult:
     """Resolves the incidents that match. The answer is their number, which is smaller if one entry cannot hold all."""
 
     def act(transaction: Transaction, run: Run) -> str:
@@ -196,8 +198,8 @@ async def resolve(
 
 
 async def move(
-    engine: Engine, target: Target, event: events.Move, *, cancel_steps: Sequence[str] = (), variables: str = ""
-) -> Done:
+    engine: RunEngine, target: Target, event: events.Move, *, cancel_steps: Sequence[str] = (), variables: str = ""
+) -> OperationResult:
     """As `event`, which also cancels every token at `cancel_steps`. `variables` are set first."""
 
     def act(transaction: Transaction, run: Run) -> None:

@@ -1,4 +1,4 @@
-"""The tasks of people: who may act on one, and what their answer becomes."""
+"""Human tasks: authorises claims and completions, and turns them into events of the run."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from cloudless.coordinator.workflows.api import operations
-from cloudless.coordinator.workflows.api.operations import Done, Target
-from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.api.operations import OperationResult, Target
+from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 from cloudless.workflow.engine import events, limits
@@ -58,7 +58,7 @@ class Person:
 
 
 @dataclass(frozen=True, slots=True)
-class Choice:
+class TaskSelector:
     """Chooses one of the open tasks of a run that a person may see. Empty fields match all."""
 
     token: int = 0
@@ -105,8 +105,8 @@ def _refusal(person: Person, token: Token) -> PermissionDenied | FailedPrecondit
 
 
 async def _act(
-    engine: Engine, target: Target, choice: Choice, person: Person, decide: Callable[[Token], events.Event]
-) -> Done:
+    engine: RunEngine, target: Target, choice: TaskSelector, person: Person, decide: Callable[[Token], events.Event]
+) -> OperationResult:
     """The answer is the task's token and step, with a space between them."""
 
     def act(transaction: Transaction, run: Run) -> str:
@@ -118,8 +118,8 @@ async def _act(
 
 
 async def claim(
-    engine: Engine, target: Target, choice: Choice, person: Person, *, assignee: str = "", force: bool = False
-) -> Done:
+    engine: RunEngine, target: Target, choice: TaskSelector, person: Person, *, assignee: str = "", force: bool = False
+) -> OperationResult:
     if len(assignee) > limits.NAME_CHARS_MAX or not assignee.isprintable() or assignee.startswith(GROUP):
         raise InvalidArgument("the assignee must be the name of one person, such as user/alice", reason="BadAssignee")
     own = not assignee or person.is_named(assignee)
@@ -142,14 +142,14 @@ async def claim(
 
 
 def _may_approve(name: str, token: Token, person: Person, *, own: bool) -> bool:
-    """The groups of somebody else are not known here: `may_complete` checks them when they answer."""
+    """Another user's groups are not known here: `may_complete` checks them when they answer."""
     if own:
         return person.is_candidate(token)
     others = [Person(kind + name) for kind in ("", *_PERSONAL)]
     return any(each.startswith(GROUP) or any(other.is_named(each) for other in others) for each in token.candidates)
 
 
-async def release(engine: Engine, target: Target, choice: Choice, person: Person) -> Done:
+async def release(engine: RunEngine, target: Target, choice: TaskSelector, person: Person) -> OperationResult:
     def act(transaction: Transaction, run: Run) -> str:
         graph = transaction.graph(run)
         token = choice.of(graph, run, person)
@@ -168,15 +168,15 @@ async def release(engine: Engine, target: Target, choice: Choice, person: Person
 
 
 async def complete(
-    engine: Engine,
+    engine: RunEngine,
     target: Target,
-    choice: Choice,
+    choice: TaskSelector,
     person: Person,
     output: str,
     comment: str = "",
     *,
     approval: bool = False,
-) -> Done:
+) -> OperationResult:
     """`output` is canonical JSON. With `approval`, no other type of task is accepted."""
     _check_comment(comment)
 

@@ -79,7 +79,7 @@ class Progress:
             if record.type == Type.STEP_SKIPPED and record.token != step.token:  # it never started
                 step = self._steps[record.node] = Step(visits=step.visits, token=record.token)
             step.state, step.ended_ms = detail.get("state", _ENDED[record.type]), record.time_ms
-            step.failure = _failure(detail)
+            step.failure = failure_in(detail)
         else:
             _add_detail(step, record, detail)
 
@@ -104,14 +104,14 @@ def _add_detail(step: Step, record: HistoryRecord, detail: dict[str, Any]) -> No
     if record.type == Type.ATTEMPT_STARTED:
         step.attempt = record.attempt
     elif record.type in _ATTEMPT_ENDED:
-        step.holder, step.info, step.failure = detail.get("holder", ""), detail.get("info"), _failure(detail)
+        step.holder, step.info, step.failure = detail.get("holder", ""), detail.get("info"), failure_in(detail)
     elif record.type == Type.CHILD_STARTED:
         step.child = detail["run"]
     elif record.type == Type.CHECKS_EVALUATED:
         step.warnings = tuple(dict.fromkeys((*step.warnings, *detail["warned"])))
 
 
-def _failure(detail: dict[str, Any]) -> Failure | None:
+def failure_in(detail: dict[str, Any]) -> Failure | None:
     error = detail.get("error")
     return None if error is None else Failure(error["code"], error["message"], node=error["step"])
 

@@ -14,7 +14,7 @@ from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.coordinator.workflows.runs import tables
 from cloudless.coordinator.workflows.runs.commands import StoredRun
 from cloudless.coordinator.workflows.runs.decoding import graph_of
-from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.core import allowance
 from cloudless.core.syntax.bounded_json import CHARS_PER_UNIT
 from cloudless.errors import NotFound
@@ -64,7 +64,7 @@ def archived(view: View, namespace: str, run_id: int) -> Archived | None:
     return Archived(WorkflowVersion(*version), msgspec.json.decode(state[1], type=dict[str, str]))
 
 
-async def load(engine: Engine, namespace: str, run_id: int) -> tuple[WorkflowVersion, Run]:
+async def load(engine: RunEngine, namespace: str, run_id: int) -> tuple[WorkflowVersion, Run]:
     """Raises NotFound (RunNotFound)."""
     while (live := engine.live(namespace, run_id)) is None:
         found = await engine.store.tables.read(lambda view: archived(view, namespace, run_id))
@@ -74,7 +74,7 @@ async def load(engine: Engine, namespace: str, run_id: int) -> tuple[WorkflowVer
 
 
 async def load_with_progress(
-    engine: Engine, namespace: str, run_id: int, progress: Progress | None = None
+    engine: RunEngine, namespace: str, run_id: int, progress: Progress | None = None
 ) -> tuple[Run, Progress]:
     """`progress` is that of an earlier call, which is continued."""
     version, run = await load(engine, namespace, run_id)

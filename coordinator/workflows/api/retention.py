@@ -15,7 +15,7 @@ from cloudless.coordinator.workflows.api.state import DeletedRun, DeletedVersion
 from cloudless.coordinator.workflows.core.records import EngineRecord, WorkflowVersion, find_version
 from cloudless.coordinator.workflows.runs.commands import APPLIED
 from cloudless.coordinator.workflows.runs.committer import ACTOR
-from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.transaction import guard_name
 from cloudless.errors import CloudlessError, FailedPrecondition
 from cloudless.observe.counters import LoopCounter
@@ -78,7 +78,7 @@ def unused_versions(view: View, state: State, now_ms: int, after: int) -> tuple[
 class Retention(LeaderLoop):
     """The leader's loop. It is safe on a former leader too."""
 
-    def __init__(self, engine: Engine) -> None:
+    def __init__(self, engine: RunEngine) -> None:
         super().__init__(engine.store, "run-retention", period_s=INTERVAL_S, first_s=INTERVAL_S)
         self._store = engine.store
         self._now_ms = engine.store.now_ms
@@ -108,7 +108,7 @@ class Retention(LeaderLoop):
         return bool(runs)
 
 
-async def delete_run(engine: Engine, namespace: str, run_id: int, write: Callable[..., Awaitable[Any]]) -> None:
+async def delete_run(engine: RunEngine, namespace: str, run_id: int, write: Callable[..., Awaitable[Any]]) -> None:
     """Deletes a finished run now. `write` is `Backend.write`."""
 
     def look_up(view: View) -> tuple[DeletedRun, ...]:

@@ -40,7 +40,7 @@ def _few(values: Sequence[Any], field: str) -> tuple[Any, ...]:
     return tuple(dict.fromkeys(values))
 
 
-async def _brief(done: operations.Done) -> pb.WorkflowRun:
+async def _brief(done: operations.OperationResult) -> pb.WorkflowRun:
     return await work_pool.compute(done.run.header.origin.namespace, views.brief, done.graph, done.run)
 
 

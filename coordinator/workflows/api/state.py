@@ -62,4 +62,3 @@ def _is_unchanged(state: State, run: DeletedRun, read_index: int) -> bool:
 
 
 COMMANDS: Final = (CommandType(DeleteRuns, delete_runs, since=SCHEMA),)
-TABLES: Final = ()

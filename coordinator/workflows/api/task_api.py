@@ -14,7 +14,7 @@ from cloudless.coordinator.rpc.backend import Backend, required
 from cloudless.coordinator.rpc.call import current, note_for_audit
 from cloudless.coordinator.workflows.api import callers, listing, payloads, people, reading, views, workers
 from cloudless.coordinator.workflows.api.callers import in_range, person_in, short_text
-from cloudless.coordinator.workflows.api.operations import Done, Target
+from cloudless.coordinator.workflows.api.operations import OperationResult, Target
 from cloudless.coordinator.workflows.core.records import WorkflowVersion, find_version
 from cloudless.coordinator.workflows.runs import index
 from cloudless.coordinator.workflows.runs.decoding import graph_of
@@ -38,8 +38,8 @@ _WAIT_WITHOUT_DEADLINE_S: Final = 25  # such a call is ended after 30 s
 _ANSWER_S: Final = 0.5  # that a poll leaves of its deadline
 
 
-def _choice(request: Any) -> people.Choice:
-    return people.Choice(request.token, request.step, request.key)
+def _choice(request: Any) -> people.TaskSelector:
+    return people.TaskSelector(request.token, request.step, request.key)
 
 
 def _tasks(
@@ -84,7 +84,7 @@ def _process(version: WorkflowVersion) -> pb.HumanTaskProcess:
     )
 
 
-async def _task_of(done: Done) -> pb.HumanTask | None:
+async def _task_of(done: OperationResult) -> pb.HumanTask | None:
     """None: it has ended since an earlier copy of the request."""
     token = done.run.tokens.get(int(done.answer.partition(" ")[0]))
     return None if token is None else await _shown(done.graph, done.run, token)
@@ -94,7 +94,7 @@ class HumanTaskService:
     def __init__(self, backend: Backend) -> None:
         self._engine = engine_of(backend)
 
-    def _acting(self, request: Any) -> tuple[Target, people.Choice, people.Person]:
+    def _acting(self, request: Any) -> tuple[Target, people.TaskSelector, people.Person]:
         target = callers.target_of(self._engine, request, request.namespace, request.run_id)
         return target, _choice(request), person_in(target.namespace)
 

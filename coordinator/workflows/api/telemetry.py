@@ -15,7 +15,7 @@ from prometheus_client import Gauge
 from cloudless.coordinator.workflows.core.records import LiveRun
 from cloudless.coordinator.workflows.runs import index, summaries
 from cloudless.coordinator.workflows.runs.decoding import graph_of
-from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.transaction import PendingRun
 from cloudless.observe import tracing
 from cloudless.observe.counters import LoopCounter
@@ -125,7 +125,7 @@ def _span(origin: Origin, record: HistoryRecord, executor: str, result: str, sec
 
 
 class Telemetry:
-    def __init__(self, engine: Engine) -> None:
+    def __init__(self, engine: RunEngine) -> None:
         self._engine = engine
         self._changed = asyncio.Event()
         engine.committer.on_commit.append(count)

@@ -11,7 +11,7 @@ from typing import Final
 from cloudless.coordinator.workflows.api import reading
 from cloudless.coordinator.workflows.api.progress import Progress
 from cloudless.coordinator.workflows.runs.decoding import graph_of
-from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.index import Entry
 from cloudless.coordinator.workflows.runs.transaction import PendingRun
 from cloudless.workflow.engine.graph import Graph
@@ -27,7 +27,7 @@ class _Watch:
 
 
 class Watches:
-    def __init__(self, engine: Engine) -> None:
+    def __init__(self, engine: RunEngine) -> None:
         self._engine = engine
         self._watches: dict[tuple[str, int], list[_Watch]] = {}
         engine.index.on_run.append(self._on_run)

@@ -7,8 +7,9 @@ from dataclasses import dataclass
 from typing import Final
 
 from cloudless.coordinator.workflows.api import reading
+from cloudless.coordinator.workflows.api.progress import failure_in
 from cloudless.coordinator.workflows.runs.decoding import graph_of
-from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.polling import Leased, Poll
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.errors import CloudlessError, FailedPrecondition, NotFound
@@ -49,7 +50,7 @@ def _token(transaction: Transaction, task: Attempt, executor: Executor) -> Token
 
 
 async def renew(
-    engine: Engine, task: Attempt, *, lease_ms: int, retries: int | None = None, executor: Executor = Executor.WORKER
+    engine: RunEngine, task: Attempt, *, lease_ms: int, retries: int | None = None, executor: Executor = Executor.WORKER
 ) -> int:
     """Returns the end of the lease. Without `lease_ms` it stays."""
 
@@ -68,7 +69,7 @@ async def renew(
 
 
 async def complete(
-    engine: Engine,
+    engine: RunEngine,
     task: Attempt,
     output: str,
     *,
@@ -95,7 +96,7 @@ async def complete(
 
 
 async def fail(
-    engine: Engine, task: Attempt, event: events.Fail, *, variables: str = "", executor: Executor = Executor.WORKER
+    engine: RunEngine, task: Attempt, event: events.Fail, *, variables: str = "", executor: Executor = Executor.WORKER
 ) -> None:
     """`variables` are set on the task first."""
 
@@ -114,7 +115,9 @@ async def fail(
             raise
 
 
-async def _reports(engine: Engine, task: Attempt, executor: Executor, error: CloudlessError) -> Iterable[HistoryRecord]:
+async def _reports(
+    engine: RunEngine, task: Attempt, executor: Executor, error: CloudlessError
+) -> Iterable[HistoryRecord]:
     """The records of what a worker has reported about the attempt, if `error` says that it has ended."""
     if error.reason not in _TOO_LATE:
         return ()
@@ -133,7 +136,4 @@ async def _reports(engine: Engine, task: Attempt, executor: Executor, error: Clo
 
 
 def _failure(record: HistoryRecord) -> Failure | None:
-    if record.type != Type.ATTEMPT_FAILED:
-        return None
-    error = json_values.decode(record.detail)["error"]
-    return Failure(error["code"], error["message"], node=error["step"])
+    return failure_in(json_values.decode(record.detail)) if record.type == Type.ATTEMPT_FAILED else None

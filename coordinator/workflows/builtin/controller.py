@@ -16,7 +16,7 @@ from cloudless.coordinator.access.core.policy.admission import admitted
 from cloudless.coordinator.core.commands import DeleteWorkload, PutWorkload
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.leader_loop import LeaderLoop
-from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.index import BUILTIN, LEASED, Entry, bucket_of
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.core import spec as s
@@ -73,7 +73,7 @@ class _Namespace:
 
 
 class WorkerController(LeaderLoop):
-    def __init__(self, engine: Engine) -> None:
+    def __init__(self, engine: RunEngine) -> None:
         super().__init__(engine.store, "builtin-workers", prepare=engine.index.settle)
         self._engine, self._store = engine, engine.store
         self._namespaces: dict[str, _Namespace] = {}  # with tasks or a worker; only on the leader
@@ -170,8 +170,7 @@ def _is_managed(record: WorkloadRecord) -> bool:
 
 
 def _has_capable_node(state: State) -> bool:
-    features = (feature for node in state.nodes.values() for feature in node.device.features)
-    return any(feature.name == builtin.FEATURE and feature.available for feature in features)
+    return any(node.device.has_feature(builtin.FEATURE) for node in state.nodes.values())
 
 
 def _status(state: State, record: WorkloadRecord) -> str:

@@ -25,7 +25,7 @@ from cloudless.coordinator.workflows.jobs import jobs, plan
 from cloudless.coordinator.workflows.jobs.reports import end_attempt
 from cloudless.coordinator.workflows.runs.committer import ACTOR
 from cloudless.coordinator.workflows.runs.decoding import graph_of
-from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.index import JOB, Entry
 from cloudless.core import shares
 from cloudless.errors import CloudlessError, Compacted, InvalidArgument, NotFound, PermissionDenied, WatchLagged
@@ -43,7 +43,7 @@ RunKey = tuple[str, int]
 
 
 class StepJobController(LeaderLoop):
-    def __init__(self, engine: Engine) -> None:
+    def __init__(self, engine: RunEngine) -> None:
         super().__init__(engine.store, "step-jobs", prepare=engine.index.settle)
         self._engine, self._store = engine, engine.store
         self._listed = False  # whether the following were read from the state in this term

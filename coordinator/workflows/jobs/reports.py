@@ -10,7 +10,7 @@ from prometheus_client import Counter
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workflows.jobs.results import StepResult, attempt_on, event_of
 from cloudless.coordinator.workflows.jobs.state import RecordStepLogs, StepLog
-from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.core.quick import replace
 from cloudless.errors import FailedPrecondition, InvalidArgument, NotFound
 from cloudless.workflow import step_jobs
@@ -21,13 +21,13 @@ _RESULTS: Final = {events.Complete: "succeeded", events.Fail: "failed", events.L
 _ENDED: Final = ("RunNotLive", "TaskNotFound", "AttemptEnded")
 
 
-async def report(engine: Engine, node_id: str, result: StepResult) -> None:
+async def report(engine: RunEngine, node_id: str, result: StepResult) -> None:
     """Repeatable. Raises NotFound (StepNotAssigned) once the job is gone."""
     replica, step = attempt_on(engine.store.snapshot.state, node_id, result.replica_id)
     await end_attempt(engine, replica.namespace, step.run, event_of(replica, step, result))
 
 
-async def end_attempt(engine: Engine, namespace: str, run_id: int, event: events.Event) -> None:
+async def end_attempt(engine: RunEngine, namespace: str, run_id: int, event: events.Event) -> None:
     """Does nothing if the attempt has ended already."""
     try:
         await engine.send(namespace, run_id, event)

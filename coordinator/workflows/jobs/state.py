@@ -42,4 +42,3 @@ def record_step_logs(t: Transition, command: RecordStepLogs) -> ApplyResult:
 
 
 COMMANDS: Final = (CommandType(RecordStepLogs, record_step_logs, since=SCHEMA),)
-TABLES: Final = ()

@@ -24,7 +24,7 @@ _START_FLOOR: Final = 256
 _GROWTH_FLOOR: Final = 32
 
 
-class Tally:
+class RunCounts:
     """The number and the bytes of live runs, by namespace."""
 
     def __init__(self, live_runs: Iterable[LiveRun] = ()) -> None:
@@ -45,7 +45,7 @@ class Tally:
             del self.runs[namespace], self.bytes[namespace]
 
 
-class Use(NamedTuple):
+class RunUsage(NamedTuple):
     """The live runs of the fabric, and those of one namespace among them."""
 
     namespace: str
@@ -56,7 +56,7 @@ class Use(NamedTuple):
     namespaces: int  # that have live runs, with this one
 
 
-def refusal(use: Use, quota: Limit | None, *, called: bool = False) -> ResourceExhausted | None:
+def refusal(use: RunUsage, quota: Limit | None, *, called: bool = False) -> ResourceExhausted | None:
     """Why the namespace may not have one more run. A `called` one is the growth of a run that was admitted."""
     namespace = use.namespace
     remedy = f"retry when some have finished, or cancel runs that wait; see `cloudlessctl get runs -n {namespace}`"
@@ -75,13 +75,13 @@ def refusal(use: Use, quota: Limit | None, *, called: bool = False) -> ResourceE
     return ResourceExhausted(message, reason="TooManyRuns", remedy=remedy)
 
 
-def is_crowded(use: Use) -> bool:
+def is_crowded(use: RunUsage) -> bool:
     """Whether the namespace's runs are too large for it to start more."""
     pool = limits.LIVE_BYTES_MAX
     return use.own_bytes >= pool // _START_FLOOR and not shares.room(pool, used=use.bytes, own=use.own_bytes)
 
 
-def growth_bytes(use: Use) -> int:
+def growth_bytes(use: RunUsage) -> int:
     """How much the namespace's runs may grow. Up to an equal part of the pool that does not depend on what the others
     hold, so the pool can be exceeded until their runs have finished."""
     pool = limits.LIVE_BYTES_MAX

@@ -1,4 +1,4 @@
-"""`Engine`: how handlers and controllers read and change runs on one coordinator, leader or not."""
+"""`RunEngine`: how handlers and controllers read and change runs on one coordinator, leader or not."""
 
 from __future__ import annotations
 
@@ -30,16 +30,16 @@ L = TypeVar("L")
 OBSERVERS: Sequence[Observer] = (previous.observe,)
 
 
-class Engine:
+class RunEngine:
     """A `decide` function runs on the event loop, again after each conflict, and must have no other effect. It may
     read `index`, which matches `transaction.state`; `transaction.run` also shows the batch's earlier changes.
-    `namespace` says whose turn and share of the work pool it uses."""
+    `namespace` selects its queue and its share of the work pool."""
 
     def __init__(self, store: Store[State], *, member: str, rng: random.Random) -> None:
         self.store = store
         self.index = RunIndex(store)
         self.polls = Polls(self.index, partial(self.transact, linearizable=False))
-        # The package `triggers` adds to the one and sets the other, before the first transaction.
+        # `triggers.loop.catalog_of` extends `observers` and sets `publish`, before the first transaction.
         self.observers = list(OBSERVERS)
         self.publish: Publisher = _no_publisher
         self.committer = Committer(
@@ -114,11 +114,11 @@ def _result(outcome: Outcome) -> object:
     return outcome.value
 
 
-_ENGINES: weakref.WeakKeyDictionary[object, Engine] = weakref.WeakKeyDictionary()
+_ENGINES: weakref.WeakKeyDictionary[object, RunEngine] = weakref.WeakKeyDictionary()
 
 
-def engine_of(backend: Backend) -> Engine:
-    """The one of this coordinator. It runs as one of the subsystem's loops."""
+def engine_of(backend: Backend) -> RunEngine:
+    """This coordinator's engine. It runs as one of the subsystem's loops."""
     if backend.hub not in _ENGINES:
-        _ENGINES[backend.hub] = Engine(backend.store, member=backend.config.id, rng=random.SystemRandom())
+        _ENGINES[backend.hub] = RunEngine(backend.store, member=backend.config.id, rng=random.SystemRandom())
     return _ENGINES[backend.hub]

@@ -13,7 +13,7 @@ from cloudless.coordinator.core.table import Key
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.store.watch import Batch
 from cloudless.coordinator.workflows.core.records import RECORDS, RUNS, VERSIONS, EngineRecord, LiveRun, WorkflowVersion
-from cloudless.coordinator.workflows.runs.admission import Tally
+from cloudless.coordinator.workflows.runs.admission import RunCounts
 from cloudless.coordinator.workflows.runs.decoding import RunCache, graph_of, version_of
 from cloudless.errors import Compacted, WatchLagged
 from cloudless.workflow.engine.graph import Executor, Graph
@@ -50,7 +50,7 @@ class RunIndex:
 
     def __init__(self, store: Store[State]) -> None:
         self.cache = RunCache()
-        self.tally = Tally()
+        self.tally = RunCounts()
         self.on_run: list[Callable[[str, int, Collection[Entry]], None]] = []
         self.on_record: list[Callable[[str, str], None]] = []
         self.on_version: list[Callable[[str, str], None]] = []

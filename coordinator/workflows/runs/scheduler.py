@@ -16,7 +16,7 @@ import structlog
 
 from cloudless.coordinator.store.leader_loop import LeaderLoop
 from cloudless.coordinator.workflows.runs import effects
-from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.index import OUTBOX, PAUSED, Entry
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.core import shares
@@ -44,7 +44,7 @@ def sleep_s(due_ms: int | None, *, now_ms: int) -> float | None:
 
 
 class RunScheduler(LeaderLoop):
-    def __init__(self, engine: Engine) -> None:
+    def __init__(self, engine: RunEngine) -> None:
         super().__init__(engine.store, "workflow-runs", prepare=engine.index.settle)
         self._engine = engine
         self._busy: set[RunKey] = set()

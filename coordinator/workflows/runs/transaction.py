@@ -80,7 +80,7 @@ class Batch:
         *,
         member: str,
         cache: RunCache,
-        tally: admission.Tally,
+        tally: admission.RunCounts,
         rng: random.Random,
         observers: Sequence[Observer] = (),
     ) -> None:
@@ -153,9 +153,9 @@ class Transaction:
             self.record("", name)
             self.put_record("", name, "1")
 
-    def _use(self, namespace: str) -> admission.Use:
+    def _use(self, namespace: str) -> admission.RunUsage:
         batch, tally = self.batch, self.batch.tally
-        return admission.Use(
+        return admission.RunUsage(
             namespace,
             own_runs=tally.runs[namespace] + batch.started[namespace] + self.started[namespace],
             own_bytes=tally.bytes[namespace] + batch.grown[namespace] + self.grown[namespace],

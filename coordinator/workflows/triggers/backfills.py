@@ -14,7 +14,7 @@ from cloudless.coordinator.tables.view import View
 from cloudless.coordinator.workflows.core.records import WorkflowVersion, current_version, successor
 from cloudless.coordinator.workflows.runs import starts, tables
 from cloudless.coordinator.workflows.runs.commands import StoredRun
-from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.coordinator.workflows.triggers import dates, records, schedules
 from cloudless.coordinator.workflows.triggers.agenda import Subject
@@ -48,7 +48,7 @@ def plan(current: WorkflowVersion, start: str, end: str, *, now_ms: int) -> tupl
         raise FailedPrecondition(
             f"workflow {current.name} has no schedule, so it has no due times",
             reason="NoSchedule",
-            remedy="add spec.schedule; with `suspend: true` it starts nothing by itself",
+            remedy="add spec.schedule; with `suspend: true` it starts no runs automatically",
         )
     from_ms, to_ms = _instant(start, schedule, last=False), _instant(end, schedule, last=True)
     if from_ms > to_ms:
@@ -142,7 +142,7 @@ def _has_work(backfill: Backfill) -> bool:
     return backfill.state is BackfillState.RUNNING or bool(backfill.active)
 
 
-async def work(engine: Engine, catalog: Catalog, subject: Subject) -> None:
+async def work(engine: RunEngine, catalog: Catalog, subject: Subject) -> None:
     """A change of a backfill's record, and the end of a run, put it on the agenda again."""
     await engine.index.settle()
     state = engine.store.snapshot.state
@@ -155,7 +155,7 @@ async def work(engine: Engine, catalog: Catalog, subject: Subject) -> None:
             await _take_turn(engine, current, backfill)
 
 
-async def _take_turn(engine: Engine, current: WorkflowVersion, backfill: Backfill) -> None:
+async def _take_turn(engine: RunEngine, current: WorkflowVersion, backfill: Backfill) -> None:
     coming = list(itertools.islice(_remaining(backfill), _DATES_PER_TURN))
 
     def look_up(view: View) -> tuple[dates.Dates, dict[int, Phase]]:

@@ -18,7 +18,7 @@ from cloudless.coordinator.workflows.core.records import (
 )
 from cloudless.coordinator.workflows.runs import previous
 from cloudless.coordinator.workflows.runs.decoding import graph_of
-from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.index import MESSAGE, PHASE, Entry
 from cloudless.coordinator.workflows.triggers import metrics, records
 from cloudless.coordinator.workflows.triggers.agenda import CLEANUP, EXPIRY, FRESHNESS, TOPIC, Agenda, Subject
@@ -59,7 +59,7 @@ def is_needed(current: WorkflowVersion | None, name: records.Name) -> bool:
 class Catalog:
     """It matches the state whenever `engine.index` does."""
 
-    def __init__(self, engine: Engine) -> None:
+    def __init__(self, engine: RunEngine) -> None:
         self.agenda, self.buffer, self.index = Agenda(), Buffer(), engine.index
         self.started_by: dict[tuple[str, str], set[str]] = {}  # by namespace and message name: workflows
         self.datasets: dict[str, set[Key]] = {}  # the workflows that declare each

@@ -1,4 +1,4 @@
-"""`TriggerLoop`: connects triggers to an engine, and on the leader does what the agenda says is due.
+"""`TriggerLoop`: connects triggers to an engine, and on the leader does the work that is due.
 
 It is level-triggered, like `RunScheduler`. Every decision checks the revisions of its records, so a former leader can
 only lose.
@@ -13,7 +13,7 @@ from typing import Final
 import structlog
 
 from cloudless.coordinator.store.leader_loop import LeaderLoop
-from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.scheduler import DUE_PER_PASS, sleep_s
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.coordinator.workflows.triggers import (
@@ -41,7 +41,7 @@ IN_FLIGHT_MAX: Final = 64
 RETRY_MS: Final = 1000
 
 
-def catalog_of(engine: Engine) -> Catalog:
+def catalog_of(engine: RunEngine) -> Catalog:
     """The first call also connects triggers to the engine. It must come before the engine's first transaction."""
     if isinstance(engine.publish, _Publisher):
         return engine.publish.catalog
@@ -59,7 +59,7 @@ class _Publisher:
         messages.publish_effect(self.catalog, transaction, run, effect)
 
 
-async def publish(engine: Engine, message: messages.Message) -> tuple[records.Receipt, bool]:
+async def publish(engine: RunEngine, message: messages.Message) -> tuple[records.Receipt, bool]:
     """As `messages.publish`. The message finds every subscription that was opened before this call."""
     messages.validate(message)
     catalog = catalog_of(engine)
@@ -72,7 +72,7 @@ async def publish(engine: Engine, message: messages.Message) -> tuple[records.Re
 
 
 class TriggerLoop(LeaderLoop):
-    def __init__(self, engine: Engine) -> None:
+    def __init__(self, engine: RunEngine) -> None:
         self._engine, self._catalog = engine, catalog_of(engine)
         super().__init__(engine.store, "triggers", prepare=engine.index.settle, woken=self._catalog.agenda.changed)
         self._steadiness = engine.store.steadiness
@@ -105,7 +105,7 @@ class TriggerLoop(LeaderLoop):
     async def _work(self, subject: Subject) -> None:
         due = self._catalog.agenda
         try:
-            next_ms = await self._look_at(subject)
+            next_ms = await self._reconcile(subject)
         except Exception as error:  # one workflow's trouble must not stop the others' triggers
             known = isinstance(error, CloudlessError)
             log.warning(
@@ -125,7 +125,7 @@ class TriggerLoop(LeaderLoop):
                 due.add(subject, next_ms)
         self.wake()
 
-    async def _look_at(self, subject: Subject) -> int | None:
+    async def _reconcile(self, subject: Subject) -> int | None:
         """Does the subject's work, and returns the time of its next; None: only a change can bring more."""
         engine, catalog = self._engine, self._catalog
         if subject.kind == records.SCHEDULE:

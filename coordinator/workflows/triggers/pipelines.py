@@ -8,7 +8,7 @@ from typing import Final
 from cloudless.api.v1 import trigger_pb2 as pb
 from cloudless.coordinator.tables.view import View
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
-from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.triggers import records, schedules
 from cloudless.coordinator.workflows.triggers.catalog import Catalog
 from cloudless.core.spec import ConcurrencyPolicy
@@ -25,7 +25,7 @@ _LAST_OUTCOME: Final = (
 )
 
 
-def status_of(engine: Engine, catalog: Catalog, current: WorkflowVersion) -> pb.Pipeline | None:
+def status_of(engine: RunEngine, catalog: Catalog, current: WorkflowVersion) -> pb.Pipeline | None:
     """All but the failed run, which is on disk. None without an active schedule or a stale dataset."""
     data = records.data_of(engine.store.snapshot.state, current, records.SCHEDULE)
     state = records.decode(data, records.ScheduleState) if data else records.ScheduleState()

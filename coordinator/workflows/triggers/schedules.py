@@ -14,7 +14,7 @@ from cloudless.coordinator.core.fabric_time import FAR_MS, Steadiness
 from cloudless.coordinator.workflows.core.records import WorkflowVersion, current_version
 from cloudless.coordinator.workflows.runs import starts
 from cloudless.coordinator.workflows.runs.decoding import graph_of
-from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.transaction import Transaction
 from cloudless.coordinator.workflows.triggers import dates
 from cloudless.coordinator.workflows.triggers.agenda import Subject
@@ -73,7 +73,7 @@ def clock_was_wrong(stored_ms: int, now_ms: int, steadiness: Steadiness) -> bool
     return stored_ms > now_ms + FAR_MS and 0 < steadiness.since_ms <= now_ms - rules.SURE_MS
 
 
-async def work(engine: Engine, catalog: Catalog, subject: Subject) -> int | None:
+async def work(engine: RunEngine, catalog: Catalog, subject: Subject) -> int | None:
     wake_ms, current, startable = await engine.transact(
         lambda transaction: _decide(transaction, catalog, subject, engine.store.steadiness),
         namespace=subject.namespace,

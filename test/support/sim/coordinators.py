@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 from cloudless.api.v1 import member_pb2
 from cloudless.config import SchedulerConfig
 from cloudless.coordinator.cluster.addresses import Directory
-from cloudless.coordinator.cluster.readiness import Presence
+from cloudless.coordinator.cluster.readiness import Readiness
 from cloudless.coordinator.controllers.runner import ReconcileLoop
 from cloudless.coordinator.controllers.workloads import workload_loop
 from cloudless.coordinator.core.state import State, WorkloadKey
@@ -130,7 +130,7 @@ class SimCoordinator(Host):
         async def ready(is_ready: bool) -> None:
             world.note(f"{process} is {'ready' if is_ready else 'not ready'}")
 
-        presence = Presence(
+        presence = Readiness(
             store, directory, self.clock, trust_domain=TRUST_DOMAIN, log_schema=machine.schema, on_ready=ready
         )
         self.spawn(presence.run())

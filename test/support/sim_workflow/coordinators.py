@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from cloudless.coordinator.workflows import loops_of
-from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.errors import CloudlessError
 from cloudless.testing.sim_storage.coordinators import StoreHost
 from cloudless.testing.sim_storage.world import World
@@ -18,7 +18,7 @@ _SEGMENT_BYTES: Final = 8192  # the log is soon compacted, so a member that was 
 
 
 class SimCoordinator(StoreHost):
-    engine: Engine
+    engine: RunEngine
 
     def __init__(self, world: World, name: str, members: Sequence[str], ledger: Ledger, snapshot_entries: int) -> None:
         super().__init__(world, name, members)
@@ -38,7 +38,7 @@ class SimCoordinator(StoreHost):
     async def _serve(self) -> None:
         machine = CheckedMachine(self._ledger)
         store = await self.open_store(machine, snapshot_entries=self._snapshot_entries, segment_bytes=_SEGMENT_BYTES)
-        self.engine = Engine(store, member=self.name, rng=random.Random(self.rng.getrandbits(64)))
+        self.engine = RunEngine(store, member=self.name, rng=random.Random(self.rng.getrandbits(64)))
         async with asyncio.TaskGroup() as group:
             for loop in loops_of(self.engine):
                 group.create_task(loop.run())

@@ -12,7 +12,7 @@ from cloudless.api.v1 import convert, workflow_pb2
 from cloudless.coordinator.workflows.core.records import LiveRun
 from cloudless.coordinator.workflows.definitions.state import PutWorkflow
 from cloudless.coordinator.workflows.runs.decoding import graph_of, version_of
-from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.core.spec import Metadata
 from cloudless.errors import CloudlessError
 from cloudless.resources.workflow.model import WorkflowSpec
@@ -49,7 +49,7 @@ class Fabric:
         await self.world.write(PutWorkflow(Metadata(name, namespace), data, None, encoded))
         self.world.counts["versions"] += 1
 
-    async def call(self, work: Callable[[Engine], Coroutine[Any, Any, T]]) -> T:
+    async def call(self, work: Callable[[RunEngine], Coroutine[Any, Any, T]]) -> T:
         """Repeats `work` on any coordinator until an answer arrives. An attempt without one may still take effect."""
         while True:
             await asyncio.sleep(self._rng.uniform(0.001, 0.02))
@@ -58,7 +58,7 @@ class Fabric:
                 await asyncio.sleep(0.2)
                 continue
 
-            async def handle(engine: Engine = host.engine) -> T:
+            async def handle(engine: RunEngine = host.engine) -> T:
                 await self.world.stall()
                 return await work(engine)
 

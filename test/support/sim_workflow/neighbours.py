@@ -8,7 +8,7 @@ from typing import Final
 
 from cloudless.coordinator.access.quotas.state import PutQuota
 from cloudless.coordinator.workflows.core.records import LiveRun
-from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.starts import StartRequest
 from cloudless.core.spec import Metadata
 from cloudless.errors import ResourceExhausted
@@ -50,7 +50,7 @@ class Neighbours:
         """The reason of a refusal; empty if the run has started."""
         name = f"{namespace}/{next(self._numbers)}"
 
-        async def start(engine: Engine) -> str:
+        async def start(engine: RunEngine) -> str:
             try:
                 await engine.start(StartRequest(namespace, _WORKFLOW, actor=name, key=name))
             except ResourceExhausted as error:

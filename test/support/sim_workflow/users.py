@@ -10,7 +10,7 @@ from typing import Any, Final, Literal
 
 from cloudless.coordinator.workflows.api import operations, repeats
 from cloudless.coordinator.workflows.api.retention import Retention
-from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.starts import StartRequest
 from cloudless.coordinator.workflows.triggers.loop import publish
 from cloudless.coordinator.workflows.triggers.messages import Message
@@ -114,7 +114,7 @@ class Users:
         await self._fabric.call(lambda engine: Retention(engine).sweep())
 
     async def _operate(
-        self, name: str, run_id: int, act: Callable[[Engine, operations.Target], Coroutine[Any, Any, Any]]
+        self, name: str, run_id: int, act: Callable[[RunEngine, operations.Target], Coroutine[Any, Any, Any]]
     ) -> None:
         request = repeats.Request(repeats.digest(f"{name}/{next(self._fabric.numbers)}".encode()))
         target = operations.Target(NAMESPACE, run_id, "user/operator", request)

@@ -18,7 +18,7 @@ from cloudless.coordinator.workflows.core.records import EngineRecord, WorkflowV
 from cloudless.coordinator.workflows.definitions.state import DeleteWorkflow, PutWorkflow
 from cloudless.coordinator.workflows.runs import starts, tables
 from cloudless.coordinator.workflows.runs.commands import StoredRun
-from cloudless.coordinator.workflows.runs.engine import Engine
+from cloudless.coordinator.workflows.runs.engine import RunEngine
 from cloudless.coordinator.workflows.runs.scheduler import RunScheduler
 from cloudless.coordinator.workflows.triggers import loop
 from cloudless.coordinator.workflows.triggers.messages import Message
@@ -42,7 +42,7 @@ class Triggered:
         running = asyncio.get_running_loop()
         self.clock, self._disk = simloop.SimClock(running), SimDisk(1, base=running.time)
         self._rng = random.Random(1)
-        self.engines: list[Engine] = []
+        self.engines: list[RunEngine] = []
         self._tasks: list[asyncio.Task[None]] = []
 
     async def open(self) -> None:
@@ -55,7 +55,7 @@ class Triggered:
             seconds=self._disk.seconds,
             random_bits=self._rng.getrandbits,
         )
-        self.engines = [Engine(self.store, member=name, rng=self._rng) for name in ("old", "new")]
+        self.engines = [RunEngine(self.store, member=name, rng=self._rng) for name in ("old", "new")]
         self._triggers = [asyncio.create_task(loop.TriggerLoop(engine).run()) for engine in self.engines]
         loops = [each for engine in self.engines for each in (engine.run(), RunScheduler(engine).run())]
         self._tasks = [*self._triggers, *map(asyncio.create_task, loops)]
@@ -80,7 +80,7 @@ class Triggered:
         await asyncio.sleep(1)
 
     @property
-    def engine(self) -> Engine:
+    def engine(self) -> RunEngine:
         return self._rng.choice(self.engines)
 
     async def put(self, name: str, definition: Definition, namespace: str = NAMESPACE) -> None:

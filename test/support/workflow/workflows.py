@@ -18,7 +18,7 @@ from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm import log_entry
 from cloudless.coordinator.workflows.core.records import SCHEMA, LiveRun, WorkflowVersion
 from cloudless.coordinator.workflows.runs import apply, effects, starts, versions
-from cloudless.coordinator.workflows.runs.admission import Tally
+from cloudless.coordinator.workflows.runs.admission import RunCounts
 from cloudless.coordinator.workflows.runs.commands import APPLIED, ChangeRuns
 from cloudless.coordinator.workflows.runs.decoding import RunCache
 from cloudless.coordinator.workflows.runs.transaction import Batch, Transaction
@@ -123,7 +123,7 @@ class Runs:
         def observe(transaction: Transaction, found: Graph, before: Run | None, advanced: Advanced) -> None:
             seen.append((transaction.runs[advanced.run.id].version, found, before, advanced))
 
-        tally = Tally(self.state.table(LiveRun).values())
+        tally = RunCounts(self.state.table(LiveRun).values())
         batch = Batch(
             self.state, self.now_ms, member="test", cache=self._cache, tally=tally, rng=self._rng, observers=[observe]
         )

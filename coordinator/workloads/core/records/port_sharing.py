@@ -19,7 +19,7 @@ SCHEMA: Final = 3  # the log schema that introduced shared host ports
 
 def can_share(node: Node) -> bool:
     """Whether the node's agent supports shared host ports."""
-    return any(feature.name == FEATURE and feature.available for feature in node.device.features)
+    return node.device.has_feature(FEATURE)
 
 
 def may_share(spec: WorkloadSpec) -> bool:

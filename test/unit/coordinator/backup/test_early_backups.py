@@ -9,8 +9,8 @@ from pathlib import Path
 from cloudless.aio.clock import SystemClock
 from cloudless.backups import file_format as backup
 from cloudless.config import CoordinatorConfig, StoreConfig
-from cloudless.coordinator.backup.coverage import GAP_MS_MAX, GAP_MS_MIN, Pace, fabric_changed_at_ms
-from cloudless.coordinator.backup.directory import BackupFolder
+from cloudless.coordinator.backup.coverage import GAP_MS_MAX, GAP_MS_MIN, BackupThrottle, fabric_changed_at_ms
+from cloudless.coordinator.backup.directory import BackupDirectory
 from cloudless.coordinator.backup.schedule import ScheduledBackups
 from cloudless.coordinator.cluster.join import read_identity
 from cloudless.coordinator.core.state import State
@@ -76,7 +76,7 @@ def test_nodes_and_specs_are_important_and_status_reports_are_not() -> None:
 
 
 def test_constant_changes_space_them_out_and_a_quiet_time_starts_afresh() -> None:
-    pace = Pace()
+    pace = BackupThrottle()
     for _ in range(10):
         pace = pace.after_backup(now_ms=pace.not_before_ms, took_ms=0)
     assert pace.gap_ms == GAP_MS_MAX
@@ -87,7 +87,7 @@ def test_constant_changes_space_them_out_and_a_quiet_time_starts_afresh() -> Non
 
 def test_a_busy_hour_does_not_displace_the_backups_of_earlier_days(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr("cloudless.coordinator.backup.directory._founded_at_ms", lambda path: 0)  # only names exist
-    folder = BackupFolder(tmp_path, "c1", keep=4, ahead_ms=12 * 3_600_000)
+    folder = BackupDirectory(tmp_path, "c1", keep=4, ahead_ms=12 * 3_600_000)
     names = [f"fabric-202701{day}T080000Z-c1.backup" for day in (12, 13, 14)]
     for minute in range(10, 20):
         names.append(newest := f"fabric-20270114T09{minute}00Z-c1.backup")

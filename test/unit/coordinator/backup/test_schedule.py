@@ -18,7 +18,7 @@ from cloudless.aio.clock import SystemClock
 from cloudless.backups import file_format as backup
 from cloudless.config import BackupConfig, CoordinatorConfig, StoreConfig
 from cloudless.coordinator.backup import schedule
-from cloudless.coordinator.backup.directory import BackupFolder
+from cloudless.coordinator.backup.directory import BackupDirectory
 from cloudless.coordinator.backup.schedule import ScheduledBackups
 from cloudless.coordinator.cluster.join import read_identity
 from cloudless.coordinator.core import commands as c
@@ -303,7 +303,7 @@ def test_what_is_cut_off_by_a_stop_leaves_nothing(tmp_path: Path) -> None:
             written.append(piece)
             yield piece
 
-    folder = BackupFolder(tmp_path / "backups", "c1", keep=1, ahead_ms=HOUR_MS)
+    folder = BackupDirectory(tmp_path / "backups", "c1", keep=1, ahead_ms=HOUR_MS)
     with pytest.raises(InterruptedError):
         folder.write(pieces(), size_bytes=6, now_ms=NOW_MS, stopped=lambda: len(written) > 1)
     assert list(folder.directory.iterdir()) == []

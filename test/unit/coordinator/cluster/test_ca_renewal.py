@@ -14,7 +14,7 @@ from cryptography import x509
 from structlog.testing import capture_logs
 
 from cloudless.aio.clock import SystemClock
-from cloudless.coordinator.cluster.ca_renewal import EXPIRES, IssuingKeeper
+from cloudless.coordinator.cluster.ca_renewal import EXPIRES, IssuerRenewer
 from cloudless.identity import ca
 from cloudless.identity.ca import ISSUING_TTL_MS, CertificateAuthority
 from cloudless.identity.spiffe import COORDINATOR, NODE, server_name
@@ -33,7 +33,7 @@ class Rig:
         self.directory = directory / "ca"
         self.authority = CertificateAuthority.create(self.directory, "fabric.example", clock)
         self.told = 0
-        self.keeper = IssuingKeeper(self.authority, others=lambda: (), on_renewed=self._renewed, clock=clock)
+        self.keeper = IssuerRenewer(self.authority, others=lambda: (), on_renewed=self._renewed, clock=clock)
 
     def _renewed(self) -> None:
         self.told += 1

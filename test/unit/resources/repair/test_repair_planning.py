@@ -6,10 +6,10 @@ from hypothesis import strategies as st
 
 from cloudless.coordinator.storage.repair import planning
 from cloudless.coordinator.storage.repair.fleet import (
+    Availability,
     Fleet,
     Member,
     Redundancy,
-    Standing,
     usual_absence_ms,
     vanished_together,
 )
@@ -20,7 +20,7 @@ from cloudless.core.storage.chunk_placement import Holder
 CHUNK, SIZE, NOW_MS, HOUR_MS = b"c" * 32, 1 << 20, 10**9, 3_600_000
 HOT, COLD = Redundancy(3), Redundancy(3, cold=True)
 SHARDS = "a0 b1 c2 d3 e4 f5"
-STANDINGS = {"brief": Standing.BRIEFLY_AWAY, "away": Standing.AWAY, "gone": Standing.GONE}
+STANDINGS = {"brief": Availability.BRIEFLY_AWAY, "away": Availability.AWAY, "gone": Availability.GONE}
 
 
 def fleet(names, zones="", **traits):
@@ -28,11 +28,11 @@ def fleet(names, zones="", **traits):
 
     def member(name, zone):
         has = {trait for trait, nodes in traits.items() if name in nodes}
-        standing = next((value for trait, value in STANDINGS.items() if trait in has), Standing.ONLINE)
+        standing = next((value for trait, value in STANDINGS.items() if trait in has), Availability.ONLINE)
         holder = Holder(
             name,
             zone,
-            online=standing is Standing.ONLINE,
+            online=standing is Availability.ONLINE,
             draining="draining" in has,
             refusing="OutsideHours" if "resting" in has else "",
             stable="unstable" not in has,

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from cloudless.coordinator.access.quotas.state import COMMANDS as QUOTA_COMMANDS
 from cloudless.coordinator.access.quotas.state import PutQuota
 from cloudless.coordinator.workflows.core.records import LiveRun
-from cloudless.coordinator.workflows.runs.admission import Tally
+from cloudless.coordinator.workflows.runs.admission import RunCounts
 from cloudless.coordinator.workflows.runs.starts import StartRequest
 from cloudless.coordinator.workflows.triggers import backfills, loop, pipelines
 from cloudless.core.spec import Metadata
@@ -54,7 +54,7 @@ async def test_one_namespace_gets_most_live_runs_and_leaves_room_for_another(fab
     assert "namespace default has reached its share" in refusal.message
     assert len((await fill(fabric, "other", "x" * 50_000))[0]) == 3
     await fabric.end(started[0], "a")
-    kept, counted = fabric.engines[0].index.tally, Tally(fabric.store.snapshot.state.table(LiveRun).values())
+    kept, counted = fabric.engines[0].index.tally, RunCounts(fabric.store.snapshot.state.table(LiveRun).values())
     assert (kept.runs, kept.bytes) == ({NAMESPACE: 11, "other": 3}, counted.bytes)
 
 
