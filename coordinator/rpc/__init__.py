@@ -13,6 +13,7 @@ pipeline of `interceptors`, outermost first:
     authorization   the method's access rule (`access`)
 
 The handlers are in `services/` and in the subsystems' `api` modules; they share `backend`, `listing` and `watching`.
+`kind` implements put, get, list, watch and delete for the resource kinds.
 `server` runs the two listeners. `http2/` and `grpcio_server` are the gRPC transports, and `gateway/` serves the same
 calls over HTTP.
 

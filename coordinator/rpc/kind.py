@@ -20,7 +20,7 @@ from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key, Table
 from cloudless.coordinator.rpc import access, listing, watching
-from cloudless.coordinator.rpc.backend import Backend, refuse_violations
+from cloudless.coordinator.rpc.backend import Backend, BaseHandlers, refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.collection import Collection, Derived, no_keys
 from cloudless.coordinator.rpc.method import READ, WRITE, Method, Servicer
@@ -55,7 +55,7 @@ class WatchRequest(ListRequest, Protocol):
     from_revision: int
 
 
-class KindHandlers(Generic[R, S]):
+class KindHandlers(BaseHandlers, Generic[R, S]):
     service: ClassVar[ServiceDescriptor]
     table: Table[R]
     noun: ClassVar[str]  # in error messages: "config map"
@@ -91,7 +91,7 @@ class KindHandlers(Generic[R, S]):
         return next(kind for kind in KINDS if kind.singular == cls.table.kind)
 
     def __init__(self, backend: Backend) -> None:
-        self._backend = backend
+        super().__init__(backend)
         self._collection = Collection.of(self.table, derived=self.derived)
         self.kind = self._kind()
         one, many = self.kind.name, self.kind.plural_name

@@ -122,7 +122,9 @@ def _metric(metric: AutoscalerMetric, path: str) -> Iterator[Violation]:
     if metric.container:
         yield from validate_name(metric.container, f"{path}.container")
     if metric.resource not in ("cpu", "memory"):
-        yield Violation(f"{path}.resource", f"{metric.resource[:40]!r} is not measured", "use cpu or memory")
+        yield Violation(
+            f"{path}.resource", f"{metric.resource[:40]!r} is not a supported resource", "use cpu or memory"
+        )
     elif bool(metric.utilization) is bool(metric.average):
         yield Violation(path, "a metric needs exactly one of utilization and average", "set one of the two")
     elif metric.utilization:
@@ -138,7 +140,7 @@ def _metric(metric: AutoscalerMetric, path: str) -> Iterator[Violation]:
 def _rules(rules: ScalingRules, path: str) -> Iterator[Violation]:
     yield from bounded(rules.stabilization_seconds or 0, f"{path}.stabilizationSeconds", lowest=0, highest=WINDOW_S_MAX)
     if rules.select not in ("", "Max", "Min", "Disabled"):
-        yield Violation(f"{path}.select", f"{rules.select[:40]!r} is not a choice", "use Max, Min or Disabled")
+        yield Violation(f"{path}.select", f"{rules.select[:40]!r} is not a valid value", "use Max, Min or Disabled")
     if len(rules.policies) > POLICIES_MAX:
         what = f"{len(rules.policies)} policies are too many"
         yield Violation(f"{path}.policies", what, f"use at most {POLICIES_MAX}")

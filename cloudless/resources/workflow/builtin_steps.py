@@ -80,7 +80,7 @@ def ai_work(c: Checker, path: str, step: AiStep, spec: WorkflowSpec, namespace: 
     prompt = WorkflowPrompt(system=step.system, text=step.prompt)
     if c.one_of(path, prompt=step.prompt, promptRef=step.prompt_ref) == "promptRef" and step.prompt_ref:
         if step.system:
-            c.report(f"{path}.system", "system and promptRef exclude each other", "move it to the entry of prompts")
+            c.report(f"{path}.system", "system and promptRef are mutually exclusive", "move it to the entry of prompts")
         prompt = _prompt(c, f"{path}.promptRef", step.prompt_ref, spec)
     c.template(f"{path}.{'promptRef' if step.prompt_ref else 'prompt'}", prompt.text)
     c.template(f"{path}.{'promptRef' if step.prompt_ref else 'system'}", prompt.system)
@@ -110,7 +110,7 @@ def inference_nodes(c: Checker, spec: WorkflowSpec) -> list[Node]:
         here = f"spec.providers[{index}]"
         c.violations += validate_name(provider.name, f"{here}.name")
         if provider.name in names:
-            c.report(f"{here}.name", f"a provider named {provider.name[:70]!r} exists already", "use another name")
+            c.report(f"{here}.name", f"a provider named {provider.name[:70]!r} already exists", "use another name")
         names.add(provider.name)
         _check_url(c, f"{here}.url", provider.url)
         _secret(c, f"{here}.apiKey", "apiKey", provider.api_key)
@@ -162,7 +162,7 @@ def mail_server(c: Checker, spec: WorkflowSpec) -> dict[str, Any]:
     _check_address(c, "spec.mail.sender", mail.sender)
     _secret(c, "spec.mail.password", "password", mail.password)
     if bool(mail.username) != bool(mail.password):
-        c.report("spec.mail.username", "a user name and a password belong together", "set both or neither")
+        c.report("spec.mail.username", "a user name needs a password, and vice versa", "set both or neither")
     if not _check_url(c, "spec.mail.url", mail.url, tuple(_MAIL)):
         return {}
     url = urlsplit(mail.url)
@@ -233,7 +233,7 @@ def _check_header(c: Checker, path: str, name: str, seen: set[str]) -> None:
     if not _HEADER.fullmatch(name):
         c.report(path, f"{name[:70]!r} is not the name of a header", "use letters, digits and -")
     elif name.lower() in seen or name.lower() in _FRAMING:
-        c.report(path, f"the header {name} is set already", "remove it")
+        c.report(path, f"the header {name} is already set", "remove it")
     seen.add(name.lower())
 
 

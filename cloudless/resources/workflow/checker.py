@@ -125,7 +125,7 @@ class Checker:
         if len(found) == 1:
             return found[0]
         if found:
-            self.report(f"{path}.{found[1]}", f"{found[0]} and {found[1]} exclude each other", "keep one of them")
+            self.report(f"{path}.{found[1]}", f"{found[0]} and {found[1]} are mutually exclusive", "keep one of them")
         else:
             self.report(path, f"none of {', '.join(fields)} is set", "set one of them")
         return ""

@@ -75,7 +75,7 @@ class Ordering:
                 reached.add(name)
                 todo += following[name]
         for name in [name for name in self.positions if name not in reached]:
-            what = f"no next leads from the first step to {name!r}"
+            what = f"step {name!r} is unreachable from the first step"
             self._c.report(self._at(self.positions[name], "name"), what, "name it in the next of another step")
 
     def may_read(self, reader: str, name: str) -> bool:

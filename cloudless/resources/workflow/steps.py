@@ -107,7 +107,7 @@ class StepCompiler:
             if element and getattr(step, attribute) and element not in types:
                 c.report(f"{path}.{key}", f"a step of type {element} has no {key}", "remove it")
         if step.trigger and not step.needs:
-            c.report(f"{path}.trigger", "a trigger rule is about the steps in needs", "add needs, or remove it")
+            c.report(f"{path}.trigger", "a trigger rule requires needs", "add needs, or remove it")
         if element == "steps":
             fields = self.scope(path, node_id, step, places)
         else:
@@ -172,7 +172,7 @@ class StepCompiler:
             if each.keep_running and not each.next:
                 c.report(f"{here}.keepRunning", "the interrupt would do nothing", "name a step in next")
             if each.next and each.code:
-                c.report(f"{here}.code", "next and code exclude each other", "keep one of them")
+                c.report(f"{here}.code", "next and code are mutually exclusive", "keep one of them")
             node = Node(
                 f"{host.id}:interrupt{index}",
                 Kind.WAIT,
@@ -260,7 +260,7 @@ def _each(c: Checker, path: str, step: WorkflowStep) -> Each | None:
     if step.for_each is None:
         return None
     if step.loop is not None:
-        c.report(f"{path}.loop", "forEach and loop exclude each other", "nest one step in the other")
+        c.report(f"{path}.loop", "forEach and loop are mutually exclusive", "nest one step in the other")
     here = f"{path}.forEach"
     items = c.decoded(f"{here}.items", step.for_each.items_json)
     if type(items) in (int, list):
@@ -299,7 +299,7 @@ def _catches(c: Checker, path: str, scope: str, step: WorkflowStep) -> tuple[Cat
     for index, each in enumerate(step.catch):
         here = f"{path}.catch[{index}]"
         if each.next and each.output_json:
-            c.report(f"{here}.output", "next and output exclude each other", "keep one of them")
+            c.report(f"{here}.output", "next and output are mutually exclusive", "keep one of them")
         codes = tuple(c.literal(f"{here}.codes[{at}]", code, "the code") for at, code in enumerate(each.codes))
         output = None if each.next else c.json(f"{here}.output", each.output_json)
         found.append(Catch(codes or (ANY_CODE,), each.next and _id(scope, each.next), output))

@@ -8,9 +8,7 @@ from cloudless.api.v1 import quota_pb2
 from cloudless.coordinator.access.core.quotas.usage import namespace_use
 from cloudless.coordinator.access.quotas.state import TABLE, DeleteQuota, PutQuota
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.rpc.access import (
-    CLUSTER_ADMIN,
-)
+from cloudless.coordinator.rpc.access import CLUSTER_ADMIN
 from cloudless.coordinator.rpc.kind import KindHandlers
 from cloudless.coordinator.workflows.core.records import WorkflowVersion
 from cloudless.core.replacing import replace

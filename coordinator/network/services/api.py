@@ -18,10 +18,7 @@ from cloudless.coordinator.network.core import port_reports
 from cloudless.coordinator.network.core.endpoints import Selection, endpoints_of, entrances_of, services_touched
 from cloudless.coordinator.network.services.state import TABLE, DeleteService, PutService
 from cloudless.coordinator.rpc import listing
-from cloudless.coordinator.rpc.access import (
-    Named,
-    namespace_or_default,
-)
+from cloudless.coordinator.rpc.access import Named, namespace_or_default
 from cloudless.coordinator.rpc.backend import refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest

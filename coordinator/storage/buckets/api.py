@@ -14,10 +14,7 @@ from cloudless.coordinator.access.secrets.encryption import Envelope
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key
-from cloudless.coordinator.rpc.access import (
-    Named,
-    namespace_or_default,
-)
+from cloudless.coordinator.rpc.access import Named, namespace_or_default
 from cloudless.coordinator.rpc.backend import Backend, refuse_violations
 from cloudless.coordinator.rpc.call import current
 from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest

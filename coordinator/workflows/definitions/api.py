@@ -10,11 +10,7 @@ from google.protobuf.message import Message
 from cloudless.api.v1 import workflow_pb2 as pb
 from cloudless.api.v1.convert import encode
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.rpc.access import (
-    in_namespace,
-    namespace_or_default,
-    view,
-)
+from cloudless.coordinator.rpc.access import in_namespace, namespace_or_default, view
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.kind import KindHandlers, PutRequest
 from cloudless.coordinator.rpc.method import READ, Method

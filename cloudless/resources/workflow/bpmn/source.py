@@ -126,7 +126,7 @@ class Source:
             self.refuse(owner, what, "write FEEL after =, or a simple ${...} expression", at=element)
             return constant(None)
         if not marked and "feel" not in (language or self._language).lower():
-            self.warn(owner, f"{what} is read as FEEL", "begin it with = if that is meant", at=element)
+            self.warn(owner, f"{what} is read as FEEL", "begin it with = if that is intended", at=element)
         return self.expression(owner, what, element.text, element)
 
     def fixed(self, owner: Element, what: str, value: Value) -> Any:

@@ -78,7 +78,7 @@ def script(source: Source, owner: Element) -> dict[str, Any]:
     if not text and not owner.get("camunda:resource"):
         source.refuse(owner, "the script task has no script", remedy)
     elif not text or (zeebe is None and "feel" not in language.lower() and language.lower() != "juel"):
-        source.refuse(owner, f"the script is code in {language[:80] or 'an unnamed language'}", remedy)
+        source.refuse(owner, f"the script is written in {language[:80] or 'an unnamed language'}", remedy)
     elif not name:
         source.refuse(owner, "the script has no result variable", remedy)
     else:
@@ -198,7 +198,7 @@ def call(source: Source, owner: Element) -> dict[str, Any]:
         (all_in, passed), (all_out, returned) = _passed(source, owner, "in"), _passed(source, owner, "out")
         inputs, outputs = (*inputs, *passed), (*returned, *outputs)
         if all_out and outputs:
-            source.refuse(owner, "output mappings beside variables=all are not supported", "keep one of the two")
+            source.refuse(owner, "output mappings cannot be combined with variables=all", "keep one of the two")
     work = Work(
         Executor.CALL, source.name(owner, "the called process", called), None if all_in else mappings.object_of(passed)
     )

@@ -1,4 +1,4 @@
-"""Each RPC handler declares the request type of its RPC, so that mypy checks the fields that it reads."""
+"""Each RPC handler declares the request type of its RPC, so that mypy checks how it uses the request's fields."""
 
 from __future__ import annotations
 

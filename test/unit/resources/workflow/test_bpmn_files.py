@@ -78,7 +78,7 @@ def test_the_names_of_processes_never_change() -> None:
         (element("boundaryEvent", "x", timer("PT1S"), attachedToRef="start"), "not attached to an activity"),
         (element("eventBasedGateway", "x"), "no event follows"),
         (element("receiveTask", "x"), "refers to no message"),
-        (element("scriptTask", "x", text("script", "a = 1"), scriptFormat="groovy"), "code in groovy"),
+        (element("scriptTask", "x", text("script", "a = 1"), scriptFormat="groovy"), "written in groovy"),
         (element("serviceTask", "x", camunda__class="a.B"), "Java code"),
         (service("x", element("camunda:executionListener", event="start")), "listeners"),
         (element("serviceTask", "x", element("zeebe:taskDefinition", type="=1 +")), "cannot be read as FEEL"),
