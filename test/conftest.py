@@ -16,6 +16,7 @@ from typing import Any
 import hypothesis
 import pytest
 import structlog
+from hypothesis.internal.conjecture import providers
 
 from cloudless.dev.fabric import LocalFabric
 from cloudless.testing import fork_server, scheduling
@@ -67,8 +68,16 @@ IN_MEMORY = {
     "unit/resources/stepjob/test_step_controller.py",
     "integration/test_workflow_api.py",
 }
+SOAK = bool(os.environ.get("SOAK"))
 _TMPFS = "/dev/shm"
 _WARNING = re.compile(r'"level": "(warning|error|critical)"')
+
+
+def pytest_configure() -> None:
+    """Hypothesis draws constants from the source of all imported modules. Parsing them takes 15 s, and the examples
+    then depend on which tests ran before. Only the long runs search that way."""
+    if not SOAK:
+        providers._get_local_constants = lambda: providers._local_constants
 
 
 @pytest.fixture
@@ -136,7 +145,7 @@ def waits_without_hold() -> Iterator[None]:
 @pytest.fixture(scope="session", autouse=True)
 def forked_programs() -> Iterator[None]:
     """The long runs execute each program instead, as a user does."""
-    with fork_server.enabled(not os.environ.get("SOAK")):
+    with fork_server.enabled(not SOAK):
         yield
 
 
@@ -184,13 +193,14 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> scheduling.F
 
 def _scale_examples(test: Any) -> None:
     """A Hypothesis profile cannot do this, because a test's own `max_examples` overrides the profile.
-    It also removes the limits on time, which fail a correct test on a busy machine."""
+    It also removes the limits on time, which fail a correct test on a busy machine, and fixes the seed."""
     full = test._hypothesis_internal_use_settings
     count = repetitions(full.max_examples, at_least=10)
     test._hypothesis_internal_use_settings = hypothesis.settings(
         full,
         max_examples=count,
         deadline=None,
+        **({} if SOAK else {"derandomize": True, "database": None}),
         suppress_health_check={*full.suppress_health_check, hypothesis.HealthCheck.too_slow},
     )
 

@@ -7,6 +7,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
@@ -98,8 +99,7 @@ def running_fabric(
         local.programs = programs or local.programs
         stack.callback(lambda: local.stop_together([local.coordinator_process(each) for each in local.coordinators()]))
         local.start_coordinators(coordinators)
-        for plan in agents:
-            stack.callback(local.purge_agent, plan)
+        stack.callback(_purge, local, agents)
         stack.callback(local.stop_together, [f"agent-{plan.name}" for plan in agents])
         for plan in agents:
             local.start_agent(plan)
@@ -107,6 +107,14 @@ def running_fabric(
         local.wait_for(lambda: names <= set(local.ready_nodes()), what=f"{len(names)} ready nodes", timeout_s=60)
         local.in_process = in_process_ctl
         yield local
+
+
+def _purge(local: LocalFabric, agents: Sequence[AgentPlan]) -> None:
+    """In parallel, because it mostly waits for the kernel. A failure does not stop the others."""
+    with ThreadPoolExecutor() as pool:
+        purges = [pool.submit(local.purge_agent, plan) for plan in agents]
+    for purge in purges:
+        purge.result()
 
 
 @contextmanager

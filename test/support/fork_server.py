@@ -8,6 +8,7 @@ hash seed. Tests of installation, upgrades and start-up therefore execute the pr
 
 from __future__ import annotations
 
+import atexit
 import contextlib
 import ctypes
 import functools
@@ -22,7 +23,7 @@ import socket
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, NoReturn
 
@@ -148,7 +149,7 @@ def _serve(modules: list[str]) -> None:
                 _report(pid, status, streams)
             os.close(status)
             _enter(json.loads(received[0]), streams, defaults)
-            sys.exit(program.main())
+            _run(program.main)
         for descriptor in received[1]:
             os.close(descriptor)
 
@@ -160,6 +161,21 @@ def _report(pid: int, status: int, streams: list[int]) -> NoReturn:
         os.write(status, b"%d" % pid)
         os.write(status, b"%d" % os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
     os._exit(0)
+
+
+def _run(main: Callable[[], int]) -> NoReturn:
+    """Exits as the interpreter does, except that it does not free each object, which takes 0.3 s."""
+    try:
+        code = main()
+    except SystemExit as ended:
+        if not isinstance(ended.code, int):
+            raise
+        code = ended.code
+    threading._shutdown()  # type: ignore[attr-defined]
+    atexit._run_exitfuncs()
+    sys.stdout.flush()
+    sys.stderr.flush()
+    os._exit(code)
 
 
 def _enter(request: dict[str, Any], streams: list[int], defaults: dict[str, str]) -> None:

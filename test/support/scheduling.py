@@ -9,7 +9,13 @@ import pytest
 from xdist.scheduler.loadgroup import LoadGroupScheduling
 
 # Each takes minutes in one worker, so the others would wait for it if it started late.
-_LONGEST: Final = ("test/integration/test_compose.py", "test/integration/test_install.py", "test/browser", "test/smoke")
+_LONGEST: Final = (
+    "test/integration/test_compose.py",
+    "test/integration/test_install.py",
+    "test/browser",
+    "test/smoke",
+    "test/sim/test_lifecycle_mutants.py",
+)
 # Many short files, which keep every worker busy until the end.
 _LAST: Final = "test/unit"
 
@@ -18,9 +24,7 @@ class FileScheduling(LoadGroupScheduling):
     """Keeps an `xdist_group` in one worker, and so each file that has none, whose module fixtures then run once."""
 
     def _split_scope(self, nodeid: str) -> str:
-        scope = super()._split_scope(nodeid)
-        is_simulation = nodeid.startswith("test/sim/")  # long tests without fixtures
-        return scope if is_simulation else scope.partition("::")[0]
+        return str(super()._split_scope(nodeid)).partition("::")[0]
 
 
 def rank(item: pytest.Item) -> tuple[int, int]:

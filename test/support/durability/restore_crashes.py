@@ -69,15 +69,19 @@ def check(config: CoordinatorConfig) -> None:
     assert restore.restore_if_asked(config) == info, "and again, until its last step is done"
 
 
+def prepare(source: Path, data_dir: Path) -> CoordinatorConfig:
+    if source.is_dir():
+        shutil.copytree(source, data_dir)
+        recovery.ask(data_dir)
+    else:
+        backup.place(source, data_dir)
+    return CoordinatorConfig(data_dir=data_dir, identity=IdentityConfig(trust_domain=DOMAIN))
+
+
 def main(source: Path, directory: Path) -> None:
+    check(prepare(source, directory / "whole"))  # in this process, so that each fork finds the codecs built
     for step in range(1, 10_000):
-        data_dir = directory / f"{step:04d}"
-        if source.is_dir():
-            shutil.copytree(source, data_dir)
-            recovery.ask(data_dir)
-        else:
-            backup.place(source, data_dir)
-        config = CoordinatorConfig(data_dir=data_dir, identity=IdentityConfig(trust_domain=DOMAIN))
+        config = prepare(source, directory / f"{step:04d}")
         code = run(restore.restore_if_asked, config, kill_before=step)
         if code not in (0, KILLED) or run(check, dataclasses.replace(config)) != 0:
             raise SystemExit(1)
