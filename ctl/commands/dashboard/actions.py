@@ -59,7 +59,7 @@ class ActionScreen(Screen[None]):
 
     def tick(self) -> None:
         """Brings the screen up to date, as cheaply as it can."""
-        outage = self.app.board.outage
+        outage = self.app.cache.outage
         banner = self.query_one("#outage", Static)
         self.set_class(outage is not None, "-stale")
         if outage is not None:
@@ -85,7 +85,7 @@ class ActionScreen(Screen[None]):
         replicas = [item]
         if resource is WORKLOAD:
             key = (item.metadata.namespace, item.metadata.name)
-            replicas = [r for r in self.app.board.items(REPLICA) if (r.namespace, r.workload) == key]
+            replicas = [r for r in self.app.cache.items(REPLICA) if (r.namespace, r.workload) == key]
         replicas = [replica for replica in replicas if replica.node_id]
         if replicas:
             self.app.push_screen(LogScreen(resource.full_name(item), replicas))

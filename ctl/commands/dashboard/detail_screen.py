@@ -11,7 +11,7 @@ from textual.widgets import Footer, Log, Static
 
 from cloudless.ctl.commands.dashboard import details
 from cloudless.ctl.commands.dashboard.actions import ActionScreen
-from cloudless.ctl.commands.dashboard.board import Key, key_of
+from cloudless.ctl.commands.dashboard.cache import Key, key_of
 from cloudless.ctl.commands.dashboard.listing import Listing
 from cloudless.ctl.commands.dashboard.views import BY_KIND, REPLICAS
 from cloudless.ctl.commands.dashboard.wrapping import fold
@@ -86,10 +86,10 @@ class DetailScreen(ActionScreen):
 
     def tick(self) -> None:
         super().tick()
-        board, clock = self.app.board, self.app.ctl.clock
-        present = board.get(self._resource, self._key)
+        cache, clock = self.app.cache, self.app.ctl.clock
+        present = cache.get(self._resource, self._key)
         self._item = present or self._item
-        at = TableContext(clock.now_ms(), board.away())
+        at = TableContext(clock.now_ms(), cache.away())
         self._update_title(at, gone=present is None)
         if self._has_replicas:
             self._list(at)
@@ -98,10 +98,10 @@ class DetailScreen(ActionScreen):
             self._item is not self._described
             and not self._loading
             and now_ms >= self._load_after_ms
-            and not board.outage
+            and not cache.outage
         ):
             self._loading, self._load_after_ms = True, now_ms + PAUSE_MS
-            item, replicas = self._item, board.items(REPLICA)
+            item, replicas = self._item, cache.items(REPLICA)
             self.app.background(
                 lambda: details.text(self.app.ctl, self._resource, item, replicas),
                 lambda text: self._set_text(item, text),
@@ -116,12 +116,12 @@ class DetailScreen(ActionScreen):
             title.update(text)
 
     def _list(self, at: TableContext) -> None:
-        listing, version = self.query_one(Listing), self.app.board.version(*REPLICAS.depends)
+        listing, version = self.query_one(Listing), self.app.cache.version(*REPLICAS.depends)
         if version == self._shown:
             listing.repaint(at)
             return
         self._shown = version
-        mine = [replica for replica in self.app.board.items(REPLICA) if self._is_mine(replica)]
+        mine = [replica for replica in self.app.cache.items(REPLICA) if self._is_mine(replica)]
         scoped = self._resource is WORKLOAD
         listing.show(REPLICAS, mine, at, words=(), scoped=scoped, empty=REPLICAS.when_empty)
 

@@ -1,4 +1,4 @@
-"""Threads that keep the board current: one watch per kind, and a periodic liveness check (the pulse).
+"""Threads that keep the cache current: one watch per kind, and a periodic liveness check (the pulse).
 
 A broken watch resumes from its last revision, on another coordinator if there is one. A silent watch may mean an idle
 fabric or an outage, so only the pulse, a small read that the leader must confirm, detects outages. While nodes are
@@ -15,7 +15,7 @@ from cloudless.aio.backoff import exponential_delay
 from cloudless.aio.clock import Clock
 from cloudless.api.v1 import control_pb2
 from cloudless.ctl.client.client import Client
-from cloudless.ctl.commands.dashboard.board import Board, Outage
+from cloudless.ctl.commands.dashboard.cache import Outage, ResourceCache
 from cloudless.ctl.resources import Query, Resource
 from cloudless.ctl.resources.event.resource import EVENT
 from cloudless.ctl.resources.node.resource import NODE
@@ -39,16 +39,18 @@ class Feeds:
     """Start it once; `stop` ends the threads and waits briefly for them. The screen sets `shows_nodes`. `on_fault`
     receives unexpected exceptions from the threads, which would otherwise freeze a list silently."""
 
-    def __init__(self, client: Client, board: Board, clock: Clock, *, on_fault: Callable[[Exception], None]) -> None:
+    def __init__(
+        self, client: Client, cache: ResourceCache, clock: Clock, *, on_fault: Callable[[Exception], None]
+    ) -> None:
         self.shows_nodes = False
         self._on_fault = on_fault
         self._client = client
-        self._board = board
+        self._cache = cache
         self._clock = clock
         self._stopped = threading.Event()
         self._hurry = threading.Event()  # the next pulse is due now
-        states = (_States(self, client, board, kind) for kind in (NODE, WORKLOAD, REPLICA))
-        self._watches: list[_Watch] = [*states, _Events(self, client, board, EVENT)]
+        states = (_ResourceWatch(self, client, cache, kind) for kind in (NODE, WORKLOAD, REPLICA))
+        self._watches: list[_Watch] = [*states, _EventWatch(self, client, cache, EVENT)]
         self._threads: list[threading.Thread] = []
 
     def start(self) -> None:
@@ -98,10 +100,10 @@ class Feeds:
             except PermissionDenied:
                 pass  # a denial also proves that the coordinator is reachable
             except CloudlessError as error:
-                self._board.outage = Outage(heard_ms, error)
+                self._cache.outage = Outage(heard_ms, error)
                 self.sleep(RETRY_MS_MAX // 2)
                 continue
-            self._board.outage = None
+            self._cache.outage = None
             heard_ms = now_ms = self._clock.monotonic_ms()
             if answering and answering != self._client.answering:
                 self._reopen()  # the previous coordinator may be partitioned from the leader, with silent watches
@@ -112,17 +114,17 @@ class Feeds:
         request = control_pb2.ListNodesRequest(options=control_pb2.ListOptions(page_size=1))
         self._client.call("Node", "ListNodes", request, timeout_ms=PULSE_TIMEOUT_MS)
         if self.shows_nodes:
-            self._board.measure(self._client.pages("Node", "ListNodes", control_pb2.ListNodesRequest(), "nodes")[0])
+            self._cache.measure(self._client.pages("Node", "ListNodes", control_pb2.ListNodesRequest(), "nodes")[0])
 
 
 class _Watch:
     """Keeps one kind current until the feeds stop."""
 
-    def __init__(self, feeds: Feeds, client: Client, board: Board, resource: Resource) -> None:
+    def __init__(self, feeds: Feeds, client: Client, cache: ResourceCache, resource: Resource) -> None:
         self.cancel: Callable[[], None] = lambda: None
         self._feeds = feeds
         self._client = client
-        self._board = board
+        self._cache = cache
         self._resource = resource
         self._revision = 0  # the newest revision seen; 0 requests a full listing
         self._failures = 0  # in a row
@@ -136,7 +138,7 @@ class _Watch:
             except (Compacted, WatchLagged):
                 self._revision = 0
             except PermissionDenied as error:
-                self._board.refuse(self._resource, error)
+                self._cache.refuse(self._resource, error)
                 delay_ms = REFUSED_RETRY_MS
             except CloudlessError:
                 pass  # the pulse detects whether this is an outage
@@ -156,29 +158,29 @@ class _Watch:
             yield message
 
 
-class _States(_Watch):
+class _ResourceWatch(_Watch):
     """A watch of nodes, workloads or replicas."""
 
     def _follow(self) -> None:
-        resource, board = self._resource, self._board
+        resource, cache = self._resource, self._cache
         watch = resource.watch
         assert watch is not None
         if not self._revision:
-            board.begin(resource)
+            cache.begin(resource)
         whole = bool(self._revision)  # an incomplete listing gives no revision to resume from
         for message in self._messages(watch.service, watch.method, watch.request(EVERYTHING, self._revision)):
             if message.HasField(watch.item):
-                board.put(resource, getattr(message, watch.item))
+                cache.put(resource, getattr(message, watch.item))
             elif message.synced:
-                board.complete(resource)
+                cache.complete(resource)
                 whole = True
             else:
-                board.drop(resource, (getattr(message, "deleted_namespace", ""), watch.deleted(message)))
+                cache.drop(resource, (getattr(message, "deleted_namespace", ""), watch.deleted(message)))
             if whole:
                 self._revision = max(self._revision, message.revision)
 
 
-class _Events(_Watch):
+class _EventWatch(_Watch):
     """A watch of events: lists the newest ones, then follows."""
 
     _sequence: int | None = None  # the last sequence seen in entry `_revision`; None: all of them
@@ -187,14 +189,14 @@ class _Events(_Watch):
         if not self._revision:
             request = control_pb2.ListEventsRequest(all_namespaces=True, limit=EVENTS_FIRST)
             answer = self._client.call("Event", "ListEvents", request)
-            self._board.begin(EVENT)
+            self._cache.begin(EVENT)
             for event in answer.events:
-                self._board.put(EVENT, event)
-            self._board.complete(EVENT)
+                self._cache.put(EVENT, event)
+            self._cache.complete(EVENT)
             self._revision, self._sequence = answer.revision, None
         follow = control_pb2.WatchEventsRequest(
             all_namespaces=True, from_index=self._revision, from_sequence=self._sequence
         )
         for message in self._messages("Event", "WatchEvents", follow):
-            self._board.put(EVENT, message.event)
+            self._cache.put(EVENT, message.event)
             self._revision, self._sequence = message.event.index, message.event.sequence

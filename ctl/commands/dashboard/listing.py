@@ -15,7 +15,7 @@ from textual.scroll_view import ScrollView
 from textual.strip import Strip
 
 from cloudless.ctl.commands.dashboard import columns
-from cloudless.ctl.commands.dashboard.board import Key, key_of
+from cloudless.ctl.commands.dashboard.cache import Key, key_of
 from cloudless.ctl.commands.dashboard.columns import Field
 from cloudless.ctl.commands.dashboard.views import View
 from cloudless.ctl.output import table

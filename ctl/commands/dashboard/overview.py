@@ -12,7 +12,7 @@ from textual.widgets import Footer, Input, Static
 
 from cloudless.ctl import resources
 from cloudless.ctl.commands.dashboard.actions import ActionScreen
-from cloudless.ctl.commands.dashboard.board import key_of
+from cloudless.ctl.commands.dashboard.cache import key_of
 from cloudless.ctl.commands.dashboard.details import error_lines
 from cloudless.ctl.commands.dashboard.listing import Listing
 from cloudless.ctl.commands.dashboard.views import BY_KIND, NODES, VIEWS, View
@@ -77,14 +77,14 @@ class Overview(ActionScreen):
 
     def tick(self) -> None:
         super().tick()
-        board, listing, view = self.app.board, self.query_one(Listing), self._view
-        at = TableContext(self.app.ctl.clock.now_ms(), board.away())
+        cache, listing, view = self.app.cache, self.query_one(Listing), self._view
+        at = TableContext(self.app.ctl.clock.now_ms(), cache.away())
         words = self.query_one("#filter", Input).value.lower().split()
-        wanted = (view.resource, board.version(*view.depends), words, self._namespace)
+        wanted = (view.resource, cache.version(*view.depends), words, self._namespace)
         if wanted != self._shown:
             self._shown = wanted
             had = listing.selected is not None
-            items = [item for item in board.items(view.resource) if self._is_here(view, item)]
+            items = [item for item in cache.items(view.resource) if self._is_here(view, item)]
             scoped = bool(self._namespace) or not view.resource.namespaced
             listing.show(view, items, at, words=words, scoped=scoped, empty=self._when_empty(view, words))
             if had != (listing.selected is not None):
@@ -98,20 +98,20 @@ class Overview(ActionScreen):
         return not self._namespace or view.resource.namespace(item) in ("", self._namespace)
 
     def _when_empty(self, view: View, words: list[str]) -> str:
-        board = self.app.board
-        refused = board.refusals.get(view.resource.plural)
+        cache = self.app.cache
+        refused = cache.refusals.get(view.resource.plural)
         if refused is not None:
             return "  ".join(error_lines(refused))
-        if not board.is_complete(view.resource):
-            return "" if board.outage else "Loading..."
+        if not cache.is_complete(view.resource):
+            return "" if cache.outage else "Loading..."
         if words:
             return f"No {view.resource.plural} match {' '.join(words)}. Esc shows all."
         return view.when_empty
 
     def _count(self, at: TableContext) -> None:
         """Updates the tab bar, which shows the healthy and total count of each list."""
-        board, wide = self.app.board, self.size.width >= WIDE
-        state = (board.version(*(view.resource for view in VIEWS)), wide, self._namespace, self._view.resource.plural)
+        cache, wide = self.app.cache, self.size.width >= WIDE
+        state = (cache.version(*(view.resource for view in VIEWS)), wide, self._namespace, self._view.resource.plural)
         if state == self._counted:
             return
         self._counted = state
@@ -120,7 +120,7 @@ class Overview(ActionScreen):
             kind = view.resource
             count = ""
             if view.is_healthy is not None:
-                items = [item for item in board.items(kind) if self._is_here(view, item)]
+                items = [item for item in cache.items(kind) if self._is_here(view, item)]
                 count = f" {sum(view.is_healthy(item, at) for item in items)}/{len(items)}"
             text = f"{number} {kind.plural if wide else kind.short[0]}{count}"
             look = "reverse bold" if view is self._view else "bold"

@@ -11,7 +11,7 @@ from textual.app import App as Terminal
 from textual.binding import Binding, BindingType
 
 from cloudless.ctl.app import App
-from cloudless.ctl.commands.dashboard.board import Board
+from cloudless.ctl.commands.dashboard.cache import ResourceCache
 from cloudless.ctl.commands.dashboard.dialogs import MessageDialog
 from cloudless.ctl.commands.dashboard.feeds import Feeds
 from cloudless.ctl.commands.dashboard.overview import Overview
@@ -66,8 +66,8 @@ class Dashboard(Terminal[None]):
     def __init__(self, ctl: App, *, first: Resource, namespace: str) -> None:
         super().__init__()
         self.ctl = ctl
-        self.board = Board()
-        self.feeds = Feeds(ctl.client, self.board, ctl.clock, on_fault=self.fail)
+        self.cache = ResourceCache()
+        self.feeds = Feeds(ctl.client, self.cache, ctl.clock, on_fault=self.fail)
         self.namespace = namespace
         self.crash: Exception | None = None  # an unexpected exception, for the caller to report
         self._first = first

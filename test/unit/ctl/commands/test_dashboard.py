@@ -291,15 +291,15 @@ async def test_burst_of_replica_changes_causes_one_repaint(ctl: Ctl, control: Fa
     assert ctl("scale", "web", "--replicas", "1000").code == 0
     async with shown(ctl.app(), first=REPLICA) as screen:
         await screen.until("3 replicas 1001/1001")
-        board, listing = screen.dashboard.board, screen.listing
-        items = board.items(REPLICA)
+        cache, listing = screen.dashboard.cache, screen.listing
+        items = cache.items(REPLICA)
         rebuilt, repainted = listing.rebuilt, listing.repainted
         for _ in range(5):  # without a pause: as when a coordinator sends them at once
             for item in items:
                 changed = types_pb2.Replica()
                 changed.CopyFrom(item)
                 changed.status.phase = types_pb2.REPLICA_PHASE_STARTING
-                board.put(REPLICA, changed)
+                cache.put(REPLICA, changed)
         await screen.until("3 replicas 0/1001", "Starting")
         assert (listing.rebuilt - rebuilt, listing.repainted - repainted) == (1, 1)
         await screen.press("G")
@@ -405,7 +405,7 @@ async def test_exception_in_a_feed_is_reported(ctl: Ctl, control: FakeControl) -
     async def run() -> None:
         async with shown(ctl.app()) as screen:
             await screen.until("2/2    Available")
-            screen.dashboard.board.drop = None  # type: ignore[assignment,method-assign]
+            screen.dashboard.cache.drop = None  # type: ignore[assignment,method-assign]
             control.put("replica", "web-00000", None)
             await screen.become(lambda: screen.dashboard.crash)
 

@@ -21,7 +21,7 @@ Key = tuple[str, str]  # namespace (empty where names are unique without it), na
 
 
 def key_of(resource: Resource, item: Any) -> Key:
-    """The key of an item on the board."""
+    """The key of an item in the cache."""
     return resource.namespace(item) if resource is WORKLOAD else "", resource.name(item)
 
 
@@ -33,7 +33,7 @@ class Outage:
     error: CloudlessError
 
 
-class Board:
+class ResourceCache:
     """Written by the threads of the feeds, read by the screen. Items are never changed once they are here."""
 
     def __init__(self) -> None:
