@@ -26,7 +26,7 @@ from cloudless.agent.runtime.containerd.client import Client
 from cloudless.agent.runtime.containerd.oci import cgroups
 from cloudless.agent.runtime.containerd.pipes import AbandonedFifos
 from cloudless.agent.runtime.containerd.purge import purge_namespace, remove_runtime_state
-from cloudless.agent.runtime.containerd.sandbox.sandbox_files import Folders
+from cloudless.agent.runtime.containerd.sandbox.sandbox_files import Directories
 from cloudless.agent.runtime.containerd.volumes.storage import Storage
 from cloudless.agent.runtime.containerd.volumes.sub_paths import SubPaths
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
@@ -46,7 +46,7 @@ async def remove_all(config: AgentConfig, *, delete_volumes: bool = False, keep_
     persistent volumes. Raises CloudlessError if a removal fails."""
     skipped: list[str] = []
     runtime = config.runtime
-    folders = Folders(config.data_dir)
+    folders = Directories(config.data_dir)
     await asyncio.to_thread(proxy.remove, config.data_dir / INGRESS_DIRECTORY)
     fifos = await asyncio.to_thread(AbandonedFifos, folders.fifos)
     client = Client(runtime.containerd_address, runtime.containerd_namespace)

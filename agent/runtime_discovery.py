@@ -98,7 +98,7 @@ class Runtimes:
         for name, cause in self._missing.items():
             log.warning("runtime.missing", runtime=name, cause=cause)
 
-    async def look_again(self) -> bool:
+    async def retry_missing(self) -> bool:
         """Retries the missing runtimes, and returns whether any started."""
         return any([await self._try(name) for name in list(self._missing)])
 

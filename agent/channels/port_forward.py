@@ -57,16 +57,16 @@ async def join(
 ) -> None:
     """Relays both directions between a stream and a connection until both have ended. `frame` builds the stream's
     messages. Raises ConnectionError for the connection, HungUp and Broken for the stream."""
-    joined = _Joined(stream, reader, writer, frame)
+    relay = _Relay(stream, reader, writer, frame)
     upward, downward, receipts = (
-        asyncio.ensure_future(work()) for work in (joined.to_channel, joined.to_connection, joined.acknowledge)
+        asyncio.ensure_future(work()) for work in (relay.to_channel, relay.to_connection, relay.acknowledge)
     )
-    halves = asyncio.ensure_future(_both(upward, joined.other_ended))
+    halves = asyncio.ensure_future(_both(upward, relay.other_ended))
     tasks = (upward, downward, receipts, halves)
     try:
         await asyncio.wait((halves, downward, receipts), return_when=asyncio.FIRST_COMPLETED)
         # The peer may disconnect as soon as both directions have ended; that is not a failure.
-        if not (joined.other_ended.is_set() and upward.done()):
+        if not (relay.other_ended.is_set() and upward.done()):
             next(task for task in (downward, receipts, halves) if task.done()).result()
         upward.result()
         await writer.drain()
@@ -103,7 +103,7 @@ async def _connect(replica_id: str, address: str, port: int) -> tuple[asyncio.St
 
 
 @dataclass(eq=False)
-class _Joined:
+class _Relay:
     """Both directions of one connection, independent of each other. The client's data is accepted immediately, as it is
     at most one window ahead of the replica, so the client's acknowledgements are never blocked behind it."""
 

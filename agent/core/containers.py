@@ -77,7 +77,7 @@ def _policy_for(role: Role, spec: WorkloadSpec | None) -> RestartPolicyKind:
     return RestartPolicyKind.ON_FAILURE if role is Role.INIT and policy is RestartPolicyKind.ALWAYS else policy
 
 
-def recalled(
+def restored(
     facts: ContainerFacts, delays: backoff.Delays, *, grace_ms: int, now_ms: int, wall_ms: int
 ) -> ContainerTrack:
     """Restores a container's track from the journal after an agent restart, before it is observed again."""

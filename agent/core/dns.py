@@ -181,9 +181,9 @@ def answer(
 
 def truncated(query: Query) -> bytes:
     """An empty response with the TC flag, which tells the client to retry over TCP."""
-    told = bytearray(answer(query, authoritative=False))
-    told[2] |= _TRUNCATED >> 8
-    return bytes(told)
+    response = bytearray(answer(query, authoritative=False))
+    response[2] |= _TRUNCATED >> 8
+    return bytes(response)
 
 
 def _written(record: Record) -> bytes:
@@ -228,9 +228,9 @@ def read_foreign(message: bytes) -> Foreign:
 def read_addresses(message: bytes) -> tuple[str, frozenset[str]]:
     """The queried name in lower case, and all IP addresses in an upstream response's answer section, including those
     behind CNAMEs. Raises ValueError if the response is malformed."""
-    foreign = read_foreign(message)  # validates all lengths
+    upstream = read_foreign(message)  # validates all lengths
     (questions, answers) = struct.unpack_from("!HH", message, 4)
-    if not questions or foreign.code != NO_ERROR:
+    if not questions or upstream.code != NO_ERROR:
         return "", frozenset()
     labels, position = _name(message, 12)
     position += 4
@@ -258,11 +258,11 @@ def _skip_name(message: bytes, position: int) -> int:
             return position
 
 
-def aged(message: bytes, foreign: Foreign, *, number: int, age_s: int) -> bytes:
+def aged(message: bytes, upstream: Foreign, *, number: int, age_s: int) -> bytes:
     """Adapts a cached response for an identical question: sets the id to `number` and reduces the TTLs by `age_s`."""
     made = bytearray(message)
     struct.pack_into("!H", made, 0, number)
-    for position in foreign.ttl_positions:
+    for position in upstream.ttl_positions:
         (ttl_s,) = struct.unpack_from("!I", made, position)
         struct.pack_into("!I", made, position, max(0, min(ttl_s, 2**31 - 1) - age_s))
     return bytes(made)

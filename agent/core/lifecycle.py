@@ -33,9 +33,9 @@ class IllegalTransition(Exception):
     """A bug: `TRANSITIONS` does not allow this transition. The message names the replica and the event."""
 
 
-def move(before: P, after: P, *, story: str) -> P:
+def move(before: P, after: P, *, context: str) -> P:
     """`after`, when the table allows it or nothing changes; raises IllegalTransition otherwise."""
     if before is after or after in TRANSITIONS[before]:
         return after
     allowed = ", ".join(sorted(TRANSITIONS[before])) or "nothing"
-    raise IllegalTransition(f"{before} -> {after} is not allowed (from {before}: {allowed}); {story}")
+    raise IllegalTransition(f"{before} -> {after} is not allowed (from {before}: {allowed}); {context}")

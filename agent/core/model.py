@@ -139,7 +139,7 @@ class ReplicaState:
     held: str = ""  # the CamelCase reason why the replica may not run for now; empty: it may
     held_message: str = ""
     must_look: bool = True  # dirty: something changed that an observation already requested may miss
-    looking: bool = False  # an observation was requested and is pending
+    observing: bool = False  # an observation was requested and is pending
     containers: tuple[ContainerTrack, ...] = ()
     address: str = ""
     ports: tuple[PortBinding, ...] = ()
@@ -290,7 +290,7 @@ Event: TypeAlias = (
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class Observe:
     """Observe the sandbox and answer with Observed."""
 
 
@@ -356,7 +356,7 @@ class ReportGone:
 
 
 @dataclass(frozen=True, slots=True)
-class Remember:
+class SaveFacts:
     """Keep these facts across restarts of the agent and the device."""
 
     containers: tuple[ContainerFacts, ...]
@@ -403,4 +403,4 @@ class AnnounceProbeFailure:
 Operation: TypeAlias = EnsureSandbox | StartContainer | StopContainer | RemoveSandbox
 Check: TypeAlias = RunProbe | RunPreStop
 Announcement: TypeAlias = AnnouncePhase | AnnounceEnd | AnnouncePreStop | AnnounceProbeFailure
-Effect: TypeAlias = Look | Operation | Check | ReportStatus | ReportGone | Remember | Announcement
+Effect: TypeAlias = Observe | Operation | Check | ReportStatus | ReportGone | SaveFacts | Announcement

@@ -24,14 +24,14 @@ _STALL_MEMORY_TIMES: Final = 3
 _BATTERY_RELEASE_PERCENT: Final = 5
 
 
-class Word(StrEnum):
+class Resource(StrEnum):
     MEMORY = "memory"
     DISK = "disk"
     BATTERY = "battery"
 
 
 # The conditions that cause eviction, most urgent first. The owner's terms handle a low battery.
-EVICTED_FOR: Final = (Word.MEMORY, Word.DISK)
+EVICTED_FOR: Final = (Resource.MEMORY, Resource.DISK)
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +77,7 @@ class Measure:
 
 
 @dataclass(frozen=True, slots=True)
-class Watched:
+class ConditionState:
     """One pressure condition. `said`: it is set. Each time is when that state last began; None: not in that state."""
 
     said: bool = False
@@ -87,13 +87,13 @@ class Watched:
 
 @dataclass(frozen=True, slots=True)
 class State:
-    words: Mapping[Word, Watched] = field(default_factory=dict)
+    words: Mapping[Resource, ConditionState] = field(default_factory=dict)
     evicted_at_ms: int | None = None
 
     @property
     def said(self) -> tuple[str, ...]:
         """The conditions that are set, as reported in heartbeats."""
-        return tuple(word.value for word in Word if self.words.get(word, Watched()).said)
+        return tuple(word.value for word in Resource if self.words.get(word, ConditionState()).said)
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,8 +101,8 @@ class Decision:
     """`evict_for`: the condition for which to evict one replica now, or None."""
 
     state: State
-    evict_for: Word | None
-    stories: Mapping[Word, str]
+    evict_for: Resource | None
+    stories: Mapping[Resource, str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,12 +122,14 @@ def step(state: State, reading: Reading, limits: Limits, *, now_ms: int) -> Deci
     """The next state. `now_ms` is monotonic. Requests an eviction while a condition in `EVICTED_FOR` is set and its
     measure is still below the threshold, at most once per `EVICTION_INTERVAL_MS`. Record each with `evicted`."""
     measures = {
-        Word.MEMORY: _memory(reading, limits),
-        Word.DISK: disk(reading, limits),
-        Word.BATTERY: _battery(reading, limits),
+        Resource.MEMORY: _memory(reading, limits),
+        Resource.DISK: disk(reading, limits),
+        Resource.BATTERY: _battery(reading, limits),
     }
     words = {
-        word: _watch(state.words.get(word, Watched()), measure, now_ms=now_ms, waits=word is not Word.BATTERY)
+        word: _watch(
+            state.words.get(word, ConditionState()), measure, now_ms=now_ms, waits=word is not Resource.BATTERY
+        )
         for word, measure in measures.items()
     }
     due = state.evicted_at_ms is None or now_ms - state.evicted_at_ms >= EVICTION_INTERVAL_MS
@@ -163,7 +165,7 @@ def automatic(stated: int, *, of: int, at_most: int) -> int:
     return stated or min(of // 20, at_most)
 
 
-def _watch(watched: Watched, measure: Measure, *, now_ms: int, waits: bool) -> Watched:
+def _watch(watched: ConditionState, measure: Measure, *, now_ms: int, waits: bool) -> ConditionState:
     short = (now_ms if watched.short_since_ms is None else watched.short_since_ms) if measure.short else None
     well = (now_ms if watched.well_since_ms is None else watched.well_since_ms) if measure.well else None
     said = watched.said
@@ -171,7 +173,7 @@ def _watch(watched: Watched, measure: Measure, *, now_ms: int, waits: bool) -> W
         said = True
     elif said and well is not None and now_ms - well >= RELEASE_MS * waits:
         said = False
-    return Watched(said, short, well)
+    return ConditionState(said, short, well)
 
 
 def _memory(reading: Reading, limits: Limits) -> Measure:

@@ -114,9 +114,9 @@ def begin(
     if ready and check is not None:
         readiness = ProbeTrack(due_at_ms=now_ms + -age_ms % check.interval_ms, passing=True)
     elif ready and readiness is not None:  # one that is not ready is checked at once
-        readiness = _in_rhythm(readiness, container.readiness_probe, now_ms=now_ms, age_ms=age_ms)
+        readiness = _on_schedule(readiness, container.readiness_probe, now_ms=now_ms, age_ms=age_ms)
         readiness = replace(readiness, passing=True)
-    liveness = gate.liveness and _in_rhythm(gate.liveness, container.liveness_probe, now_ms=now_ms, age_ms=age_ms)
+    liveness = gate.liveness and _on_schedule(gate.liveness, container.liveness_probe, now_ms=now_ms, age_ms=age_ms)
     return replace(gate, liveness=liveness, readiness=readiness)
 
 
@@ -126,7 +126,7 @@ def _track(probe: Probe | None, *, now_ms: int, age_ms: int) -> ProbeTrack | Non
     return ProbeTrack(due_at_ms=now_ms + max(0, probe.initial_delay_ms - age_ms))
 
 
-def _in_rhythm(track: ProbeTrack, probe: Probe | None, *, now_ms: int, age_ms: int) -> ProbeTrack:
+def _on_schedule(track: ProbeTrack, probe: Probe | None, *, now_ms: int, age_ms: int) -> ProbeTrack:
     """Due when it would have been, had the agent not been restarted."""
     if probe is None or age_ms <= probe.initial_delay_ms:
         return track

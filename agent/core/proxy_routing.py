@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from cloudless.agent.core.backends import targets_of
 from cloudless.agent.core.locality import Distance
-from cloudless.agent.core.service_names import Directory, Found, zone_of
+from cloudless.agent.core.service_names import Directory, NameMatch, zone_of
 from cloudless.core.service import EVERYBODY, CatalogueService, ServiceEndpoint, SessionAffinity
 from cloudless.core.spec import Protocol
 from cloudless.errors import FailedPrecondition, NotFound, PermissionDenied
@@ -110,7 +110,7 @@ class Reach:
             remedy=f"it has {known}" if known else "",
         )
 
-    def _named(self, namespace: str, host: str) -> tuple[Found | None, str]:
+    def _named(self, namespace: str, host: str) -> tuple[NameMatch | None, str]:
         """Resolves a name or virtual IP, following external names. Returns the match (None for a host outside the
         fabric) and the final name."""
         labels, directory = tuple(host.split(".")), Directory(self.services)
@@ -118,7 +118,7 @@ class Reach:
         if found is None and len(labels) == 2:
             found = directory.qualified(labels, namespace)
         if found is None and (owner := next((s for s in self.services.values() if s.virtual_ip == host), None)):
-            found = Found((owner,))
+            found = NameMatch((owner,))
         if found is not None:
             try:
                 chain, found = directory.follow(found)

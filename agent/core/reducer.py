@@ -33,7 +33,7 @@ def fold(state: ReplicaState, event: Event, *, now: Moment) -> ReplicaState:
             return replace(state, must_look=True)
         case m.Observed(view):
             # A requested observation may predate a hint that arrived meanwhile. An unrequested one is current.
-            state = replace(state, must_look=state.must_look and state.looking, looking=False)
+            state = replace(state, must_look=state.must_look and state.observing, observing=False)
             return _observe(state, view, now=now)
         case m.SandboxReady(view):
             ready = replace(state, sandbox=SandboxStage.PRESENT, sandbox_failures=0, retry_at_ms=0, reason="")

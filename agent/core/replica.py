@@ -40,7 +40,7 @@ def assigned(
     has rebooted since the facts were written."""
     delays = backoff.from_spec(assignment.spec.restart_policy.backoff)
     grace = termination.grace_ms(assignment)
-    known = {f.name: containers.recalled(f, delays, grace_ms=grace, now_ms=now_ms, wall_ms=wall_ms) for f in facts}
+    known = {f.name: containers.restored(f, delays, grace_ms=grace, now_ms=now_ms, wall_ms=wall_ms) for f in facts}
     tracks = tuple(
         replace(known.get(name, ContainerTrack(name)), rebooted=rebooted, role=role)
         for name, role in initialization.roles_of(assignment.spec).items()
@@ -68,8 +68,8 @@ def step(
     again = folded.must_look and isinstance(event, m.Observed) and folded.sandbox is not SandboxStage.GONE
     decided, operations = _decide(replace(folded, must_look=False) if again else folded, now=now)
     if again:
-        decided, operations = replace(decided, looking=True), [*operations, m.Look()]
-    after = lifecycle.move(state.phase, phase_of(decided), story=f"replica {state.replica_id}, after {event!r}")
+        decided, operations = replace(decided, observing=True), [*operations, m.Observe()]
+    after = lifecycle.move(state.phase, phase_of(decided), context=f"replica {state.replica_id}, after {event!r}")
     if after is not state.phase:
         decided = replace(decided, phase=after, since_wall_ms=wall_ms)
     return decided, (*_announcements(state, decided, event, now_ms=now_ms), *operations)
@@ -77,7 +77,7 @@ def step(
 
 def wake_at_ms(state: ReplicaState) -> int | None:
     """When to send TimerFired if no other event comes first; always after the last step. None: no timer."""
-    if state.must_look or state.looking or state.sandbox not in (SandboxStage.ABSENT, SandboxStage.PRESENT):
+    if state.must_look or state.observing or state.sandbox not in (SandboxStage.ABSENT, SandboxStage.PRESENT):
         return None
     idle = [track for track in state.containers if not track.busy]
     if state.sandbox is SandboxStage.ABSENT:
@@ -124,10 +124,10 @@ def _stops_later(state: ReplicaState, track: ContainerTrack) -> bool:
 def _decide(state: ReplicaState, *, now: Moment) -> tuple[ReplicaState, list[Effect]]:
     if state.sandbox is SandboxStage.GONE:
         return state, []
-    if state.looking:
+    if state.observing:
         return state, []  # one observation at a time
     if state.must_look:
-        return replace(state, must_look=False, looking=True), [m.Look()]
+        return replace(state, must_look=False, observing=True), [m.Observe()]
     if state.stopping:
         return _decide_stop(state, now=now)
     if state.failed:
@@ -267,7 +267,7 @@ def _announcements(before: ReplicaState, after: ReplicaState, event: Event, *, n
             effects.append(m.AnnouncePreStop(event.container, event.ok is True, event.detail))
     facts = tuple(containers.facts_of(track) for track in after.containers)
     if after.assignment is not None and facts != tuple(containers.facts_of(track) for track in before.containers):
-        effects.append(m.Remember(facts))
+        effects.append(m.SaveFacts(facts))
     status = status_of(after)
     if after.phase is not before.phase:
         effects.append(m.AnnouncePhase(before.phase, after.phase, status.reason, status.message))

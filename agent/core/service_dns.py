@@ -17,7 +17,7 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import Final
 
 from cloudless.agent.core import dns
-from cloudless.agent.core.service_names import KUBERNETES_ZONE, ZONE, Directory, Found, Labels, zone_of
+from cloudless.agent.core.service_names import KUBERNETES_ZONE, ZONE, Directory, Labels, NameMatch, zone_of
 from cloudless.core.overlay.embedded import Embedding
 from cloudless.core.service import IPV4, IPV6, CatalogueService, ServiceEndpoint
 from cloudless.core.spec import Protocol
@@ -107,7 +107,7 @@ class Names:
         answer = None if found is None else self._of(query, found, bytes_max)
         return answer if isinstance(answer, bytes) else None
 
-    def _of(self, query: dns.Query, found: Found, bytes_max: int) -> bytes | Referral:
+    def _of(self, query: dns.Query, found: NameMatch, bytes_max: int) -> bytes | Referral:
         if found.port is not None or (query.type == dns.SRV and not found.external_name and not found.replicas):
             return self._ports(query, found.services[0], found.port, bytes_max)
         try:

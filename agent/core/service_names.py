@@ -26,7 +26,7 @@ _CHAIN_MAX: Final = 8  # the longest chain of external names
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class NameMatch:
     """`services` has several entries only for a shared alias. `replicas`: those that the name selects; empty for the
     whole service. `port`: the name and protocol in an SRV name."""
 
@@ -56,7 +56,7 @@ class Directory:
             for alias in services[key].aliases:
                 self._aliases[key[0], alias].append(key)
 
-    def find(self, labels: Labels, client: str) -> Found | None:
+    def find(self, labels: Labels, client: str) -> NameMatch | None:
         """Looks up a name in a zone, or relative to the namespace `client`. Other namespaces cannot shadow public
         names."""
         if zone := zone_of(labels):
@@ -68,15 +68,15 @@ class Directory:
         found = self._within(client, labels, dotted=True)
         return found or (self.qualified(labels, client) if labels[-1:] == (client,) else None)
 
-    def qualified(self, labels: Labels, client: str) -> Found | None:
+    def qualified(self, labels: Labels, client: str) -> NameMatch | None:
         """A name that ends with its namespace."""
         return self._within(labels[-1], labels[:-1], dotted=client in ("", labels[-1])) if len(labels) > 1 else None
 
-    def follow(self, found: Found) -> tuple[list[Labels], Found | None]:
+    def follow(self, found: NameMatch) -> tuple[list[Labels], NameMatch | None]:
         """The chain of CNAME targets, and the final match (None if it is not a service). Raises ValueError for a
         loop."""
         chain: list[Labels] = []
-        last: Found | None = found
+        last: NameMatch | None = found
         while last is not None and (target := last.external_name):
             if len(chain) == _CHAIN_MAX:
                 raise ValueError("the external names form a loop")
@@ -86,16 +86,16 @@ class Directory:
             last = None if following == last and not zone_of(target) else following
         return chain, last
 
-    def _within(self, namespace: str, labels: Labels, *, dotted: bool) -> Found | None:
+    def _within(self, namespace: str, labels: Labels, *, dotted: bool) -> NameMatch | None:
         if (len(labels) == 1 or dotted) and (services := self._named(namespace, ".".join(labels))):
-            return Found(services)
+            return NameMatch(services)
         if len(labels) == 3 and labels[0].startswith("_") and labels[1] in ("_tcp", "_udp"):
             services = self._named(namespace, labels[2])[:1]
-            return Found(services, port=(labels[0][1:], Protocol(labels[1][1:].upper()))) if services else None
+            return NameMatch(services, port=(labels[0][1:], Protocol(labels[1][1:].upper()))) if services else None
         if len(labels) > 1 and (service := self._services.get((namespace, labels[-1]))) is not None:
             host = ".".join(labels[:-1])
             replicas = tuple(each for each in service.endpoints if host and host in (each.replica_id, each.hostname))
-            return Found((service,), replicas) if replicas else None
+            return NameMatch((service,), replicas) if replicas else None
         return None
 
     def _named(self, namespace: str, name: str) -> tuple[CatalogueService, ...]:

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 Renewing = Awaitable[tuple[bytes, int, tuple[str, ...]]]
 
-_LOOK_INTERVAL_S: Final = 60.0
+_POLL_INTERVAL_S: Final = 60.0
 _BREAK_MS: Final = 10 * 60_000  # a gap this long, without a coordinator or in suspend, ends a period of uptime
 _PARTS: Final = 8
 
@@ -49,7 +49,7 @@ async def keep_young(
     ahead_ms = clock.now_ms() - steady_since_ms
     asked_at_ms = steady_since_ms - int(_life_ms(renewer) / _PARTS * (1 - jitter() / 3))
     while True:
-        await asyncio.sleep(_LOOK_INTERVAL_S)
+        await asyncio.sleep(_POLL_INTERVAL_S)
         now_ms, monotonic_ms, life_ms = clock.now_ms(), clock.monotonic_ms(), _life_ms(renewer)
         if now_ms - monotonic_ms > ahead_ms + _BREAK_MS or monotonic_ms - heard_at_ms > _BREAK_MS:
             steady_since_ms = monotonic_ms

@@ -80,12 +80,12 @@ def why_unavailable() -> str:
 
 @dataclass(eq=False)
 class WorkerImage:
-    """`take_in` imports an archive; `target` gives the digest that a name stands for, or "" if there is none."""
+    """`import_archive` imports an archive; `target` gives the digest that a name stands for, or "" if there is none."""
 
     spool: Path
     _: KW_ONLY
     architecture: str
-    take_in: Callable[[Path], Awaitable[Sequence[Image]]]
+    import_archive: Callable[[Path], Awaitable[Sequence[Image]]]
     target: Callable[[str], Awaitable[str]]
 
     def __post_init__(self) -> None:
@@ -103,7 +103,7 @@ class WorkerImage:
                 check_space(self.spool, needed=_SPACE_BYTES)
                 with tempfile.NamedTemporaryFile(prefix="import-", suffix=".tar", dir=self.spool) as archive:
                     await asyncio.to_thread(write_archive, Path(archive.name), architecture=self.architecture)
-                    await self.take_in(Path(archive.name))
+                    await self.import_archive(Path(archive.name))
             except (OSError, subprocess.SubprocessError) as error:
                 raise FailedPrecondition(
                     f"cannot assemble the image of the built-in worker: {error}", reason="ImageMissing"

@@ -39,13 +39,13 @@ _Key: TypeAlias = tuple[str, str, PullSecrets | None]  # host, repository, the c
 
 
 @dataclass(frozen=True, slots=True)
-class _Shown:
+class _Authorization:
     header: str = field(repr=False)
     until_s: float  # monotonic
     secrets: tuple[str, ...] = field(repr=False)  # the header's, and those that it was obtained with
 
 
-class Login:
+class RegistryAuth:
     """Event loop only. `now_s` is monotonic."""
 
     def __init__(
@@ -54,27 +54,27 @@ class Login:
         self._transport = transport
         self._credentials = credentials
         self._now_s = now_s
-        self._shown: dict[_Key, _Shown] = {}
+        self._cached: dict[_Key, _Authorization] = {}
         self._redacted: dict[_Key, SecretValues] = {}  # redacted from messages while referenced here
         self._locks: WeakValueDictionary[_Key, asyncio.Lock] = WeakValueDictionary()
 
     def header(self, host: Host, reference: Reference) -> str:
         """The Authorization header for the next request; empty: none."""
-        shown = self._shown.get((host.url, reference.repository, reference.secrets))
-        return shown.header if shown is not None and self._now_s() < shown.until_s else ""
+        authorization = self._cached.get((host.url, reference.repository, reference.secrets))
+        return authorization.header if authorization is not None and self._now_s() < authorization.until_s else ""
 
     def secrets(self, host: Host, reference: Reference) -> tuple[str, ...]:
         """The credentials behind `header`, which no message may repeat."""
-        shown = self._shown.get((host.url, reference.repository, reference.secrets))
-        return shown.secrets if shown is not None else ()
+        authorization = self._cached.get((host.url, reference.repository, reference.secrets))
+        return authorization.secrets if authorization is not None else ()
 
     def forget(self, host: Host, reference: Reference) -> None:
         """Drops the cached header, so that the next request is anonymous and is challenged again."""
-        self._shown.pop((host.url, reference.repository, reference.secrets), None)
+        self._cached.pop((host.url, reference.repository, reference.secrets), None)
 
     def close(self) -> None:
         """Drops all passwords and tokens."""
-        self._shown.clear()
+        self._cached.clear()
         self._redacted.clear()
 
     async def answer(self, host: Host, reference: Reference, challenges: Sequence[Challenge], *, refused: str) -> None:
@@ -90,20 +90,20 @@ class Login:
             self._redact(key, credential, refused)
             for challenge in challenges:
                 if challenge.scheme == "bearer" and challenge.parameters.get("realm"):
-                    shown = await self._token(host, repository, challenge, credential)
+                    authorization = await self._token(host, repository, challenge, credential)
                     break
                 if challenge.scheme == "basic" and credential is not None and credential.password:
                     header = _basic(credential)
                     if header == refused:
                         raise _unauthorized(host, repository, credential)
-                    shown = _Shown(header, self._now_s() + _PASSWORD_LIFE_S, _secrets(credential))
+                    authorization = _Authorization(header, self._now_s() + _PASSWORD_LIFE_S, _secrets(credential))
                     break
             else:
                 raise _unauthorized(host, repository, credential)
-            if len(self._shown) >= _KEPT_MAX:
-                self._shown.clear()
-            self._shown[key] = shown
-            self._redact(key, credential, refused, shown.header)
+            if len(self._cached) >= _KEPT_MAX:
+                self._cached.clear()
+            self._cached[key] = authorization
+            self._redact(key, credential, refused, authorization.header)
 
     def _redact(self, key: _Key, credential: Credential | None, *headers: str) -> None:
         """A registry may echo what it was sent, and its messages end up in statuses and the log."""
@@ -116,7 +116,9 @@ class Login:
         namespace = key[2].namespace if key[2] is not None else ""
         self._redacted[key] = SecretValues((value.encode() for value in values), namespace=namespace)
 
-    async def _token(self, host: Host, repository: str, challenge: Challenge, credential: Credential | None) -> _Shown:
+    async def _token(
+        self, host: Host, repository: str, challenge: Challenge, credential: Credential | None
+    ) -> _Authorization:
         realm, service = challenge.parameters["realm"], challenge.parameters.get("service", "")
         if _scheme(realm) not in ("https", host.scheme):
             raise FailedPrecondition(
@@ -146,7 +148,7 @@ class Login:
         token, life_s = _read_token(data)
         if not token:
             raise FailedPrecondition(f"{urlsplit(realm).netloc} returned no token", reason=UNAUTHORIZED)
-        return _Shown(f"Bearer {token}", self._now_s() + life_s * _USED_SHARE, (token, *_secrets(credential)))
+        return _Authorization(f"Bearer {token}", self._now_s() + life_s * _USED_SHARE, (token, *_secrets(credential)))
 
 
 def _read_token(data: bytes) -> tuple[str, float]:

@@ -22,7 +22,7 @@ from cloudless.agent.images.documents import DOCUMENT_BYTES_MAX, digest_of
 from cloudless.agent.images.progress import Progress
 from cloudless.agent.images.reference import Reference
 from cloudless.agent.images.registry import FRAME_BYTES, MISMATCH, mismatch
-from cloudless.agent.images.slow_source import Pace
+from cloudless.agent.images.slow_source import ThroughputMonitor
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.flow import Receipts
 from cloudless.aio.streams import MessageStream
@@ -122,7 +122,7 @@ class Transfer:
         while not complete:
             stream, frame = await self._open(position), bytearray()
             try:
-                pace = Pace(self.neighbours.now_s())
+                pace = ThroughputMonitor(self.neighbours.now_s())
                 with self._sending() as node:
                     async with contextlib.aclosing(self._received(stream, pace)) as received:
                         async for data in received:
@@ -213,7 +213,7 @@ class Transfer:
             altered_by=self._altered_by,
         )
 
-    async def _received(self, stream: Stream, pace: Pace) -> AsyncGenerator[bytes, None]:
+    async def _received(self, stream: Stream, pace: ThroughputMonitor) -> AsyncGenerator[bytes, None]:
         """Yields the data to its end. Raises Unavailable if the stream breaks or is too slow."""
         async with _acknowledging(stream) as took:
             while True:
@@ -262,16 +262,16 @@ async def _acknowledging(stream: Stream) -> AsyncIterator[Callable[[int], None]]
             total = new
             due.set()
 
-    async def tell() -> None:
+    async def acknowledge() -> None:
         with contextlib.suppress(CloudlessError):  # the reader reports the end of the stream
             while True:
                 await due.wait()
                 due.clear()
                 await stream.send(pb.FetchBlobRequest(received_bytes=total))
 
-    telling = asyncio.ensure_future(tell())
+    acknowledging = asyncio.ensure_future(acknowledge())
     try:
         yield took
     finally:
-        telling.cancel()
-        await asyncio.wait((telling,))
+        acknowledging.cancel()
+        await asyncio.wait((acknowledging,))

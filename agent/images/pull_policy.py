@@ -23,7 +23,7 @@ from cloudless.agent.images.pulls import NEXT_WORD_S, Pulls, Tell
 from cloudless.agent.images.reference import PullSecrets, Reference
 from cloudless.agent.images.registry import NOT_FOUND, Registry
 from cloudless.agent.images.transport import UNAVAILABLE
-from cloudless.agent.images.trust import Trust
+from cloudless.agent.images.trust import SignatureVerifier
 from cloudless.agent.runtime_api import Image
 from cloudless.core.model import SignatureDemand
 from cloudless.core.rules.image import pull_policy
@@ -39,8 +39,8 @@ MISSING: Final = "ImageMissing"
 # The timeout for resolving a name at a registry when the image is already cached.
 _ASK_TIMEOUT_S: Final = 5.0
 # An unreachable registry is not asked about cached images for this long, so that restarts do not wait each time.
-_AWAY_S: Final = 30.0
-_AWAY_MAX: Final = 256
+_UNREACHABLE_S: Final = 30.0
+_UNREACHABLE_MAX: Final = 256
 
 
 class Store(Protocol):
@@ -54,24 +54,24 @@ class Store(Protocol):
         """The digest that the name points to locally: the index's, if there is one."""
         ...
 
-    async def made_of(self, reference: str) -> str:
+    async def manifest_digest(self, reference: str) -> str:
         """The digest of the manifest for this platform."""
         ...
 
 
 @dataclass(eq=False)
-class Keeper:
+class ImageManager:
     """Pulls and verifies images as their containers require. Event loop only. `now_s` is monotonic."""
 
     store: Store
     registry: Registry
     pulls: Pulls
-    trust: Trust
+    trust: SignatureVerifier
     _: KW_ONLY
     now_s: Callable[[], float] = time.monotonic
 
     def __post_init__(self) -> None:
-        self._away: dict[str, tuple[float, Unavailable]] = {}  # by registry: skipped until when, and why
+        self._unreachable: dict[str, tuple[float, Unavailable]] = {}  # by registry: skipped until when, and why
 
     async def close(self) -> None:
         await self.pulls.close()
@@ -94,8 +94,8 @@ class Keeper:
         """
         policy, name = pull_policy(container), container.image or container.module
         demands = [demand for demand in demands if demand.reference == name]
-        note = await self._bring(name, policy, demands, tell, secrets)
-        if demands and await self.store.made_of(name) != ran:
+        note = await self._ensure_present(name, policy, demands, tell, secrets)
+        if demands and await self.store.manifest_digest(name) != ran:
             ask = policy is not ImagePullPolicy.NEVER
             await self.trust.verify(name, await self.store.target(name), demands, ask=ask, secrets=secrets)
         return note
@@ -105,7 +105,7 @@ class Keeper:
         FailedPrecondition."""
         await self.trust.verify(name, target, demands, ask=False)
 
-    async def _bring(
+    async def _ensure_present(
         self,
         name: str,
         policy: ImagePullPolicy,
@@ -146,7 +146,7 @@ class Keeper:
         FailedPrecondition. Unavailable always refers to this node, never the registry, as a remote caller would retry
         it immediately."""
         try:
-            return await self.pulls.get(references.parse(text), tell=tell, every_s=every_s, patient=False)
+            return await self.pulls.get(references.parse(text), tell=tell, every_s=every_s, backs_off=False)
         except Unavailable as error:
             if error.reason != UNAVAILABLE:
                 raise
@@ -157,7 +157,7 @@ class Keeper:
         here = await self.store.target(text)
         if reference.digest:
             return here == reference.digest
-        until_s, why = self._away.get(reference.registry, (0.0, None))
+        until_s, why = self._unreachable.get(reference.registry, (0.0, None))
         if why is not None and self.now_s() < until_s:
             raise why.copy()
         try:
@@ -167,15 +167,15 @@ class Keeper:
             error = Unavailable(
                 f"the registry {reference.registry} did not respond within {_ASK_TIMEOUT_S:.0f} s", reason=UNAVAILABLE
             )
-            raise self._note_away(reference, error) from None
+            raise self._mark_unreachable(reference, error) from None
         except Unavailable as error:
-            raise self._note_away(reference, error) from None
-        self._away.pop(reference.registry, None)
+            raise self._mark_unreachable(reference, error) from None
+        self._unreachable.pop(reference.registry, None)
         return current
 
-    def _note_away(self, reference: Reference, error: Unavailable) -> Unavailable:
-        if len(self._away) >= _AWAY_MAX:
-            self._away.clear()
+    def _mark_unreachable(self, reference: Reference, error: Unavailable) -> Unavailable:
+        if len(self._unreachable) >= _UNREACHABLE_MAX:
+            self._unreachable.clear()
         away = Unavailable(error.message, reason=error.reason, remedy=error.remedy)
-        self._away[reference.registry] = (self.now_s() + _AWAY_S, away)
+        self._unreachable[reference.registry] = (self.now_s() + _UNREACHABLE_S, away)
         return error

@@ -42,7 +42,7 @@ PULLED_BYTES = Counter(
     "Layer bytes pulled from a registry, a mirror or another node.",
     ["source"],
 )
-UNDER_WAY = Counter("cloudless_image_pulls_shared_total", "Replicas that waited for a pull started by another replica.")
+SHARED = Counter("cloudless_image_pulls_shared_total", "Replicas that waited for a pull started by another replica.")
 
 BACK_OFF: Final = "ImagePullBackOff"
 DISK_FULL: Final = "DiskFull"
@@ -50,7 +50,7 @@ _PAUSE_S: Final = 1.0
 _PAUSE_S_MAX: Final = 30.0
 _FAILURES_KEPT: Final = 512
 _FORGOTTEN_S: Final = 600.0
-_LOOK_S: Final = 1.0
+_POLL_S: Final = 1.0
 # Progress is not reported for a short pull, and rarely afterwards, because each report goes to the coordinator.
 FIRST_WORD_S: Final = 1.0
 NEXT_WORD_S: Final = 5.0
@@ -61,7 +61,7 @@ Pull: TypeAlias = Callable[[Reference, Progress], Awaitable[Image]]
 
 
 @dataclass(slots=True)
-class _Flight:
+class _RunningPull:
     task: asyncio.Task[Image]
     progress: Progress
     waiting: int = 0
@@ -82,7 +82,7 @@ class _Failed:
 
 
 @dataclass(slots=True)
-class _Words:
+class _ReportSchedule:
     """The schedule of progress reports: one soon, the next after `every_s`, then at growing intervals up to
     `most_s`."""
 
@@ -103,13 +103,13 @@ class Pulls:
         self._pull = pull
         self._slots = asyncio.Semaphore(at_once)
         self._now_s = now_s
-        self._flights: dict[Reference, _Flight] = {}
+        self._running: dict[Reference, _RunningPull] = {}
         self._failed: dict[Reference, _Failed] = {}
 
     @property
-    def under_way(self) -> frozenset[Reference]:
+    def in_progress(self) -> frozenset[Reference]:
         """The references that are being pulled."""
-        return frozenset(self._flights)
+        return frozenset(self._running)
 
     async def close(self) -> None:
         """Cancels every pull. Fetched data is kept for the next one."""
@@ -118,66 +118,66 @@ class Pulls:
     async def refuse(self, why: CloudlessError | None) -> bool:
         """Like `close`, but waiters get this error and the next attempt backs off. Returns whether any pull was
         running."""
-        flights = list(self._flights.values())
-        for flight in flights:
+        running = list(self._running.values())
+        for flight in running:
             flight.refusal = why
             flight.task.cancel()
-        await asyncio.gather(*(flight.task for flight in flights), return_exceptions=True)
-        return bool(flights)
+        await asyncio.gather(*(flight.task for flight in running), return_exceptions=True)
+        return bool(running)
 
     async def get(
-        self, reference: Reference, *, tell: Tell, every_s: float = NEXT_WORD_S, patient: bool = True
+        self, reference: Reference, *, tell: Tell, every_s: float = NEXT_WORD_S, backs_off: bool = True
     ) -> Image:
         """Pulls the image, or joins the running pull. `tell` periodically receives the progress. Raises CloudlessError.
-        `patient`: wait for the backoff after a failure."""
-        words = _Words(every_s, most_s=LAST_WORD_S if patient else every_s)
-        if patient:
+        `backs_off`: wait for the backoff after a failure."""
+        schedule = _ReportSchedule(every_s, most_s=LAST_WORD_S if backs_off else every_s)
+        if backs_off:
             await self._pause(reference, tell)
-        flight = self._flights.get(reference)
+        flight = self._running.get(reference)
         if flight is None:
             failed = self._failed.get(reference)
             progress = Progress(was_full=failed is not None and failed.error.reason == DISK_FULL)
             task = asyncio.get_running_loop().create_task(self._run(reference, progress))
-            flight = self._flights[reference] = _Flight(task, progress)
-            task.add_done_callback(partial(self._landed, reference, flight))
+            flight = self._running[reference] = _RunningPull(task, progress)
+            task.add_done_callback(partial(self._finished, reference, flight))
         else:
-            UNDER_WAY.inc()
+            SHARED.inc()
         flight.waiting += 1
         try:
             while True:
-                done, _ = await asyncio.wait([flight.task], timeout=words.next_s())
+                done, _ = await asyncio.wait([flight.task], timeout=schedule.next_s())
                 if done:
                     return self._result(flight)
                 tell(PULLING, str(flight.progress))
         finally:
             flight.waiting -= 1
             if not flight.waiting and not flight.task.done():
-                if self._flights.get(reference) is flight:
-                    del self._flights[reference]  # a new caller starts a new pull
+                if self._running.get(reference) is flight:
+                    del self._running[reference]  # a new caller starts a new pull
                 flight.task.cancel()
                 await asyncio.wait([flight.task])
 
     async def _pause(self, reference: Reference, tell: Tell) -> None:
         """Waits until the backoff ends, or another caller pulls the image."""
-        told: _Failed | None = None
-        while (failed := self._failed.get(reference)) is not None and reference not in self._flights:
+        reported: _Failed | None = None
+        while (failed := self._failed.get(reference)) is not None and reference not in self._running:
             left_s = failed.until_s - self._now_s()
             if left_s <= 0:
                 return
-            if failed is not told:
-                told = failed
+            if failed is not reported:
+                reported = failed
                 tell(BACK_OFF, f"{failed.error.message}; retrying in {left_s:.0f} s")
-            await asyncio.sleep(min(left_s, _LOOK_S))
+            await asyncio.sleep(min(left_s, _POLL_S))
 
-    def _result(self, flight: _Flight) -> Image:
+    def _result(self, flight: _RunningPull) -> Image:
         error = flight.error()
         if isinstance(error, CloudlessError):
             raise error.copy()
         return flight.task.result()
 
-    def _landed(self, reference: Reference, flight: _Flight, _: object) -> None:
-        if self._flights.get(reference) is flight:
-            del self._flights[reference]
+    def _finished(self, reference: Reference, flight: _RunningPull, _: object) -> None:
+        if self._running.get(reference) is flight:
+            del self._running[reference]
         if flight.task.cancelled():
             PULLS.labels("cancelled").inc()
             if flight.refusal is None:

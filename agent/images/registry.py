@@ -31,10 +31,10 @@ from cloudless.agent.images.documents import (
     check_digest,
     digest_of,
 )
-from cloudless.agent.images.login import UNAUTHORIZED, Login
+from cloudless.agent.images.login import UNAUTHORIZED, RegistryAuth
 from cloudless.agent.images.reference import PullSecrets, Reference
 from cloudless.agent.images.settings import Host, hosts_of
-from cloudless.agent.images.slow_source import Pace
+from cloudless.agent.images.slow_source import ThroughputMonitor
 from cloudless.agent.images.transport import UNAVAILABLE, Transport, read_all, unreachable
 from cloudless.aio.backoff import exponential_delay
 from cloudless.config import RegistriesConfig
@@ -100,7 +100,7 @@ class Registry:
         if ask_secrets is not None:
             credentials = WorkloadCredentials(ask_secrets, credentials)
         self._transport = Transport(config.ca_file if has_authority else None)
-        self._login = Login(self._transport, credentials)
+        self._login = RegistryAuth(self._transport, credentials)
         self._jitter = jitter
 
     async def close(self) -> None:
@@ -110,25 +110,25 @@ class Registry:
     def hosts(self, reference: Reference) -> tuple[Host, ...]:
         """The hosts to try, in order, with the registry itself last. Recently unreachable mirrors are omitted."""
         *mirrors, own = hosts_of(reference, self._config)
-        return (*(host for host in mirrors if self.away(host) is None), own)
+        return (*(host for host in mirrors if self.unreachable_error(host) is None), own)
 
-    def away(self, host: Host) -> CloudlessError | None:
+    def unreachable_error(self, host: Host) -> CloudlessError | None:
         """The error of a recently unreachable host; None for any other."""
         until_s, why = self._avoided.get(host.url, (0.0, None))
         return why if self._now_s() < until_s else None
 
-    def note_away(self, host: Host, error: CloudlessError) -> None:
+    def mark_unreachable(self, host: Host, error: CloudlessError) -> None:
         """Prefers other hosts to this one for a minute."""
         if len(self._avoided) >= _AVOIDED_MAX:
             self._avoided.clear()
         self._avoided[host.url] = self._now_s() + _AVOIDED_S, error.copy()
 
-    def pass_over(self, host: Host, reference: Reference, error: CloudlessError) -> bool:
+    def skip_mirror(self, host: Host, reference: Reference, error: CloudlessError) -> bool:
         """Whether to try another host after this error. An unreachable mirror is avoided for a minute."""
         if not host.mirrors or error.reason not in ELSEWHERE:
             return False
         if error.reason == UNAVAILABLE:
-            self.note_away(host, error)
+            self.mark_unreachable(host, error)
         log.info("image.mirror_passed_over", mirror=host.address, image=str(reference), cause=error.message)
         return True
 
@@ -144,10 +144,10 @@ class Registry:
 
         return await self.first(reference, ask, attempts=1)
 
-    async def manifest(self, reference: Reference, wanted: str = "", *, hasty: bool = False) -> Document:
-        """The manifest or index that `wanted` (a digest; empty: the reference's own tag or digest) names. `hasty`: each
-        host is tried once, and a recently unreachable registry not at all. Raises FailedPrecondition (ImageNotFound,
-        RegistryUnauthorized, DigestMismatch, BadManifest), Unavailable."""
+    async def manifest(self, reference: Reference, wanted: str = "", *, fail_fast: bool = False) -> Document:
+        """The manifest or index that `wanted` (a digest; empty: the reference's own tag or digest) names. `fail_fast`:
+        each host is tried once, and a recently unreachable registry not at all. Raises FailedPrecondition
+        (ImageNotFound, RegistryUnauthorized, DigestMismatch, BadManifest), Unavailable."""
         wanted = wanted or reference.wanted
 
         async def ask(host: Host) -> Document:
@@ -161,14 +161,14 @@ class Registry:
                 raise mismatch(f"the manifest of {reference} from {host.address} is {digest}, not {expected}")
             return Document(digest, media_type, data)
 
-        return await self.first(reference, ask, attempts=_ATTEMPTS, hasty=hasty)
+        return await self.first(reference, ask, attempts=_ATTEMPTS, fail_fast=fail_fast)
 
-    async def small_blob(self, reference: Reference, *, digest: str, size: int, hasty: bool = False) -> bytes:
+    async def small_blob(self, reference: Reference, *, digest: str, size: int, fail_fast: bool = False) -> bytes:
         """A document that a manifest names, checked. Raises as `manifest`."""
         if size > DOCUMENT_BYTES_MAX:
             raise FailedPrecondition(f"the document {digest} of {reference} is too large", reason="BadManifest")
 
-        return await self.first(reference, lambda host: self.read_blob(host, reference, digest), hasty=hasty)
+        return await self.first(reference, lambda host: self.read_blob(host, reference, digest), fail_fast=fail_fast)
 
     async def read_blob(
         self, host: Host, reference: Reference, digest: str, *, limit: int = DOCUMENT_BYTES_MAX
@@ -180,14 +180,14 @@ class Registry:
         return data
 
     async def blob(
-        self, reference: Reference, host: Host, *, digest: str, size: int, offset: int = 0, hasty: bool = False
+        self, reference: Reference, host: Host, *, digest: str, size: int, offset: int = 0, fail_fast: bool = False
     ) -> AsyncGenerator[bytes, None]:
         """The bytes from `offset`, in frames of at most 1 MiB, not verified against the digest. A broken connection
-        resumes at its position, until `_ATTEMPTS` consecutive attempts bring no data. `hasty`: give up after fewer, and
-        on a very slow host. Raises as `manifest` does."""
+        resumes at its position, until `_ATTEMPTS` consecutive attempts bring no data. `fail_fast`: give up after fewer,
+        and on a very slow host. Raises as `manifest` does."""
         position, failures, slow = offset, 0, False
-        attempts = _MIRROR_ATTEMPTS if hasty or host.mirrors else _ATTEMPTS
-        pace = Pace(self._now_s()) if hasty else None
+        attempts = _MIRROR_ATTEMPTS if fail_fast or host.mirrors else _ATTEMPTS
+        pace = ThroughputMonitor(self._now_s()) if fail_fast else None
         while position < size:
             cut: CloudlessError | None = None
             frame = bytearray()
@@ -240,18 +240,18 @@ class Registry:
         ask: Callable[[Host], Awaitable[T]],
         *,
         attempts: int = _ATTEMPTS,
-        hasty: bool = False,
+        fail_fast: bool = False,
     ) -> T:
-        """The first successful answer. A mirror is tried once; the registry itself is retried unless `hasty`. If all
-        fail, the registry's error is raised."""
+        """The first successful answer. A mirror is tried once; the registry itself is retried unless `fail_fast`. If
+        all fail, the registry's error is raised."""
         hosts = self.hosts(reference)
         for host in hosts[:-1]:
             try:
                 return await ask(host)
             except CloudlessError as error:
-                if not self.pass_over(host, reference, error):
+                if not self.skip_mirror(host, reference, error):
                     raise
-        if hasty and (why := self.away(hosts[-1])) is not None:
+        if fail_fast and (why := self.unreachable_error(hosts[-1])) is not None:
             raise why.copy()
         failures = 0
         while True:
@@ -261,8 +261,8 @@ class Registry:
                 return answer
             except Unavailable as error:
                 failures += 1
-                self.note_away(hosts[-1], error)
-                if hasty or failures >= attempts or error.remedy:  # with a remedy, a user must act first
+                self.mark_unreachable(hosts[-1], error)
+                if fail_fast or failures >= attempts or error.remedy:  # with a remedy, a user must act first
                     raise
                 RETRIES.labels("manifest").inc()
                 await self._wait(failures, error)

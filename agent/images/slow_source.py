@@ -8,7 +8,7 @@ WINDOW_S: Final = 60.0
 WINDOW_BYTES: Final = 2**20
 
 
-class Pace:
+class ThroughputMonitor:
     """Less than 1 MiB in a minute is too slow. Times are monotonic."""
 
     def __init__(self, now_s: float) -> None:

@@ -38,7 +38,7 @@ class Sources:
         return await self._either(
             reference,
             digest,
-            lambda hasty: self._registry.manifest(reference, digest, hasty=hasty),
+            lambda fail_fast: self._registry.manifest(reference, digest, fail_fast=fail_fast),
             lambda data: Document(digest, "", data),
             progress,
         )
@@ -48,23 +48,23 @@ class Sources:
         return await self._either(
             reference,
             digest,
-            lambda hasty: self._registry.small_blob(reference, digest=digest, size=size, hasty=hasty),
+            lambda fail_fast: self._registry.small_blob(reference, digest=digest, size=size, fail_fast=fail_fast),
             lambda data: data,
             progress,
         )
 
-    def route(self, reference: Reference, digest: str, *, size: int, progress: Progress) -> Route:
-        return Route(self._registry, self._neighbours, reference, digest, size=size, progress=progress)
+    def route(self, reference: Reference, digest: str, *, size: int, progress: Progress) -> LayerSources:
+        return LayerSources(self._registry, self._neighbours, reference, digest, size=size, progress=progress)
 
     async def _either(
         self,
         reference: Reference,
         digest: str,
         ask: Callable[[bool], Awaitable[T]],
-        made_of: Callable[[bytes], T],
+        from_bytes: Callable[[bytes], T],
         progress: Progress,
     ) -> T:
-        """The argument of `ask` is `hasty`."""
+        """The argument of `ask` is `fail_fast`."""
         if not self._neighbours.reachable:
             return await ask(False)
         if not digest:
@@ -83,7 +83,7 @@ class Sources:
             refused = error.copy()
         data = await self._neighbours.document(reference, digest, progress)
         if data is not None:
-            return made_of(data)
+            return from_bytes(data)
         if not isinstance(refused, Unavailable):
             raise _also_not_on_nodes(refused)
         try:
@@ -93,8 +93,8 @@ class Sources:
 
 
 @dataclass(eq=False)
-class Route:
-    """The sources of one layer. `pieces` reads from the current source; after a failure, `goes_on` moves to the
+class LayerSources:
+    """The sources of one layer. `pieces` reads from the current source; after a failure, `advance` moves to the
     next."""
 
     registry: Registry
@@ -114,7 +114,7 @@ class Route:
         *mirrors, own = self.registry.hosts(self.reference)
         self._steps: deque[Host | None] = deque(mirrors)
         if self.neighbours.reachable:
-            if self.registry.away(own) is None:
+            if self.registry.unreachable_error(own) is None:
                 self._steps.append(own)
             self._steps.append(_OTHER_NODES)
         self._steps.append(own)
@@ -131,10 +131,12 @@ class Route:
         host = self._steps[0]
         if host is _OTHER_NODES:
             return self._transfer.pieces(offset)
-        hasty = len(self._steps) > 1
-        return self.registry.blob(self.reference, host, digest=self.digest, size=self.size, offset=offset, hasty=hasty)
+        fail_fast = len(self._steps) > 1
+        return self.registry.blob(
+            self.reference, host, digest=self.digest, size=self.size, offset=offset, fail_fast=fail_fast
+        )
 
-    def goes_on(self, error: CloudlessError, *, continued: bool) -> bool:
+    def advance(self, error: CloudlessError, *, continued: bool) -> bool:
         """Whether there is a source to try after this failure. `continued`: the attempt resumed earlier data, which may
         have been the corrupt part and is now discarded."""
         host = self._steps[0]
@@ -152,10 +154,10 @@ class Route:
             return True
         self._steps.popleft()
         if host.mirrors:
-            return self.registry.pass_over(host, self.reference, error)
+            return self.registry.skip_mirror(host, self.reference, error)
         self._refused = error
         if error.reason == UNAVAILABLE:
-            self.registry.note_away(host, error)
+            self.registry.mark_unreachable(host, error)
         return bool(self._steps) and error.reason in _NO_ANSWER
 
     def arrived(self) -> None:

@@ -33,7 +33,7 @@ _BUNDLE: Final = "application/vnd.dev.sigstore.bundle"
 _PAYLOAD_BYTES_MAX: Final = 2**20  # of a response; the limit for its descriptor's size is lower
 
 
-class Kept(Protocol):
+class SignatureStore(Protocol):
     """The signatures stored with a node's images."""
 
     async def signatures(self, digest: str) -> Sequence[Signed]: ...
@@ -43,10 +43,10 @@ class Kept(Protocol):
         ...
 
 
-class Trust:
+class SignatureVerifier:
     """Event loop only."""
 
-    def __init__(self, kept: Kept, registry: Registry) -> None:
+    def __init__(self, kept: SignatureStore, registry: Registry) -> None:
         self._kept = kept
         self._registry = registry
         self._fetched: dict[str, Sequence[Signed]] = {}  # by digest, until the image is here; bounded

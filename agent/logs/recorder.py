@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from cloudless.agent.logs import retention, run_index
-from cloudless.agent.logs.retention import Kept, KeptLogs
+from cloudless.agent.logs.retention import KeptLogs, RetainedLog
 from cloudless.agent.runtime_api import Runtime
 from cloudless.core.model import Assignment
 from cloudless.errors import CloudlessError
@@ -40,7 +40,7 @@ class LogBook:
             now_ms=retention.now_ms(),
         )
 
-    async def find(self, replica_id: str) -> Kept | None:
+    async def find(self, replica_id: str) -> RetainedLog | None:
         """The retained logs of a removed replica."""
         return await asyncio.to_thread(self.kept.find, replica_id)
 

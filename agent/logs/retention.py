@@ -29,7 +29,7 @@ _BLOCK_BYTES: Final = 4096  # files take whole blocks, which dominate the size o
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
+class RetainedLog:
     """`containers` in the order of the manifest."""
 
     namespace: str
@@ -76,7 +76,7 @@ class KeptLogs:
         if not looked:
             self.prune(now_ms=now_ms)
 
-    def find(self, replica_id: str) -> Kept | None:
+    def find(self, replica_id: str) -> RetainedLog | None:
         if not replica_id or "/" in replica_id or replica_id.startswith("."):
             return None
         return _about(self._folder / replica_id)
@@ -137,9 +137,11 @@ def _size(folder: Path) -> int:
         return 0
 
 
-def _about(folder: Path) -> Kept | None:
+def _about(folder: Path) -> RetainedLog | None:
     try:
         values = json.loads((folder / _ABOUT).read_text())
-        return Kept(values["namespace"], values["workload"], tuple(values["containers"]), int(values["kept_at_ms"]))
+        return RetainedLog(
+            values["namespace"], values["workload"], tuple(values["containers"]), int(values["kept_at_ms"])
+        )
     except (OSError, ValueError, LookupError, TypeError):
         return None

@@ -96,7 +96,7 @@ class LogWatcher:
                     loop.remove_reader(self._inotify.file)
                 await asyncio.sleep(_SETTLE_DELAY_S)  # bounds the cost of a log that is written all the time
                 self._wake.clear()
-                await self.look()
+                await self.poll()
         finally:
             if self._inotify is not None:
                 loop.remove_reader(self._inotify.file)
@@ -104,7 +104,7 @@ class LogWatcher:
                 self._inotify = None
             self._by_watch.clear()
 
-    async def look(self) -> None:
+    async def poll(self) -> None:
         """Processes the changes since the last call. `run` calls it; it also works without inotify."""
         held_now = self._due()
         if not held_now:

@@ -45,7 +45,7 @@ SETTINGS: Final = tuple(field.name for field in dataclasses.fields(OwnerConfig) 
 
 
 class OwnerWatch:
-    """Event loop only. `terms`, `verdict` and `told` are as of the last `look`; `terms` is None while they are unknown.
+    """Event loop only. `terms`, `verdict` and `told` are as of the last `poll`; `terms` is None while they are unknown.
     Only `run` calls `on_change`, whenever one of them changes."""
 
     def __init__(self, config: AgentConfig, conditions: Conditions, clock: Clock) -> None:
@@ -88,7 +88,7 @@ class OwnerWatch:
 
     async def start(self) -> None:
         """Evaluates the terms before anything runs. Idempotent."""
-        await self.look()
+        await self.poll()
         self._started = True
         await self._note()
 
@@ -98,7 +98,7 @@ class OwnerWatch:
             await wait_for_event(self._poked, _INTERVAL_S)
             self._poked.clear()
             before = self._all()
-            await self.look()
+            await self.poll()
             if self._all() != before:
                 await self._note()
                 on_change()
@@ -106,7 +106,7 @@ class OwnerWatch:
     def _all(self) -> object:
         return self.terms, self.told, self._problem, self._warning
 
-    async def look(self) -> None:
+    async def poll(self) -> None:
         """Evaluates the terms once, without calling `on_change`."""
         seen = (_stamp(self._terms_path), _stamp(self._pause_path))
         if seen != self._seen:

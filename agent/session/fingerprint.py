@@ -27,7 +27,7 @@ from cloudless.core.model import DeviceClass, DeviceInfo, Feature, NodeUsage
 
 log = structlog.get_logger(__name__)
 
-_LOOK_INTERVAL_S: Final = 60.0
+_POLL_INTERVAL_S: Final = 60.0
 _SETTLE_DELAY_S: Final = 0.1  # address changes arrive in bursts
 
 
@@ -91,7 +91,7 @@ class DeviceWatch:
             rules.apply()
             changed.set()
 
-        async def tell() -> None:
+        async def report() -> None:
             limits = owner.limits
             while True:
                 await changed.wait()
@@ -106,7 +106,7 @@ class DeviceWatch:
 
         async with asyncio.TaskGroup() as group:
             group.create_task(owner.run(note))
-            group.create_task(tell())
+            group.create_task(report())
 
     async def look(
         self,
@@ -126,7 +126,7 @@ class DeviceWatch:
         changed, source = watch_addresses(), source_address(towards())
         while True:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_LOOK_INTERVAL_S):
+                async with asyncio.timeout(_POLL_INTERVAL_S):
                     while (now_from := source_address(towards())) in ("", source):
                         await changed.wait()
                         await asyncio.sleep(_SETTLE_DELAY_S)
@@ -134,7 +134,7 @@ class DeviceWatch:
                     source = now_from
                     if self._overlay is not None:
                         self._overlay.moved()
-            came = await runtimes.look_again()
+            came = await runtimes.retry_missing()
             now, known = usage(), self.known
             link = (now.power_source or known.power_source, now.metered if now.power_source else known.metered)
             moved = addresses(system, bridge=bridge) != known.addresses

@@ -63,7 +63,7 @@ _fact_values: Final = attrgetter(*_FACT_TYPES)
 
 
 @dataclass(frozen=True, slots=True)
-class Remembered:
+class JournalContents:
     """The journal's contents. `assignments` is None if no coordinator has sent any; `lease` is None if they were
     unsigned."""
 
@@ -188,7 +188,7 @@ class Journal:
         self._owing = asyncio.Event()  # `run` has something to write
         self._writing = asyncio.Lock()
 
-    def load(self) -> Remembered:
+    def load(self) -> JournalContents:
         """Reads the files; call once, before any write. A corrupt file is moved aside. Raises OSError if the directory
         is unusable."""
         make_private_directory(self._directory)
@@ -202,7 +202,7 @@ class Journal:
         self._facts, self._coordinators = self._read(
             FACTS, lambda data: decode_facts(unframe(data, fabric=self._fabric))
         ) or ({}, ())
-        return Remembered(revision, assignments, dict(self._facts), self._coordinators, lease, time, volumes)
+        return JournalContents(revision, assignments, dict(self._facts), self._coordinators, lease, time, volumes)
 
     def _read(self, name: str, decode: Callable[[bytes], Any]) -> Any:
         path = self._directory / name

@@ -12,7 +12,7 @@ import structlog
 from prometheus_client import Counter, Gauge
 
 from cloudless.agent.core import pressure
-from cloudless.agent.core.pressure import Candidate, Limits, Reading, Volume, Word
+from cloudless.agent.core.pressure import Candidate, Limits, Reading, Resource, Volume
 from cloudless.agent.device import Conditions, System, UsageSampler
 from cloudless.agent.logs.files import rotated
 from cloudless.agent.paths import nearest_existing
@@ -29,7 +29,7 @@ log = structlog.get_logger(__name__)
 
 PRESSURE = Gauge("cloudless_node_pressure", "1 while this node is under pressure for the resource.", ["resource"])
 EVICTIONS = from_zero(
-    Counter("cloudless_evictions_total", "Replicas evicted because of node pressure.", ["resource"]), *Word
+    Counter("cloudless_evictions_total", "Replicas evicted because of node pressure.", ["resource"]), *Resource
 )
 
 EVICTED: Final = "Evicted"
@@ -70,22 +70,22 @@ class PressureWatch:
     async def run(self) -> None:
         """Checks every second, until cancelled."""
         while True:
-            await self.look()
+            await self.poll()
             await asyncio.sleep(_INTERVAL_S)
 
-    async def look(self) -> None:
+    async def poll(self) -> None:
         """Measures pressure once, and evicts a replica if necessary."""
         reading = await asyncio.to_thread(self._read)
         before = self._state.said
         decision = pressure.step(self._state, reading, self._limits(), now_ms=self.clock.monotonic_ms())
         self._state = decision.state
-        for word in Word:
+        for word in Resource:
             if (word.value in self.said) != (word.value in before):
                 step = "low->ok" if word.value in before else "ok->low"
                 log.warning("node.pressure", resource=word.value, transition=step, message=decision.stories[word])
             PRESSURE.labels(word.value).set(word.value in self.said)
         clearing = self._clears()
-        if decision.evict_for is Word.DISK and (await self._freed_space() or clearing):
+        if decision.evict_for is Resource.DISK and (await self._freed_space() or clearing):
             return
         if decision.evict_for is not None and not self._ending():
             await self._evict(decision.evict_for, decision.stories[decision.evict_for])
@@ -93,12 +93,12 @@ class PressureWatch:
     async def relieve_memory(self, story: str) -> None:
         """Evicts one replica because of `story`, unless one that was evicted is still stopping."""
         if not self._ending():
-            await self._evict(Word.MEMORY, story)
+            await self._evict(Resource.MEMORY, story)
 
     def _clears(self) -> bool:
         """Whether replicas evicted for disk pressure are still being removed. No other is evicted until a later check
         shows how much space that freed."""
-        before, self._clearing = self._clearing, Word.DISK.value in self.said and self.supervisor.clear_evicted()
+        before, self._clearing = self._clearing, Resource.DISK.value in self.said and self.supervisor.clear_evicted()
         return before or self._clearing
 
     async def _freed_space(self) -> bool:
@@ -149,13 +149,13 @@ class PressureWatch:
         evicted = (each for each in self.supervisor.reports.everything() if each.status.reason == EVICTED)
         return any(c.state == "running" for each in evicted if not each.gone for c in each.status.containers)
 
-    async def _evict(self, word: Word, story: str) -> None:
+    async def _evict(self, word: Resource, story: str) -> None:
         candidates = []
         for replica_id, assignment in sorted(self.supervisor.running().items()):
             observation = self.supervisor.reports.get(replica_id)
             if observation is None or observation.gone or observation.status.phase not in _EVICTABLE:
                 continue
-            used = await (self._memory_of if word is Word.MEMORY else self._disk_of)(replica_id, assignment)
+            used = await (self._memory_of if word is Resource.MEMORY else self._disk_of)(replica_id, assignment)
             containers = running_containers(assignment.spec)
             requests = [container.resources.requests for container in containers]
             started = [c.started_at_ms for c in observation.status.containers if c.started_at_ms]
@@ -165,9 +165,11 @@ class PressureWatch:
                     system=assignment.spec.type is WorkloadType.SYSTEM,
                     priority=assignment.spec.priority,
                     used_bytes=used,
-                    requested_bytes=sum(r.memory_bytes if word is Word.MEMORY else r.storage_bytes for r in requests),
+                    requested_bytes=sum(
+                        r.memory_bytes if word is Resource.MEMORY else r.storage_bytes for r in requests
+                    ),
                     since_ms=min(started, default=observation.status.since_ms),
-                    unlimited=word is Word.MEMORY and any(map(_is_unlimited, containers)),
+                    unlimited=word is Resource.MEMORY and any(map(_is_unlimited, containers)),
                 )
             )
         chosen = pressure.victim(candidates)
@@ -210,8 +212,8 @@ def _is_unlimited(container: Container) -> bool:
     return container.resources.unlimited and not container.resources.limits.memory_bytes
 
 
-def _uses(word: Word, chosen: Candidate) -> str:
-    what = "of memory" if word is Word.MEMORY else "of logs"
+def _uses(word: Resource, chosen: Candidate) -> str:
+    what = "of memory" if word is Resource.MEMORY else "of logs"
     return f"it uses {chosen.used_bytes / 2**20:.0f}Mi {what}, {chosen.requested_bytes / 2**20:.0f}Mi requested"
 
 

@@ -22,10 +22,10 @@ from cloudless.agent.core import model as m
 from cloudless.agent.runtime.variables import REFUSALS
 from cloudless.agent.state.status import ReportBook
 from cloudless.agent.supervisor.events import announce, count_containers, labels_of
-from cloudless.agent.supervisor.host_ports import Serving, has_host_ports
-from cloudless.agent.supervisor.operations import Operator
+from cloudless.agent.supervisor.host_ports import HostPortRouter, has_host_ports
+from cloudless.agent.supervisor.operations import OperationRunner
 from cloudless.agent.supervisor.probes import Prober
-from cloudless.agent.supervisor.resync import Looking
+from cloudless.agent.supervisor.resync import Resyncer
 from cloudless.agent.supervisor.tracing import ReplicaTrace
 from cloudless.agent.supervisor.volumes import Volumes
 from cloudless.aio.tasks import TaskSet, cancel_all
@@ -55,7 +55,7 @@ class LocalReplica:
 
 
 @dataclass(eq=False)
-class Effects:
+class EffectExecutor:
     """Executes effects for one agent. Event loop only.
 
     `replicas` is a live view of the node's replicas. `post` delivers an event to a replica, and `remember` journals its
@@ -65,10 +65,10 @@ class Effects:
 
     replicas: Mapping[str, LocalReplica]
     _: KW_ONLY
-    operator: Operator
+    runner: OperationRunner
     prober: Prober
-    looking: Looking
-    serving: Serving
+    resyncer: Resyncer
+    port_router: HostPortRouter
     reports: ReportBook
     runtime_name: Callable[[WorkloadSpec], str]
     withdrawn: Callable[[str], Awaitable[None]] | None
@@ -84,7 +84,7 @@ class Effects:
         """Executes or starts the effects of the replica's latest step."""
         state = local.state
         if state.assignment is not None and has_host_ports(state.assignment):
-            self.serving.put(
+            self.port_router.put(
                 replica_id,
                 workload=f"{state.assignment.namespace}/{state.assignment.workload}",
                 ready=state.phase is ReplicaPhase.READY,
@@ -102,8 +102,8 @@ class Effects:
 
     def _carry_out(self, replica_id: str, local: LocalReplica, effect: m.Effect) -> None:
         match effect:
-            case m.Look():
-                self.looking.mark(replica_id)
+            case m.Observe():
+                self.resyncer.mark(replica_id)
             case m.EnsureSandbox() | m.StartContainer() | m.StopContainer() | m.RemoveSandbox():
                 self._tasks.spawn(self._operate(replica_id, local, effect))
             case m.RunProbe():
@@ -112,20 +112,20 @@ class Effects:
                 self._tasks.spawn(self._pre_stop(replica_id, effect))
             case m.ReportStatus(status):
                 local.reported = status
-                if status.phase is ReplicaPhase.READY and self._is_yet_to_serve(replica_id, local):
+                if status.phase is ReplicaPhase.READY and self._awaits_forwarding(replica_id, local):
                     self._tasks.spawn(self._report_when_served(replica_id, local, status))
                 else:
                     self._report(replica_id, local, status)
             case m.ReportGone():
                 log.info("replica.gone", **labels_of(replica_id, local.state.assignment))
-                self.looking.gone(replica_id)
+                self.resyncer.gone(replica_id)
                 if local.state.assignment is not None:
                     self.reports.put_gone(replica_id)
                     self.reports.set_assigned(replica_id, local.assigned)
                 local.trace.end("Gone")
                 if not local.assigned:
                     self.drop(replica_id)
-            case m.Remember(facts):
+            case m.SaveFacts(facts):
                 self.remember(replica_id, facts)
             case m.AnnouncePhase() | m.AnnounceEnd() | m.AnnouncePreStop() | m.AnnounceProbeFailure():
                 announce(effect, labels_of(replica_id, local.state.assignment))
@@ -155,9 +155,9 @@ class Effects:
             local.trace.reported(status.phase)
         count_containers(each.state for each in self.replicas.values())
 
-    def _is_yet_to_serve(self, replica_id: str, local: LocalReplica) -> bool:
+    def _awaits_forwarding(self, replica_id: str, local: LocalReplica) -> bool:
         """Whether the replica was last reported as not ready, and its host ports do not forward to it yet."""
-        if not has_host_ports(local.state.assignment) or self.serving.is_told(replica_id):
+        if not has_host_ports(local.state.assignment) or self.port_router.is_forwarded(replica_id):
             return False
         known = self.reports.get(replica_id)
         return known is not None and known.status is not None and known.status.phase is not ReplicaPhase.READY
@@ -165,7 +165,7 @@ class Effects:
     async def _report_when_served(self, replica_id: str, local: LocalReplica, status: ReplicaStatus) -> None:
         """Reports Ready once the host ports forward, as clients then send requests immediately. Skipped if a newer
         status was reported meanwhile."""
-        await self.serving.admitted(replica_id)
+        await self.port_router.admitted(replica_id)
         if local.reported is status and self.replicas.get(replica_id) is local:
             self._report(replica_id, local, status)
 
@@ -173,14 +173,14 @@ class Effects:
 
     async def _operate(self, replica_id: str, local: LocalReplica, operation: m.Operation) -> None:
         if isinstance(operation, m.StopContainer):  # withdraw it from traffic before stopping it
-            await self.serving.withdrawn(replica_id)
+            await self.port_router.withdrawn(replica_id)
             if self.withdrawn is not None:
                 await self.withdrawn(replica_id)
         event: m.Event | None = None
         if isinstance(operation, m.StartContainer):
             event = await self._prepare_image(replica_id, local, operation)
         if event is None:
-            event = await self.operator.run(replica_id, operation, local.state.assignment, parent=local.trace.parent)
+            event = await self.runner.run(replica_id, operation, local.state.assignment, parent=local.trace.parent)
         local.operations_ended += 1
         if self.replicas.get(replica_id) is local:
             self._post_redacted(replica_id, event)
@@ -194,7 +194,7 @@ class Effects:
                 self._post_redacted(replica_id, m.ImageAwaited(operation.container, reason, message))
 
         async def prepare() -> m.OperationFailed | None:
-            failure = await self.operator.prepare_image(operation, tell=tell, parent=local.trace.parent)
+            failure = await self.runner.prepare_image(operation, tell=tell, parent=local.trace.parent)
             if failure is None and operation.assignment.volumes and self.volumes is not None:
                 await self.volumes.admit(lambda: local.state.assignment, tell=tell)
             return failure

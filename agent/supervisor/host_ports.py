@@ -33,7 +33,7 @@ def has_host_ports(assignment: Assignment | None) -> bool:
     return assignment is not None and any(p.host_port for c in running_containers(assignment.spec) for p in c.ports)
 
 
-class Serving:
+class HostPortRouter:
     """Tracks which replicas serve their host ports. Event loop only. Replicas without host ports are not tracked."""
 
     def __init__(self, runtime: Runtime) -> None:
@@ -42,11 +42,11 @@ class Serving:
         # the workload of each stopping replica that was ready and is not yet withdrawn
         self._leaving: dict[str, str] = {}
         self._workloads: dict[str, str] = {}
-        self._told: frozenset[str] | None = None
+        self._forwarded: frozenset[str] | None = None
         self._again = False
         self._changed = asyncio.Event()
         self._changed.set()  # an empty set must be sent too
-        self._was_told = asyncio.Condition()
+        self._synced = asyncio.Condition()
 
     def put(self, replica_id: str, *, workload: str, ready: bool, stopping: bool = False) -> None:
         """Records the current state of a replica with host ports; `workload` is namespace/name. Idempotent."""
@@ -74,15 +74,15 @@ class Serving:
         self._again = True
         self._changed.set()
 
-    def is_told(self, replica_id: str) -> bool:
+    def is_forwarded(self, replica_id: str) -> bool:
         """Whether the runtime forwards new connections to this replica."""
-        return self._told is not None and replica_id in self._told
+        return self._forwarded is not None and replica_id in self._forwarded
 
     async def admitted(self, replica_id: str) -> None:
         """Waits until the replica gets new connections or is no longer ready, with a timeout."""
         try:
-            async with asyncio.timeout(_ADMISSION_S), self._was_told:
-                await self._was_told.wait_for(lambda: self.is_told(replica_id) or replica_id not in self._ready)
+            async with asyncio.timeout(_ADMISSION_S), self._synced:
+                await self._synced.wait_for(lambda: self.is_forwarded(replica_id) or replica_id not in self._ready)
         except TimeoutError:
             log.warning("serving.not_admitted", replica=replica_id)
 
@@ -90,11 +90,11 @@ class Serving:
         """Waits until the replica gets no new connections, with a timeout."""
         if self._leaving.pop(replica_id, None) is not None:
             self._changed.set()
-        if replica_id not in self._ready and (self._told is None or replica_id not in self._told):
+        if replica_id not in self._ready and (self._forwarded is None or replica_id not in self._forwarded):
             return
         try:
-            async with asyncio.timeout(_WITHDRAWAL_S), self._was_told:
-                await self._was_told.wait_for(lambda: self._told is None or replica_id not in self._told)
+            async with asyncio.timeout(_WITHDRAWAL_S), self._synced:
+                await self._synced.wait_for(lambda: self._forwarded is None or replica_id not in self._forwarded)
         except TimeoutError:
             log.warning("serving.not_withdrawn", replica=replica_id)
 
@@ -106,7 +106,7 @@ class Serving:
             self._changed.clear()
             ready = self._to_serve()
             self._workloads = {replica_id: self._workloads[replica_id] for replica_id in self._ready}
-            if ready == self._told and not self._again:
+            if ready == self._forwarded and not self._again:
                 continue
             self._again = False
             try:
@@ -119,6 +119,6 @@ class Serving:
                 self._changed.set()
                 await asyncio.sleep(_RETRY_DELAY_S)
                 continue
-            async with self._was_told:
-                self._told = ready
-                self._was_told.notify_all()
+            async with self._synced:
+                self._forwarded = ready
+                self._synced.notify_all()

@@ -25,8 +25,8 @@ from cloudless.core.model import Assignment
 log = structlog.get_logger(__name__)
 
 # The event loop's clock stops during suspend, so leases are also checked periodically.
-_LOOK_INTERVAL_S: Final = 15.0
-_LOOK_INTERVAL_S_MIN: Final = 0.01
+_POLL_INTERVAL_S: Final = 15.0
+_POLL_INTERVAL_S_MIN: Final = 0.01
 _SAVE_DELAY_MS_MIN: Final = 15_000
 _SAVE_DELAY_MS_MAX: Final = 600_000
 
@@ -143,12 +143,12 @@ class Tenure:
 
     def _delay_s(self, assignments: Iterable[Assignment]) -> float:
         if self.lease is None:
-            return _LOOK_INTERVAL_S
+            return _POLL_INTERVAL_S
         now_ms = self.now_ms()
         ends_ms = rules.next_end_ms(self.lease, assignments, now_ms=now_ms)
         if ends_ms is None:
-            return _LOOK_INTERVAL_S
-        return min(max((ends_ms - now_ms) / 1000, _LOOK_INTERVAL_S_MIN), _LOOK_INTERVAL_S)
+            return _POLL_INTERVAL_S
+        return min(max((ends_ms - now_ms) / 1000, _POLL_INTERVAL_S_MIN), _POLL_INTERVAL_S)
 
     async def _save_if_due(self, save: Callable[[TimePoint], Awaitable[None]]) -> None:
         if self._boottime() - self._saved_at_ms >= self._save_delay_ms:

@@ -50,7 +50,7 @@ def sandbox_of(assignment: Assignment) -> Sandbox:
 
 
 @dataclass(eq=False)
-class Operator:
+class OperationRunner:
     """Runs at most `operations_at_once` operations at a time. Stops have a separate, fixed limit."""
 
     runtime: Runtime

@@ -29,11 +29,11 @@ _SUBSCRIBED_DELAY_S: Final = 1.0
 
 
 @dataclass(eq=False)
-class Looking:
+class Resyncer:
     """Observes the runtime for one agent. Event loop only.
 
     `post` delivers an event to a replica. `operations_ended` counts a replica's finished operations; None for an
-    unknown replica. `surveyed` receives all sandboxes found, by replica, and the ids of those removed during the
+    unknown replica. `listed_all` receives all sandboxes found, by replica, and the ids of those removed during the
     listing. `resyncing` is called when a full resync starts.
     """
 
@@ -42,13 +42,13 @@ class Looking:
     resync_interval_s: float
     post: Callable[[str, m.Event], None]
     operations_ended: Callable[[str], int | None]
-    surveyed: Callable[[Mapping[str, SandboxView], frozenset[str]], None]
+    listed_all: Callable[[Mapping[str, SandboxView], frozenset[str]], None]
     resyncing: Callable[[], None]
 
     def __post_init__(self) -> None:
         self._marked: set[str] = set()
         self._wanted = asyncio.Event()
-        self._survey_wanted = True
+        self._full_wanted = True
         self._gone: set[str] = set()  # replicas removed since the listing began
 
     def mark(self, replica_id: str) -> None:
@@ -62,7 +62,7 @@ class Looking:
 
     def resync(self) -> None:
         """Observes every replica again, and looks for orphaned sandboxes."""
-        self._survey_wanted = True
+        self._full_wanted = True
         self._wanted.set()
         self.resyncing()
 
@@ -71,8 +71,8 @@ class Looking:
         self._wanted.set()
         async with asyncio.TaskGroup() as group:
             group.create_task(self._follow_events())
-            group.create_task(self._look_when_wanted())
-            group.create_task(self._resync_now_and_then())
+            group.create_task(self._list_when_wanted())
+            group.create_task(self._resync_periodically())
 
     async def _follow_events(self) -> None:
         backoff = Backoff(first_s=_RETRY_DELAY_S_MIN, max_s=_RETRY_DELAY_S_MAX)
@@ -93,19 +93,19 @@ class Looking:
             await asyncio.sleep(backoff.fail())
             self.resync()
 
-    async def _resync_now_and_then(self) -> None:
+    async def _resync_periodically(self) -> None:
         while True:
             await asyncio.sleep(self.resync_interval_s)
             self.resync()
 
-    async def _look_when_wanted(self) -> None:
+    async def _list_when_wanted(self) -> None:
         backoff = Backoff(first_s=_RETRY_DELAY_S_MIN, max_s=_RETRY_DELAY_S_MAX)
         rest: asyncio.TimerHandle | None = None  # retries the replicas that a partial listing did not cover
         while True:
             await self._wanted.wait()
             self._wanted.clear()
             marked, self._marked = self._marked, set()
-            survey, self._survey_wanted = self._survey_wanted, False
+            full, self._full_wanted = self._full_wanted, False
             self._gone.clear()
             ended = {replica_id: self.operations_ended(replica_id) for replica_id in sorted(marked)}
             try:
@@ -114,18 +114,18 @@ class Looking:
             except ListedInPart as error:
                 log.warning("runtime.listed_in_part", cause=str(error), retry_in_ms=backoff.delay_ms)
                 views = {view.replica_id: view for view in error.views}
-                told = {replica_id for replica_id in marked if error.tells_of(replica_id)}
-                self._marked |= marked - told
-                ended = {replica_id: before for replica_id, before in ended.items() if replica_id in told}
-                self._survey_wanted |= survey
-                survey = False
+                covered = {replica_id for replica_id in marked if error.tells_of(replica_id)}
+                self._marked |= marked - covered
+                ended = {replica_id: before for replica_id, before in ended.items() if replica_id in covered}
+                self._full_wanted |= full
+                full = False
                 if rest is not None:
                     rest.cancel()
                 rest = asyncio.get_running_loop().call_later(backoff.fail(), self._wanted.set)
             except (CloudlessError, TimeoutError, OSError) as error:
                 log.warning("runtime.list_failed", cause=str(error) or "timed out", retry_in_ms=backoff.delay_ms)
                 self._marked |= marked
-                self._survey_wanted |= survey
+                self._full_wanted |= full
                 await asyncio.sleep(backoff.fail())
                 self._wanted.set()
                 continue
@@ -139,5 +139,5 @@ class Looking:
                     self.mark(replica_id)
                 else:
                     self.post(replica_id, m.Observed(views.get(replica_id)))
-            if survey:
-                self.surveyed(views, frozenset(self._gone))
+            if full:
+                self.listed_all(views, frozenset(self._gone))

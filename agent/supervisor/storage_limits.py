@@ -36,10 +36,10 @@ class StorageWatch:
         """Checks every five seconds, or less often if measuring is slow, until cancelled."""
         while True:
             began = time.monotonic()
-            await self.look()
+            await self.poll()
             await asyncio.sleep(max(_INTERVAL_S, (time.monotonic() - began) / _SHARE_OF_TIME))
 
-    async def look(self) -> None:
+    async def poll(self) -> None:
         """Checks each replica that has a limit once."""
         for replica_id, assignment in sorted(self._supervisor.running().items()):
             if not _is_limited(assignment.spec):

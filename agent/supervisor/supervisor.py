@@ -24,13 +24,13 @@ from cloudless.agent.state.journal import Journal
 from cloudless.agent.state.signed_assignments import Granted, Renewal
 from cloudless.agent.state.status import ReportBook
 from cloudless.agent.supervisor.events import count_containers, labels_of
-from cloudless.agent.supervisor.executor import Effects, LocalReplica
-from cloudless.agent.supervisor.host_ports import Serving
+from cloudless.agent.supervisor.executor import EffectExecutor, LocalReplica
+from cloudless.agent.supervisor.host_ports import HostPortRouter
 from cloudless.agent.supervisor.leases import Tenure
-from cloudless.agent.supervisor.operations import BeforeRemoval, Operator
+from cloudless.agent.supervisor.operations import BeforeRemoval, OperationRunner
 from cloudless.agent.supervisor.probes import Prober
-from cloudless.agent.supervisor.resync import Looking
-from cloudless.agent.supervisor.tracing import Causes
+from cloudless.agent.supervisor.resync import Resyncer
+from cloudless.agent.supervisor.tracing import TraceParents
 from cloudless.agent.supervisor.volumes import VolumeDisk, Volumes
 from cloudless.aio.clock import Clock
 from cloudless.core.model import Assignment, ReplicaPhase
@@ -78,17 +78,17 @@ class Supervisor:
         self.reports = ReportBook(self._trace_of)
         self.ready = asyncio.Event()
         self.revision = 0
-        self.causes = Causes()
+        self.causes = TraceParents()
         self._journal = journal
         self._clock = clock
         self._jitter = jitter
-        self._serving = Serving(runtime)
-        self._looking = Looking(
+        self._port_router = HostPortRouter(runtime)
+        self._resyncer = Resyncer(
             runtime,
             resync_interval_s=resync_interval_s,
             post=self._post,
             operations_ended=self._operations_ended,
-            surveyed=self._surveyed,
+            listed_all=self._listed_all,
             resyncing=self._resyncing,
         )
         self._replicas: dict[str, LocalReplica] = {}
@@ -97,14 +97,14 @@ class Supervisor:
             replicas=lambda: (local.state for local in self._replicas.values()),
             epochs_changed=self._apply_hold,
         )
-        self._effects = Effects(
+        self._effects = EffectExecutor(
             self._replicas,
-            operator=Operator(
+            runner=OperationRunner(
                 runtime, operations_at_once=operations_at_once, logbook=logbook, before_removal=before_removal
             ),
             prober=prober,
-            looking=self._looking,
-            serving=self._serving,
+            resyncer=self._resyncer,
+            port_router=self._port_router,
             reports=self.reports,
             runtime_name=runtime_name or (lambda _spec: runtime.name),
             withdrawn=withdrawn,
@@ -115,7 +115,7 @@ class Supervisor:
         )
         self._facts: dict[str, tuple[m.ContainerFacts, ...]] = {}
         self._assignments: dict[str, Assignment] | None = None
-        self._strangers: frozenset[str] = frozenset()  # sandboxes found before any assignments were known
+        self._unclaimed: frozenset[str] = frozenset()  # sandboxes found before any assignments were known
         self._inbox: deque[tuple[str, m.Event]] = deque()
         self._stepping = False
         self._assigning = asyncio.Lock()
@@ -126,13 +126,13 @@ class Supervisor:
 
     def load(self) -> None:
         """Reads the journal. Call once, before any other method. Raises OSError if its directory is unusable."""
-        remembered = self._journal.load()
-        self._facts = dict(remembered.facts)
-        self.revision = remembered.revision
-        if remembered.assignments is not None:
-            self._assignments = {a.replica_id: a for a in remembered.assignments}
-        self.volumes.assign(remembered.volumes)
-        self._tenure.resume(remembered.lease, remembered.time)
+        journaled = self._journal.load()
+        self._facts = dict(journaled.facts)
+        self.revision = journaled.revision
+        if journaled.assignments is not None:
+            self._assignments = {a.replica_id: a for a in journaled.assignments}
+        self.volumes.assign(journaled.volumes)
+        self._tenure.resume(journaled.lease, journaled.time)
         assigned = None if self._assignments is None else len(self._assignments)
         log.info("supervisor.loaded", revision=self.revision, assignments=assigned)
 
@@ -141,8 +141,8 @@ class Supervisor:
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._journal.run())
-                group.create_task(self._looking.run())
-                group.create_task(self._serving.run(self.ready))
+                group.create_task(self._resyncer.run())
+                group.create_task(self._port_router.run(self.ready))
                 group.create_task(self.volumes.run(self.ready))
                 group.create_task(
                     self._tenure.run(
@@ -187,8 +187,8 @@ class Supervisor:
             self._tenure.take(granted.lease if granted else None)
             log.info("assignments.received", revision=revision, assignments=len(wanted))
             if self.ready.is_set():
-                self._carry_out(self._strangers)
-                self._strangers = frozenset()
+                self._reconcile(self._unclaimed)
+                self._unclaimed = frozenset()
                 if granted is not None and granted.volumes:
                     self._apply_hold()
             return True
@@ -315,7 +315,7 @@ class Supervisor:
 
     # Planning --------------------------------------------------------------------------------------------
 
-    def _carry_out(self, found: frozenset[str], views: Mapping[str, SandboxView] | None = None) -> None:
+    def _reconcile(self, found: frozenset[str], views: Mapping[str, SandboxView] | None = None) -> None:
         """Reconciles the assigned, known and found replicas. `views`, if given, are current."""
         known = {r: local.state.assignment if local.assigned else None for r, local in self._replicas.items()}
         causes = self.causes.take()
@@ -343,7 +343,7 @@ class Supervisor:
                     self._replicas[replica_id] = LocalReplica(state, assigned=False)
                     self._post(replica_id, m.SomethingChanged())
                 case plan.LeaveAlone(replica_id):
-                    self._strangers |= {replica_id}
+                    self._unclaimed |= {replica_id}
         for replica_id in sorted(set(self._facts) - set(self._assignments or ()) - set(self._replicas)):
             if self._assignments is not None:
                 self._forget_facts(replica_id)
@@ -436,7 +436,7 @@ class Supervisor:
     # Observing -------------------------------------------------------------------------------------------
 
     def _resyncing(self) -> None:
-        self._serving.refresh()
+        self._port_router.refresh()
         for replica_id in list(self._replicas):
             self._post(replica_id, m.SomethingChanged())
 
@@ -444,9 +444,9 @@ class Supervisor:
         local = self._replicas.get(replica_id)
         return local.operations_ended if local else None
 
-    def _surveyed(self, views: Mapping[str, SandboxView], gone: frozenset[str]) -> None:
-        self._strangers = frozenset()
-        self._carry_out(frozenset(views) - gone, views)
+    def _listed_all(self, views: Mapping[str, SandboxView], gone: frozenset[str]) -> None:
+        self._unclaimed = frozenset()
+        self._reconcile(frozenset(views) - gone, views)
         if not self.ready.is_set():
             log.info("supervisor.ready", found=len(views), replicas=len(self._replicas))
             self.ready.set()

@@ -54,7 +54,7 @@ class ReplicaTrace:
         self.parent = self._span = self._timer = None
 
 
-class Causes:
+class TraceParents:
     """The traceparents that came with the newest assignments, until these are acted on."""
 
     def __init__(self) -> None:

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from cloudless.agent.runtime.process.state import ReplicaFolder
+from cloudless.agent.runtime.process.state import ReplicaDirectory
 from cloudless.dev.fabric import LocalFabric
 from cloudless.testing.ctl import here, items
 
@@ -71,7 +71,7 @@ def listing(top: Path) -> dict[str, Any]:
 def test_a_tree_there_and_back(fabric: LocalFabric, work: Path, tree: Path, tmp_path: Path) -> None:
     here(fabric, "cp", str(tree), "workload/box:/tmp/there")
     assert listing(work / "there") == listing(tree)
-    own = ReplicaFolder(work.parent.parent, work.parent.name).user if os.geteuid() == 0 else os.geteuid()
+    own = ReplicaDirectory(work.parent.parent, work.parent.name).user if os.geteuid() == 0 else os.geteuid()
     assert (work / "there/program").stat().st_uid == own, "as the program's own user"
     here(fabric, "cp", str(tree), "box:/tmp/there")  # a folder by now: goes into it
     assert listing(work / "there/tree") == listing(tree)

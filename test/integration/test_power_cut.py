@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 
 from cloudless.agent.runtime.containerd import ContainerdRuntime
 from cloudless.agent.runtime.containerd.volumes.storage import why_no_limits
-from cloudless.agent.runtime.process.state import ReplicaFolder
+from cloudless.agent.runtime.process.state import ReplicaDirectory
 from cloudless.agent.runtime.wasm.modules import MAGIC, Modules
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.aio.clock import SystemClock
@@ -82,10 +82,10 @@ def test_a_process_runtime_knows_its_sandbox(disk):
     port = ContainerPort(name="http", container_port=80)
     spec = WorkloadSpec(containers=(Container(name="main", process=("x",), ports=(port,)),))
     with disk.until_a_power_cut() as folder:
-        ReplicaFolder(folder, "r1").create(Sandbox("r1", "default", "web", 1, spec), user=1234)
-        before = ReplicaFolder(folder, "r1").view(())
+        ReplicaDirectory(folder, "r1").create(Sandbox("r1", "default", "web", 1, spec), user=1234)
+        before = ReplicaDirectory(folder, "r1").view(())
     with disk.mounted() as folder:
-        after = ReplicaFolder(folder, "r1")
+        after = ReplicaDirectory(folder, "r1")
         assert after.view(()) == before
         assert (before.namespace, after.user) == ("default", 1234)
 

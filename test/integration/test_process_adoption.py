@@ -117,7 +117,7 @@ async def test_what_runs_outlives_a_killed_agent_and_its_log_goes_on(device):
     agent = device.agent(script)
     assert agent.stdout.readline() == "starting\n"
     assert agent.stdout.readline() == "started\n"
-    pid = state.ReplicaFolder(device.directory, "r1").attempt("main").program.pid
+    pid = state.ReplicaDirectory(device.directory, "r1").attempt("main").program.pid
     agent.send_signal(signal.SIGKILL)
     agent.wait()
     runtime = await device.open()
@@ -185,7 +185,7 @@ async def test_a_container_that_appears_during_a_start_is_not_waited_for(device,
     sandbox = Sandbox("r1", "default", "web", 1, WorkloadSpec(containers=(container,)))
     await runtime.ensure_sandbox(sandbox)
     running = await runtime.start_container(sandbox, container, attempt=0)
-    monkeypatch.setattr(state.ReplicaFolder, "attempt", lambda *_: monkeypatch.undo())  # not found, once
+    monkeypatch.setattr(state.ReplicaDirectory, "attempt", lambda *_: monkeypatch.undo())  # not found, once
     async with asyncio.timeout(3):
         with pytest.raises(Unavailable, match="has just started"):
             await runtime.start_container(sandbox, container, attempt=0)
@@ -200,7 +200,7 @@ async def test_a_killed_supervisor_takes_its_container_with_it(device):
     await runtime.ensure_sandbox(sandbox)
     await runtime.start_container(sandbox, container, attempt=0)
     events = runtime.events()
-    attempt = state.ReplicaFolder(device.directory, "r1").attempt("main")
+    attempt = state.ReplicaDirectory(device.directory, "r1").attempt("main")
     os.kill(attempt.shim.pid, signal.SIGKILL)
     async with asyncio.timeout(60):
         async for event in events:
@@ -226,7 +226,7 @@ async def test_after_a_reboot_nothing_runs_and_no_stranger_is_touched(device):
     await runtime.close()
     with subprocess.Popen(["sleep", "1000"]) as stranger:
         try:
-            attempt = state.ReplicaFolder(device.directory, "r1").attempt("main")
+            attempt = state.ReplicaDirectory(device.directory, "r1").attempt("main")
             attempt.file("exit").unlink()
             start = records.start_time(stranger.pid)
             fields = {key: values[0] for key, values in attempt.status.items()}
@@ -258,7 +258,7 @@ async def test_a_supervisor_is_small(device):
     sandbox = Sandbox("r1", "default", "web", 1, WorkloadSpec(containers=(container,)))
     await runtime.ensure_sandbox(sandbox)
     await runtime.start_container(sandbox, container, attempt=0)
-    attempt = state.ReplicaFolder(device.directory, "r1").attempt("main")
+    attempt = state.ReplicaDirectory(device.directory, "r1").attempt("main")
     rollup = dict(
         line.split(":", 1) for line in Path(f"/proc/{attempt.shim.pid}/smaps_rollup").read_text().splitlines()[1:]
     )

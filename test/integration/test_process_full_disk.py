@@ -81,7 +81,7 @@ async def test_how_a_container_ended_is_known_and_who_filled_the_disk_can_go(dis
 async def test_an_end_that_cannot_be_written_is_kept_in_memory(disk, runtime, monkeypatch):
     """Of a container whose supervisor was killed, so that the agent writes down its end."""
     await start(runtime, "hog", "exec sleep 1000")
-    attempt = state.ReplicaFolder(disk / "process", "hog").attempt("main")
+    attempt = state.ReplicaDirectory(disk / "process", "hog").attempt("main")
     whole = records.write
 
     def write(path, fields):

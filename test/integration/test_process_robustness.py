@@ -125,7 +125,7 @@ async def test_a_job_that_ends_well_because_the_device_goes_down_is_not_done(run
     async with asyncio.timeout(60):
         while log.read_text() != "ready\n":
             await asyncio.sleep(0.01)
-    attempt = state.ReplicaFolder(runtime._directory, "r1").attempt("main")
+    attempt = state.ReplicaDirectory(runtime._directory, "r1").attempt("main")
     for process in (attempt.shim, attempt.program):
         process.send(signal.SIGTERM)
     assert (await ended(runtime)).exit_code == 128 + signal.SIGTERM

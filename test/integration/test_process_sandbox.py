@@ -354,7 +354,7 @@ async def test_an_exec_is_as_confined_as_its_container(bench):
     session = await bench.runtime.exec(ExecRequest(sandbox.replica_id, "main", (*SHELL, script)))
     try:
         output = b"".join([data async for _, data in session.output()]).decode().split()
-        own = state.ReplicaFolder(bench.directory, sandbox.replica_id).user if ROOT else os.geteuid()
+        own = state.ReplicaDirectory(bench.directory, sandbox.replica_id).user if ROOT else os.geteuid()
         assert output == [str(own), "y", "denied", "denied"]
     finally:
         await session.close()

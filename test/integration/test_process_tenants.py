@@ -61,7 +61,7 @@ class Device:
                 await asyncio.sleep(0.01)
 
     def folder(self, replica):
-        return state.ReplicaFolder(self._directory, replica)
+        return state.ReplicaDirectory(self._directory, replica)
 
 
 def user_of(pid):
@@ -92,7 +92,7 @@ async def test_a_replica_cannot_signal_another(device, monkeypatch):
 async def test_a_terminal_into_a_replica_is_nobody_elses(device, monkeypatch, context, mounts):
     """Not even that of a replica whose workload asks for the same user."""
     if not mounts:
-        monkeypatch.setattr(confine.Abilities, "private_tmp", False)
+        monkeypatch.setattr(confine.Confinement, "private_tmp", False)
     names = []
     openpty = os.openpty
 
@@ -157,8 +157,8 @@ async def test_on_a_device_with_few_user_ids_replicas_share_one(device, monkeypa
 
 async def test_a_replica_of_an_earlier_version_gets_its_own_user_and_keeps_its_files(device, monkeypatch):
     with monkeypatch.context() as earlier:
-        earlier.setattr(state.ReplicaFolder, "user", None)
-        earlier.setattr(state.ReplicaFolder, "hand_over", lambda *_: None)
+        earlier.setattr(state.ReplicaDirectory, "user", None)
+        earlier.setattr(state.ReplicaDirectory, "hand_over", lambda *_: None)
         await device.start("old", "mkdir -m 700 kept; echo 1 > kept/file; ln -s /etc/passwd kept/link; sleep 1000")
         side = await device.start("old", container="side")
         assert user_of(side) == SHARED

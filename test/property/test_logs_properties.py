@@ -81,7 +81,7 @@ def test_a_follower_sees_every_byte_in_order_through_rotations(writes, limit: in
         watcher = LogWatcher(max_bytes=limit)
         path.touch()
         watcher.watch([path])
-        await watcher.look()
+        await watcher.poll()
         reader = LogReader(path, watcher)
         over = False
         got = b""
@@ -99,7 +99,7 @@ def test_a_follower_sees_every_byte_in_order_through_rotations(writes, limit: in
                 with path.open("ab") as file:
                     file.write(data)
                 written += data
-                await watcher.look()
+                await watcher.poll()
                 async with asyncio.timeout(60):
                     while len(got) + len(reader._pending) < len(written):  # the beginning of a line is held back
                         await asyncio.sleep(0)
@@ -127,7 +127,7 @@ def test_since_and_timestamps_follow_the_times_of_writing(steps, since: int) -> 
                 file.write(words + b"\n")
             os.utime(path, ns=(now * 1_000_000, now * 1_000_000))
             times.append(now)
-            await watcher.look()
+            await watcher.poll()
         asked = 1_700_000_000_000 + since
         got = await read(path, watcher, since_ms=asked)
         assert got == b"".join(w + b"\n" for (w, _), t in zip(steps, times, strict=True) if t >= asked)

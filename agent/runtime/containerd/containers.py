@@ -133,15 +133,17 @@ class Containers:
             return None
         return await self._view(record, await self._tasks.process(container_id), settle=settle)
 
-    async def look(self, record: containers_pb2.Container, task: process_pb2.Process | None) -> ContainerView | None:
+    async def observe(self, record: containers_pb2.Container, task: process_pb2.Process | None) -> ContainerView | None:
         """Like `present`, for a listed container. A new exit is recorded under the lock. A container with neither task
         nor exit is queried again, because containerd omits slow shims from its list. A hanging operation on the replica
         does not block the listing of others."""
-        view = await self._look(record, task)
+        view = await self._observe(record, task)
         volumes = _volumes(record, view.replica_id) if view is not None else ()
         return replace(view, volumes=volumes) if view is not None and volumes else view
 
-    async def _look(self, record: containers_pb2.Container, task: process_pb2.Process | None) -> ContainerView | None:
+    async def _observe(
+        self, record: containers_pb2.Container, task: process_pb2.Process | None
+    ) -> ContainerView | None:
         lost = task is None and labels.read_exit(record.labels) is None and record.id not in self._starting
         if lost or (task is not None and task.status == process_pb2.STOPPED):
             lock = self._lock(record.labels[labels.REPLICA])

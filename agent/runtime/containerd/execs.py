@@ -52,7 +52,7 @@ class ContainerdExec:
         self._kills_descendants = request.kill_descendants
         self._pid = 0  # on the host; 0: not known
         self._directory = fifos / self._id
-        self._whole = memory / self._id if memory is not None else None
+        self._full_spec = memory / self._id if memory is not None else None
         self._stdin: FifoWriter | None = None
         self._outputs: list[tuple[bool, FifoReader]] = []
         self._waiter: asyncio.Task[int] | None = None
@@ -178,8 +178,8 @@ class ContainerdExec:
             self._stdin = FifoWriter(self._directory / "stdin")
 
     async def _launch(self, process: dict[str, Any], request: ExecRequest) -> None:
-        if self._whole is not None:
-            keep_in_memory(self._whole, process)
+        if self._full_spec is not None:
+            keep_in_memory(self._full_spec, process)
             process = {**process, "env": []}
         create = tasks_pb2.ExecProcessRequest(
             container_id=self._container_id,
@@ -201,7 +201,7 @@ class ContainerdExec:
                 raise FailedPrecondition("the container is not running", reason="ContainerNotRunning") from None
             self._runtime_failed = _RUNTIME_FAILED in error.message
             raise start_failure(error.message) from None
-        self._forget_whole()
+        self._forget_full_spec()
         for _, reader in self._outputs:
             reader.release()
         if self._stdin is not None:
@@ -278,12 +278,12 @@ class ContainerdExec:
                     await self._kill()
             await asyncio.sleep(backoff.fail())
 
-    def _forget_whole(self) -> None:
-        if self._whole is not None:
-            self._whole.unlink(missing_ok=True)
+    def _forget_full_spec(self) -> None:
+        if self._full_spec is not None:
+            self._full_spec.unlink(missing_ok=True)
 
     def _close_streams(self) -> None:
-        self._forget_whole()
+        self._forget_full_spec()
         for _, reader in self._outputs:
             reader.close()
         if self._stdin is not None:

@@ -13,7 +13,7 @@ import structlog
 
 from cloudless.agent.runtime import sources
 from cloudless.agent.runtime.containerd.file_mounts import FileMounts
-from cloudless.agent.runtime.containerd.plans import Room, fs_group_of
+from cloudless.agent.runtime.containerd.plans import ContainerStorage, fs_group_of
 from cloudless.agent.runtime.containerd.volumes.image_volumes import Seed, declared
 from cloudless.agent.runtime.containerd.volumes.storage import Storage
 from cloudless.agent.runtime.containerd.volumes.sub_paths import SubPaths
@@ -29,15 +29,17 @@ from cloudless.workflow import step_jobs
 log = structlog.get_logger(__name__)
 
 
-class Rooms:
+class Mounter:
     """The caller holds the replica's lock. In all methods, `owner` is the host uid of the container's root."""
 
     def __init__(self, storage: Storage, sub_paths: SubPaths) -> None:
         self._storage = storage
         self._sub_paths = sub_paths
-        self._shown: dict[str, dict[str, object]] = {}  # by replica and container: the sources of its current files
+        self._cached: dict[str, dict[str, object]] = {}  # by replica and container: the sources of its current files
 
-    async def make(self, sandbox: Sandbox, container: Container, facts: ReplicaFacts, *, owner: int) -> Room:
+    async def make(
+        self, sandbox: Sandbox, container: Container, facts: ReplicaFacts, *, owner: int
+    ) -> ContainerStorage:
         """Ephemeral volumes as they were left, the sources of `copyFrom`, and an empty layer for this attempt if that
         has a limit. Raises FailedPrecondition."""
         replica, volumes = sandbox.replica_id, {}
@@ -63,7 +65,7 @@ class Rooms:
         layer = None
         if limit := container.resources.limits.storage_bytes:
             layer = await asyncio.to_thread(self._storage.layer, replica, container.name, size_bytes=limit)
-        return Room(volumes, layer)
+        return ContainerStorage(volumes, layer)
 
     async def step_volume(self, sandbox: Sandbox, *, owner: int) -> Path:
         """The directory that `make` mounts for the volume of a workflow's step."""
@@ -75,18 +77,18 @@ class Rooms:
         )
 
     async def with_mounts(
-        self, room: Room, sandbox: Sandbox, container: Container, facts: ReplicaFacts, *, owner: int
-    ) -> Room:
-        """Adds the source of each mount to `room`, which has the roots of all volumes other than file volumes.
+        self, storage: ContainerStorage, sandbox: Sandbox, container: Container, facts: ReplicaFacts, *, owner: int
+    ) -> ContainerStorage:
+        """Adds the source of each mount to `storage`, which has the roots of all volumes other than file volumes.
         `container` is resolved. Call `started` after the start, whatever its result. Raises FailedPrecondition."""
         if not container.volume_mounts:
-            return room
+            return storage
         volumes = {volume.name: volume for volume in sandbox.spec.volumes}
         found: dict[Parts, Path] = {}
         for mount in container.volume_mounts:
             if is_file_volume(volume := volumes[mount.name]):
                 continue
-            source = room.volumes[mount.name]
+            source = storage.volumes[mount.name]
             if mount.sub_path:
                 create = volume.host_path is None or not mount.read_only
                 source = await asyncio.to_thread(
@@ -95,20 +97,20 @@ class Rooms:
             found[path_parts(mount.mount_path)] = source
         files = FileMounts(self._storage, sandbox, container, facts, owner=owner)
         found |= await asyncio.to_thread(files.create, found)
-        self._shown.setdefault(sandbox.replica_id, {})[container.name] = _file_sources(sandbox)
-        return replace(room, mounts={"/" + "/".join(parts): source for parts, source in found.items()})
+        self._cached.setdefault(sandbox.replica_id, {})[container.name] = _file_sources(sandbox)
+        return replace(storage, mounts={"/" + "/".join(parts): source for parts, source in found.items()})
 
     async def started(self, replica_id: str, container: Container) -> None:
         if container.volume_mounts:  # a subPath or a host path may be pinned
             await asyncio.to_thread(self._sub_paths.release, replica_id)
 
     async def forget(self, replica_id: str) -> None:
-        self._shown.pop(replica_id, None)
+        self._cached.pop(replica_id, None)
         await asyncio.to_thread(self._sub_paths.release, replica_id)
 
     def outdated(self, sandbox: Sandbox) -> list[Container]:
         """The containers whose files may be older than their sources. Needs no lock."""
-        shown, wanted = self._shown.get(sandbox.replica_id, {}), _file_sources(sandbox)
+        shown, wanted = self._cached.get(sandbox.replica_id, {}), _file_sources(sandbox)
         containers = (each for each in all_containers(sandbox.spec) if each.volume_mounts)
         return [each for each in containers if shown.get(each.name) != wanted]
 
@@ -120,18 +122,24 @@ class Rooms:
                 log.info(
                     "container.files_updated", replica=sandbox.replica_id, container=container.name, volumes=changed
                 )
-            self._shown.setdefault(sandbox.replica_id, {})[container.name] = _file_sources(sandbox)
+            self._cached.setdefault(sandbox.replica_id, {})[container.name] = _file_sources(sandbox)
 
     async def with_image_volumes(
-        self, room: Room, sandbox: Sandbox, container: Container, image_config: Mapping[str, Any], *, owner: int
-    ) -> Room:
-        """`room` with the image's VOLUMEs, and with the seeds of all volumes that start with its files. Raises
+        self,
+        storage: ContainerStorage,
+        sandbox: Sandbox,
+        container: Container,
+        image_config: Mapping[str, Any],
+        *,
+        owner: int,
+    ) -> ContainerStorage:
+        """`storage` with the image's VOLUMEs, and with the seeds of all volumes that start with its files. Raises
         InvalidArgument, FailedPrecondition (StorageUnavailable)."""
         replica = sandbox.replica_id
         from_image = {each.name for each in sandbox.spec.volumes if each.ephemeral and each.ephemeral.from_image}
         group = None if (gid := fs_group_of(sandbox.spec)) is None else owner + gid
         seeds = [
-            Seed(mount.mount_path, room.volumes[mount.name], self._storage.seed_marker(replica, mount.name), group)
+            Seed(mount.mount_path, storage.volumes[mount.name], self._storage.seed_marker(replica, mount.name), group)
             for mount in container.volume_mounts
             if mount.name in from_image
         ]
@@ -141,7 +149,7 @@ class Rooms:
                 self._storage.image_volume, replica, container.name, path, owner=owner
             )
             seeds.append(Seed(path, volumes[path], marker))
-        return replace(room, image_volumes=volumes, seeds=tuple(seeds))
+        return replace(storage, image_volumes=volumes, seeds=tuple(seeds))
 
 
 def _file_sources(sandbox: Sandbox) -> object:

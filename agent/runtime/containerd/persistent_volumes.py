@@ -54,7 +54,7 @@ class PersistentVolumes:
         sources: Mapping[str, Path],
         open_image: OpenImage,
         user: tuple[int, int],
-        users: idmap.Users | None,
+        users: idmap.UserNamespace | None,
     ) -> dict[str, Path]:
         """The directory of each persistent volume that the container mounts, by name. `sources`: the directories of
         the volumes that `copyFrom` names; `user`: the container's uid and gid. Raises FailedPrecondition, and
@@ -203,7 +203,7 @@ def _is_written(sandbox: Sandbox, volume: Volume) -> bool:
     return any(mount.name == volume.name and not mount.read_only for mount in mounts)
 
 
-def _map(data: Path, target: Path, users: idmap.Users) -> Path:
+def _map(data: Path, target: Path, users: idmap.UserNamespace) -> Path:
     if not filesystems.is_mounted(target):
         target.mkdir(parents=True, exist_ok=True, mode=0o711)
         idmap.mount_mapped(data, target, users)

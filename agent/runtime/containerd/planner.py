@@ -11,16 +11,16 @@ from cloudless.agent.core import health_checks
 from cloudless.agent.runtime import environment, sources
 from cloudless.agent.runtime.containerd import host, labels
 from cloudless.agent.runtime.containerd.image_store.images import ImageStore, ResolvedImage
-from cloudless.agent.runtime.containerd.mounts import Rooms
+from cloudless.agent.runtime.containerd.mounts import Mounter
 from cloudless.agent.runtime.containerd.oci import classes, profiles, spec
 from cloudless.agent.runtime.containerd.oci.devices import with_devices
-from cloudless.agent.runtime.containerd.oci.shared_namespaces import Shared
+from cloudless.agent.runtime.containerd.oci.shared_namespaces import SharedNamespaces
 from cloudless.agent.runtime.containerd.persistent_volumes import PersistentVolumes
-from cloudless.agent.runtime.containerd.plans import Room, fabric_variables, user_of
-from cloudless.agent.runtime.containerd.sandbox.sandbox_files import Folders
+from cloudless.agent.runtime.containerd.plans import ContainerStorage, fabric_variables, user_of
+from cloudless.agent.runtime.containerd.sandbox.sandbox_files import Directories
 from cloudless.agent.runtime.containerd.sandbox.sandbox_names import hostname
 from cloudless.agent.runtime.containerd.sandbox.sandboxes import Sandboxes
-from cloudless.agent.runtime.containerd.secret_env import Process, Starter, with_secrets
+from cloudless.agent.runtime.containerd.secret_env import Process, SecretWrapper, with_secrets
 from cloudless.agent.runtime.containerd.tasks import Plan
 from cloudless.agent.runtime.containerd.volumes import host_paths
 from cloudless.agent.runtime.containerd.volumes.image_volumes import with_kept
@@ -40,15 +40,15 @@ from cloudless.errors import FailedPrecondition
 
 
 @dataclass(frozen=True, slots=True)
-class Draft:
+class PreparedStart:
     """The part of a start that needs no image."""
 
     owner: int
     facts: ReplicaFacts
     variables: Mapping[str, str]  # those that the fabric defines
     resolved: environment.Resolved
-    room: Room
-    shared: Shared | None
+    storage: ContainerStorage
+    shared: SharedNamespaces | None
 
 
 @dataclass(eq=False, kw_only=True)
@@ -61,7 +61,7 @@ class Planner:
     node: Callable[[], NodeFacts]
     host: Callable[[], spec.Host]
     host_access: HostAccess
-    folders: Folders
+    folders: Directories
     storage: Storage
     secrets: ReplicaSecrets
     persistent: PersistentVolumes
@@ -70,8 +70,8 @@ class Planner:
 
     def __post_init__(self) -> None:
         self.sub_paths = SubPaths(self.folders.sub_paths)
-        self.rooms = Rooms(self.storage, self.sub_paths)
-        self.starter = Starter(self.folders.starts)
+        self.mounter = Mounter(self.storage, self.sub_paths)
+        self.secret_wrapper = SecretWrapper(self.folders.starts)
         self.parent = ParentCgroup(self.config.cgroup_prefix)
 
     async def fetch_secrets(self, sandbox: Sandbox, container: Container, lock: asyncio.Lock) -> None:
@@ -88,21 +88,21 @@ class Planner:
     def outdated(self, sandbox: Sandbox) -> bool:
         """Whether `update_files` has work to do. Needs no lock."""
         return sandbox.replica_id in self.sandboxes and bool(
-            self.rooms.outdated(sandbox) or self.accounts.outdated(sandbox)
+            self.mounter.outdated(sandbox) or self.accounts.outdated(sandbox)
         )
 
     async def update_files(self, sandbox: Sandbox) -> None:
         if (known := self.sandboxes.get(sandbox.replica_id)) is not None:
-            await self.rooms.update_files(sandbox, self.facts(sandbox), owner=known.first_user)
+            await self.mounter.update_files(sandbox, self.facts(sandbox), owner=known.first_user)
             await self.prepare_account(sandbox)
 
     async def release(self, replica_id: str) -> None:
         """Undoes the preparations for a replica whose containers are gone."""
         self.accounts.release(replica_id)
-        await self.rooms.forget(replica_id)
+        await self.mounter.forget(replica_id)
         await self.persistent.release(keep=lambda other: other != replica_id)
 
-    async def draft(self, sandbox: Sandbox, container: Container) -> Draft:
+    async def prepare(self, sandbox: Sandbox, container: Container) -> PreparedStart:
         owner = self.sandboxes[sandbox.replica_id].first_user
         facts = self.facts(sandbox)
         account = await self.prepare_account(sandbox)
@@ -111,30 +111,38 @@ class Planner:
         variables |= self.accounts.variables(sandbox, CONTAINER_PATH)
         secrets = await self.secrets.variables(sandbox.replica_id, container)
         resolved = environment.resolve(sandbox, container, facts=facts, known=variables, secrets=secrets)
-        room = await self.rooms.make(sandbox, resolved.container, facts, owner=owner)
-        room = replace(room, secrets=resolved.secrets, account=account)
-        return Draft(owner, facts, variables, resolved, room, await self.sandboxes.share(sandbox))
+        storage = await self.mounter.make(sandbox, resolved.container, facts, owner=owner)
+        storage = replace(storage, secrets=resolved.secrets, account=account)
+        return PreparedStart(owner, facts, variables, resolved, storage, await self.sandboxes.share(sandbox))
 
     async def plan(
-        self, sandbox: Sandbox, draft: Draft, images: ImageStore, image: ResolvedImage, *, attempt: int
+        self, sandbox: Sandbox, prepared: PreparedStart, images: ImageStore, image: ResolvedImage, *, attempt: int
     ) -> tuple[Plan, Process]:
-        owner, facts, resolved, room, shared = draft.owner, draft.facts, draft.resolved, draft.room, draft.shared
-        container, account = with_kept(image.config, sandbox.spec, resolved.container), room.account
-        room = await self._with_persistent(room, sandbox, container, images, image)
-        room = await self.rooms.with_image_volumes(room, sandbox, container, image.config, owner=owner)
+        owner, facts, resolved, storage, shared = (
+            prepared.owner,
+            prepared.facts,
+            prepared.resolved,
+            prepared.storage,
+            prepared.shared,
+        )
+        container, account = with_kept(image.config, sandbox.spec, resolved.container), storage.account
+        storage = await self._with_persistent(storage, sandbox, container, images, image)
+        storage = await self.mounter.with_image_volumes(storage, sandbox, container, image.config, owner=owner)
         of_host = await self._host_paths(sandbox, container)
-        room = replace(room, volumes={**room.volumes, **of_host})
-        room = await self.rooms.with_mounts(room, sandbox, container, facts, owner=owner)
+        storage = replace(storage, volumes={**storage.volumes, **of_host})
+        storage = await self.mounter.with_mounts(storage, sandbox, container, facts, owner=owner)
         accounts = await images.account_files(image)
         here = replace(self.host(), bounds=await asyncio.to_thread(self.parent.bounds))
-        plan = self._make_plan(sandbox, container, replace(draft, room=room), image, accounts, here, attempt=attempt)
+        plan = self._make_plan(
+            sandbox, container, replace(prepared, storage=storage), image, accounts, here, attempt=attempt
+        )
         if container.devices:
             plan = await self._with_devices(plan, container)
         if label := plan.spec["linux"].get("mountLabel"):
-            shown = [path for name, path in room.volumes.items() if name not in of_host]  # those keep their labels
+            shown = [path for name, path in storage.volumes.items() if name not in of_host]  # those keep their labels
             shown += self.folders.mounted_files(sandbox.replica_id).values()
-            shown += [each for each in room.mounts.values() if each.is_relative_to(self.folders.volumes)]
-            shown += [*room.image_volumes.values(), *account.values(), *([shared.shm] if shared else [])]
+            shown += [each for each in storage.mounts.values() if each.is_relative_to(self.folders.volumes)]
+            shown += [*storage.image_volumes.values(), *account.values(), *([shared.shm] if shared else [])]
             await asyncio.to_thread(host.set_selinux_label, shown, label)
         process = Process(plan.spec["process"])
         if plan.secrets:
@@ -145,7 +153,7 @@ class Planner:
         self,
         sandbox: Sandbox,
         container: Container,
-        draft: Draft,
+        prepared: PreparedStart,
         image: ResolvedImage,
         accounts: tuple[str, str],
         here: spec.Host,
@@ -154,29 +162,29 @@ class Planner:
     ) -> Plan:
         """`accounts`: the image's passwd and group. Raises InvalidArgument if the container can never start, and
         FailedPrecondition if another node could start it."""
-        replica, room = sandbox.replica_id, draft.room
+        replica, storage = sandbox.replica_id, prepared.storage
         context = security_rules.merged(sandbox.spec.security_context, container.security_context)
         chosen = classes.choose(context.runtime_class_name)
         user = user_of(sandbox, container, image, accounts)
         container_id = labels.container_id(replica, container.name)
-        if room.secrets and chosen.shim != classes.RUNC_SHIM:
+        if storage.secrets and chosen.shim != classes.RUNC_SHIM:
             what = f"the runtime class {context.runtime_class_name} does not support secrets in environment variables"
             raise FailedPrecondition(what, reason="FeatureMissing", remedy="mount them as a volume")
         profile = None
         if (wanted := context.seccomp_profile) and wanted.type == "Localhost" and not context.privileged:
             profile = profiles.local(self.config.seccomp_dir, wanted.path)  # at each start: its owner may change it
-        surroundings = spec.Surroundings(
+        provided = spec.SandboxResources(
             network_namespace=self.sandboxes.network_namespace(replica),
             hostname=hostname(sandbox),
-            files={**self.folders.mounted_files(replica), **room.account},
-            environment=draft.variables,
+            files={**self.folders.mounted_files(replica), **storage.account},
+            environment=prepared.variables,
             seccomp_profile=profile,
-            volumes=room.volumes,
-            mounts=room.mounts,
-            image_volumes=room.image_volumes,
+            volumes=storage.volumes,
+            mounts=storage.mounts,
+            image_volumes=storage.image_volumes,
             users=self.sandboxes.users(replica),
             # the other shims run each container on a kernel of its own
-            shared=draft.shared if chosen.shim == classes.RUNC_SHIM else None,
+            shared=prepared.shared if chosen.shim == classes.RUNC_SHIM else None,
         )
         document = spec.build(
             sandbox,
@@ -185,7 +193,7 @@ class Planner:
             user=user,
             container_id=container_id,
             host=here,
-            surroundings=surroundings,
+            provided=provided,
         )
         written = labels.container_labels(
             replica,
@@ -207,10 +215,10 @@ class Planner:
             runtime=chosen.shim,
             binary=chosen.binary,
             attempt=attempt,
-            upper=room.layer,
-            seeds=room.seeds,
-            users=surroundings.users,
-            secrets=room.secrets,
+            upper=storage.layer,
+            seeds=storage.seeds,
+            users=provided.users,
+            secrets=storage.secrets,
             stdin=container.stdin,
         )
 
@@ -228,20 +236,25 @@ class Planner:
         return sources.facts_of(sandbox, node, address=(known.host_network and node.address) or known.address)
 
     async def _with_persistent(
-        self, room: Room, sandbox: Sandbox, container: Container, images: ImageStore, image: ResolvedImage
-    ) -> Room:
+        self,
+        storage: ContainerStorage,
+        sandbox: Sandbox,
+        container: Container,
+        images: ImageStore,
+        image: ResolvedImage,
+    ) -> ContainerStorage:
         if not any(volume.persistent for volume in sandbox.spec.volumes):
-            return room
+            return storage
         user = user_of(sandbox, container, image, await images.account_files(image))
         paths = await self.persistent.prepare(
             sandbox,
             container,
-            sources=room.volumes,
+            sources=storage.volumes,
             open_image=lambda: images.view(image),
             user=(user.uid, user.gid),
             users=self.sandboxes.users(sandbox.replica_id),
         )
-        return replace(room, volumes={**room.volumes, **paths})
+        return replace(storage, volumes={**storage.volumes, **paths})
 
     async def _host_paths(self, sandbox: Sandbox, container: Container) -> dict[str, Path]:
         if not any(volume.host_path for volume in sandbox.spec.volumes):
@@ -260,5 +273,5 @@ class Planner:
         memory = self.storage.secret(replica_id, resolved.container.name, kind=VARIABLES)
         assert memory is not None
         whole = with_secrets(plan.spec, plan.secrets, resolved.secret_arguments)
-        process = self.starter.tell(plan.container_id, whole, memory=memory.parent)
-        return replace(plan, binary=self.starter.program(plan.binary or "runc")), process
+        process = self.secret_wrapper.store_configuration(plan.container_id, whole, memory=memory.parent)
+        return replace(plan, binary=self.secret_wrapper.program(plan.binary or "runc")), process

@@ -27,7 +27,7 @@ _SIGTERM = 15
 
 
 @dataclass(frozen=True, slots=True)
-class Room:
+class ContainerStorage:
     """A container's writable storage. `layer` None: its writable layer has no limit. `secrets`: those in its
     environment, by variable."""
 

@@ -43,7 +43,7 @@ from cloudless.agent.runtime.containerd.persistent_volumes import PersistentVolu
 from cloudless.agent.runtime.containerd.pipes import AbandonedFifos
 from cloudless.agent.runtime.containerd.planner import Planner
 from cloudless.agent.runtime.containerd.plans import signal_number
-from cloudless.agent.runtime.containerd.sandbox.sandbox_files import Folders
+from cloudless.agent.runtime.containerd.sandbox.sandbox_files import Directories
 from cloudless.agent.runtime.containerd.sandbox.sandboxes import Sandboxes
 from cloudless.agent.runtime.containerd.secret_env import Process
 from cloudless.agent.runtime.containerd.tasks import Tasks
@@ -137,7 +137,7 @@ class ContainerdRuntime:
         self._ask_secrets = ask_secrets
         self._neighbours = neighbours or Neighbours()
         self._clock = clock
-        self._folders = Folders(data_dir)
+        self._folders = Directories(data_dir)
         self._storage = Storage(self._folders.volumes)
         self._host = self._detect()
         self._app_armor = apparmor.DefaultProfile()
@@ -229,7 +229,7 @@ class ContainerdRuntime:
         await cancel_all(self._listeners)
         self._close_fifos()
         if connection is not None:
-            await connection.images.keeper.close()
+            await connection.images.manager.close()
             await connection.client.close()
             await self._sandboxes.close()
 
@@ -267,9 +267,11 @@ class ContainerdRuntime:
         tasks = await client.call(client.tasks.List, tasks_pb2.ListTasksRequest())
         running = {task.id: task for task in tasks.tasks}
         known = self._containers
-        looks = [known.look(record, running.get(record.id)) for record in records if labels.CONTAINER in record.labels]
+        observations = [
+            known.observe(record, running.get(record.id)) for record in records if labels.CONTAINER in record.labels
+        ]
         found: defaultdict[str, list[ContainerView]] = defaultdict(list)
-        for view in await asyncio.gather(*looks):
+        for view in await asyncio.gather(*observations):
             if view is not None:
                 found[view.replica_id].append(view)
         return [self._sandboxes[replica].view(found[replica]) for replica in sorted(self._sandboxes)]
@@ -297,7 +299,7 @@ class ContainerdRuntime:
             for record in mine:
                 self._containers.forget(record.id)
                 self._processes.pop(record.id, None)
-                self._planner.starter.forget(record.id)
+                self._planner.secret_wrapper.forget(record.id)
             await self._images.store.mark_released(record.image for record in mine)
             await self._planner.release(replica_id)
             await self._sandboxes.remove(self._tasks, replica_id)
@@ -321,7 +323,7 @@ class ContainerdRuntime:
                     try:
                         return await self._start(sandbox, container, container_id, attempt)
                     finally:
-                        await self._planner.rooms.started(replica, container)
+                        await self._planner.mounter.started(replica, container)
 
     async def update_files(self, sandbox: Sandbox) -> None:
         lock = self._lock(sandbox.replica_id)
@@ -347,7 +349,7 @@ class ContainerdRuntime:
         # Cached for each run, because health checks exec every few seconds.
         if (own := self._processes.get(container_id)) is None:
             record = await self._containers.record(request.replica_id, request.container)
-            own = await asyncio.to_thread(self._planner.starter.process, container_id)
+            own = await asyncio.to_thread(self._planner.secret_wrapper.process, container_id)
             own = self._processes[container_id] = own or Process(json.loads(record.spec.value)["process"])
         return await ContainerdExec.start(client, container_id, own, request, self._folders.fifos)
 
@@ -373,7 +375,7 @@ class ContainerdRuntime:
         async with self._lock(sandbox.replica_id):
             if (known := self._sandboxes.get(sandbox.replica_id)) is None:
                 raise NotFound(f"replica {sandbox.replica_id} has no sandbox on this node")
-            path = await self._planner.rooms.step_volume(sandbox, owner=known.first_user)
+            path = await self._planner.mounter.step_volume(sandbox, owner=known.first_user)
         return StepDirectory(path, step_variables.MOUNT_PATH)
 
     async def events(self) -> AsyncIterator[RuntimeEvent]:
@@ -397,12 +399,12 @@ class ContainerdRuntime:
             record = await self._tasks.find(labels.container_id(sandbox.replica_id, container.name))
         ran = labels.container_view(record.labels).image_digest if record is not None else ""
         secrets = PullSecrets.of(sandbox.namespace, sandbox.spec)
-        return await self._images.keeper.prepare(
+        return await self._images.manager.prepare(
             container, tell=tell, secrets=secrets, demands=sandbox.signatures, ran=ran
         )
 
     async def pull_image(self, reference: str, *, tell: Callable[[str, str], None]) -> Image:
-        return await self._images.keeper.pull(reference, tell=tell, every_s=_PULL_PROGRESS_S)
+        return await self._images.manager.pull(reference, tell=tell, every_s=_PULL_PROGRESS_S)
 
     async def prune_images(
         self, keep: frozenset[str], *, unused_for_ms: int, enough: Callable[[], bool] | None = None
@@ -418,7 +420,7 @@ class ContainerdRuntime:
         return sorted(await self._images.store.list(), key=lambda image: image.reference)
 
     async def image_blob(self, repository: str, digest: str) -> ImageBlob:
-        return await self._images.shelf.blob(repository, digest)
+        return await self._images.exporter.blob(repository, digest)
 
     # helpers
 
@@ -468,16 +470,16 @@ class ContainerdRuntime:
         if not apparmor.why_unavailable():
             await self._refresh_host()
         images = self._images.store
-        draft = await self._planner.draft(sandbox, container)
-        container = draft.resolved.container
+        prepared = await self._planner.prepare(sandbox, container)
+        container = prepared.resolved.container
         async with self._creating:
             image = await images.resolve(container.image)
             # An image that already ran here is exempt from later policy changes. Any other is verified again, as it may
             # have changed since `prepare_image`.
             if present is None or present.image_digest != image.digest:
-                await self._images.keeper.verify(container.image, image.target, sandbox.signatures)
+                await self._images.manager.verify(container.image, image.target, sandbox.signatures)
             await images.touch(image.name, now_ms=self._clock.now_ms())
-            plan, process = await self._planner.plan(sandbox, draft, images, image, attempt=attempt)
+            plan, process = await self._planner.plan(sandbox, prepared, images, image, attempt=attempt)
             try:
                 pid = await self._tasks.start(plan)
             except FailedPrecondition as error:

@@ -55,7 +55,7 @@ class Process:
     memory: Path | None = None
 
 
-class Starter:
+class SecretWrapper:
     """`folder` is on disk and holds only links, whose targets are in memory. Blocks: call it in a thread."""
 
     def __init__(self, folder: Path) -> None:
@@ -74,7 +74,7 @@ class Starter:
             raise FailedPrecondition(f"cannot write {path}: {error.strerror}", reason="StorageUnavailable") from None
         return str(path)
 
-    def tell(self, container_id: str, spec: Mapping[str, Any], *, memory: Path) -> Process:
+    def store_configuration(self, container_id: str, spec: Mapping[str, Any], *, memory: Path) -> Process:
         """Stores the full configuration for a container's next start. `memory`: a directory on a tmpfs."""
         shutil.rmtree(memory / _BESIDE, ignore_errors=True)  # a killed agent may have left some
         (memory / _BESIDE).mkdir(mode=0o700)

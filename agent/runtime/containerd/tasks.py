@@ -30,7 +30,7 @@ from cloudless.agent.runtime.containerd.api import (
     tasks_pb2,
 )
 from cloudless.agent.runtime.containerd.client import TASK_TIMEOUT_S, Client
-from cloudless.agent.runtime.containerd.oci.idmap import Users, release, shifted, with_overlay_options
+from cloudless.agent.runtime.containerd.oci.idmap import UserNamespace, release, shifted, with_overlay_options
 from cloudless.agent.runtime.containerd.volumes.image_volumes import Seed, fill
 from cloudless.agent.runtime.containerd.volumes.rootfs import RootFilesystem
 from cloudless.agent.runtime_api import COMMAND_NOT_EXECUTABLE, COMMAND_NOT_FOUND
@@ -83,7 +83,7 @@ class Plan:
     attempt: int
     upper: Path | None = None  # the size-limited directory of the writable layer; None: no limit
     seeds: tuple[Seed, ...] = ()  # volumes to fill from the image before the container starts
-    users: Users | None = None  # None: the host's
+    users: UserNamespace | None = None  # None: the host's
     secrets: Mapping[str, str] = field(default_factory=dict, repr=False)  # in its environment, and in no spec
     stdin: bool = False  # keep stdin open
 

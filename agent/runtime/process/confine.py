@@ -18,7 +18,7 @@ from cloudless.agent.runtime.process import landlock, memory, seccomp
 from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.process.findings import Finding
 from cloudless.agent.runtime.process.processes import tasks_of_user
-from cloudless.agent.runtime.process.state import ReplicaFolder
+from cloudless.agent.runtime.process.state import ReplicaDirectory
 from cloudless.agent.runtime.process.users import SHARED
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.model import Feature
@@ -35,7 +35,7 @@ _PROFILES = ("", "RuntimeDefault")
 
 
 @dataclass(frozen=True, slots=True)
-class Abilities:
+class Confinement:
     """The confinement features available to the agent on this device."""
 
     root: bool
@@ -137,7 +137,7 @@ def _refuse(what: str, remedy: str) -> FailedPrecondition:
     )
 
 
-def _check(context: SecurityContext, container: Container, abilities: Abilities) -> None:
+def _check(context: SecurityContext, container: Container, confinement: Confinement) -> None:
     if not (container.process or container.command):
         raise InvalidArgument(
             f"container {container.name} specifies an image, but this device runs only processes",
@@ -153,14 +153,14 @@ def _check(context: SecurityContext, container: Container, abilities: Abilities)
             remedy="set runAsUser and runAsGroup to non-zero ids, or leave them out",
         )
     asked = [number for number in (context.run_as_user, context.run_as_group) if number is not None]
-    if abilities.root and (taken := [number for number in asked if number in ids.ALL]):
+    if confinement.root and (taken := [number for number in asked if number in ids.ALL]):
         raise _refuse(
             f"user or group {taken[0]}",
             f"ids from {ids.ALL.start} are reserved for individual replicas: choose a lower one",
         )
-    if not abilities.root and context.run_as_user not in (None, os.geteuid()):
+    if not confinement.root and context.run_as_user not in (None, os.geteuid()):
         raise _refuse(f"user {context.run_as_user}", "run the agent as root, or leave runAsUser out")
-    if not abilities.root and context.run_as_group not in (None, os.getegid()):
+    if not confinement.root and context.run_as_group not in (None, os.getegid()):
         raise _refuse(f"group {context.run_as_group}", "run the agent as root, or leave runAsGroup out")
     if moved := [p for p in container.ports if p.host_port not in (0, p.container_port)]:
         raise _refuse(
@@ -173,10 +173,10 @@ def _check(context: SecurityContext, container: Container, abilities: Abilities)
     if context.se_linux_options is not None or context.sysctls:
         what = "sysctls" if context.sysctls else "an SELinux label"
         raise _refuse(what, "run it on a node with containerd, or leave it out")
-    offered = set(_CAPABILITIES) if abilities.root else set()
+    offered = set(_CAPABILITIES) if confinement.root else set()
     if unknown := _added(context) - offered:
         raise _refuse(f"the capability {sorted(unknown)[0]}", "run it on a node with containerd, or leave it out")
-    if context.read_only_root_filesystem and not abilities.landlock_abi:
+    if context.read_only_root_filesystem and not confinement.landlock_abi:
         raise _refuse("a read-only root file system", "use a kernel with Landlock (Linux 5.13)")
 
 
@@ -184,22 +184,22 @@ def _added(context: SecurityContext) -> set[str]:
     return {name.removeprefix("CAP_").upper() for name in (context.capabilities.add if context.capabilities else ())}
 
 
-def user_of(context: SecurityContext, abilities: Abilities, *, own: int | None) -> tuple[int, int]:
+def user_of(context: SecurityContext, confinement: Confinement, *, own: int | None) -> tuple[int, int]:
     """uid and gid that the container runs as. `own`: the replica's user, if it has one."""
-    if not abilities.root:
+    if not confinement.root:
         return os.geteuid(), os.getegid()
     uid = (own or SHARED) if context.run_as_user is None else context.run_as_user
     return uid, uid if context.run_as_group is None else context.run_as_group
 
 
-def _rlimits(container: Container, abilities: Abilities, uid: int) -> list[str]:
+def _rlimits(container: Container, confinement: Confinement, uid: int) -> list[str]:
     limits = container.resources.limits
     found = [f"{resource.RLIMIT_CORE}:0", f"{resource.RLIMIT_NOFILE}:{_FILES_MAX}"]
-    if limits.memory_bytes and "memory" in abilities.cgroups.missing:
+    if limits.memory_bytes and "memory" in confinement.cgroups.missing:
         # Twice the limit: slow growth past the limit is killed and reported by polling; this stops sudden growth.
         found.append(f"{resource.RLIMIT_DATA}:{2 * limits.memory_bytes}")
     pids = limits.pids or (PIDS_WITHOUT_PARENT if container.resources.unlimited else 0)
-    if pids and "pids" in abilities.cgroups.missing:
+    if pids and "pids" in confinement.cgroups.missing:
         found.append(f"{resource.RLIMIT_NPROC}:{tasks_of_user(uid) + pids}")
     return found
 
@@ -211,68 +211,68 @@ def _environment(container: Container, *, home: str, address: str, proxy: Mappin
     return [f"{name}={value}" for name, value in (own | asked).items()]
 
 
-def loader_rules(abilities: Abilities) -> list[str]:
+def loader_rules(confinement: Confinement) -> list[str]:
     """The Landlock rule for proot's loader, where the guest sees that at its path on the host."""
-    return [f"{landlock.RUN_FILE}:{abilities.probes['proot'].detail}"] if abilities.has("loader-by-path") else []
+    return [f"{landlock.RUN_FILE}:{confinement.probes['proot'].detail}"] if confinement.has("loader-by-path") else []
 
 
-def home_of(folder: ReplicaFolder, abilities: Abilities) -> str:
+def home_of(folder: ReplicaDirectory, confinement: Confinement) -> str:
     """Where a replica's programs see its directory."""
-    return "/tmp" if abilities.private_tmp else str(folder.work)  # noqa: S108 (its own)
+    return "/tmp" if confinement.private_tmp else str(folder.work)  # noqa: S108 (its own)
 
 
 def record(
     sandbox: Sandbox,
     container: Container,
     *,
-    folder: ReplicaFolder,
+    folder: ReplicaDirectory,
     group: str,
-    abilities: Abilities,
+    confinement: Confinement,
     proxy: Mapping[str, str],
 ) -> dict[str, str | int | list[str]]:
     """The content of `<attempt>.spec`. `proxy`: the variables by which it reaches services. Raises InvalidArgument or
     FailedPrecondition for a spec that cannot be honoured."""
     context = merged(sandbox, container)
-    _check(context, container, abilities)
-    uid, gid = user_of(context, abilities, own=folder.user)
-    home = home_of(folder, abilities)
+    _check(context, container, confinement)
+    uid, gid = user_of(context, confinement, own=folder.user)
+    home = home_of(folder, confinement)
     fields: dict[str, str | int | list[str]] = {
         "arg": [*(container.command or container.process), *container.args],
         "env": _environment(container, home=home, address=folder.address, proxy=proxy),
         "home": home,
         "log": str(folder.log(container.name)),
-        "cgroup": abilities.cgroups.folders(group),
-        "oom_file": abilities.cgroups.oom_files(group),
-        "rlimit": _rlimits(container, abilities, uid),
+        "cgroup": confinement.cgroups.folders(group),
+        "oom_file": confinement.cgroups.oom_files(group),
+        "rlimit": _rlimits(container, confinement, uid),
         "memory_bytes": container.resources.limits.memory_bytes,
     }
     if container.resources.unlimited and not container.resources.limits.memory_bytes:
         fields["oom_score_adj"] = OOM_SCORE_ADJ_MAX
     if container.working_dir:
         fields["working_dir"] = container.working_dir
-    if "cpu" in abilities.cgroups.missing:
+    if "cpu" in confinement.cgroups.missing:
         fields["nice"] = 10
-    if abilities.private_tmp:
+    if confinement.private_tmp:
         fields["private_tmp"] = str(folder.work)
     in_memory = memory.find(folder.path)
-    if in_memory is not None and abilities.private_tmp:
+    if in_memory is not None and confinement.private_tmp:
         fields["memory"], fields["memory_at"] = str(in_memory), memory.MOUNTED_AT
-    if abilities.private_terminals:
+    if confinement.private_terminals:
         fields["private_terminals"] = 1
-    if abi := abilities.landlock_abi:
+    if abi := confinement.landlock_abi:
         files, *others = landlock.handled(abi)
-        if not abilities.confines_reads:
+        if not confinement.confines_reads:
             files &= ~landlock.RUN_FILE
-        elif abilities.has("loader-by-exe"):
+        elif confinement.has("loader-by-exe"):
             fields["landlock_loader"] = landlock.RUN_FILE
         fields["landlock"] = ":".join(map(str, (files, *others)))
-        own = (home, "/dev/shm") if abilities.private_tmp else (home,)  # noqa: S108
-        terminals = landlock.to_use(*landlock.TERMINALS) if abilities.private_terminals else []
-        given = landlock.to_read(abi, [str(in_memory)]) if in_memory and not abilities.private_tmp else []
-        fields["landlock_rule"] = [*landlock.rules(abi, own=own), *terminals, *given, *loader_rules(abilities)]
-    if abilities.root:
+        own = (home, "/dev/shm") if confinement.private_tmp else (home,)  # noqa: S108
+        terminals = landlock.to_use(*landlock.TERMINALS) if confinement.private_terminals else []
+        given = landlock.to_read(abi, [str(in_memory)]) if in_memory and not confinement.private_tmp else []
+        fields["landlock_rule"] = [*landlock.rules(abi, own=own), *terminals, *given, *loader_rules(confinement)]
+    if confinement.root:
         fields["uid"], fields["gid"] = uid, gid
         fields["capability"] = [str(number) for name, number in _CAPABILITIES.items() if name in _added(context)]
-    if abilities.has("seccomp") and (code := seccomp.program(abilities.arch, unix_sockets=abilities.root)):
+    if confinement.has("seccomp") and (code := seccomp.program(confinement.arch, unix_sockets=confinement.root)):
         fields["seccomp"] = code.hex()
     return fields

@@ -17,7 +17,7 @@ from typing import Final
 
 from cloudless.agent.runtime import environment, sources
 from cloudless.agent.runtime.process import memory, records
-from cloudless.agent.runtime.process.state import ReplicaFolder
+from cloudless.agent.runtime.process.state import ReplicaDirectory
 from cloudless.agent.runtime.secret_source import ReadSecret, read_all
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.references import environment_secrets
@@ -50,7 +50,7 @@ class ReplicaSecrets:
         self._read_secret = read_secret
         self._redacted: dict[str, SecretValues] = {}  # by replica; redacted from messages while referenced here
 
-    async def fetch(self, sandbox: Sandbox, container: Container, folder: ReplicaFolder) -> Fetched | None:
+    async def fetch(self, sandbox: Sandbox, container: Container, folder: ReplicaDirectory) -> Fetched | None:
         """None if the container has its secrets already, or needs none. Raises as `ReadSecret` and
         `environment.secret_values` do, and FailedPrecondition (FeatureMissing, SecretKeyMissing)."""
         volumes = _volumes(sandbox, container)
@@ -73,7 +73,9 @@ class ReplicaSecrets:
             files |= {f"{target}/{path}": values[key] for key, path in items if key in values}
         return Fetched(environment.secret_values(sandbox.namespace, container, data), files)
 
-    def keep(self, folder: ReplicaFolder, container: Container, fetched: Fetched, *, gid: int, by_path: bool) -> None:
+    def keep(
+        self, folder: ReplicaDirectory, container: Container, fetched: Fetched, *, gid: int, by_path: bool
+    ) -> None:
         """`gid`: the container's group. `by_path`: it reaches the memory directory as another user, without a mount.
         Idempotent. Blocks. Raises FailedPrecondition (StorageUnavailable), InvalidArgument (BadFileName)."""
         if _values_file(folder, container.name) is not None:
@@ -89,12 +91,12 @@ class ReplicaSecrets:
             raise FailedPrecondition(what, reason="StorageUnavailable") from None
         self.adopt(folder)
 
-    def variables(self, folder: ReplicaFolder, container: str) -> Mapping[str, bytes]:
+    def variables(self, folder: ReplicaDirectory, container: str) -> Mapping[str, bytes]:
         """For `environment.resolve`, after `keep`."""
         path = _values_file(folder, container)
         return {} if path is None else _read_values(path)
 
-    def write_environment(self, folder: ReplicaFolder, container: str, variables: Mapping[str, str]) -> Path:
+    def write_environment(self, folder: ReplicaDirectory, container: str, variables: Mapping[str, str]) -> Path:
         """Returns the file for `launch.py`. After `keep`. Raises OSError."""
         values = _values_file(folder, container)
         if values is None:
@@ -103,7 +105,7 @@ class ReplicaSecrets:
         records.write(path, {"env": [f"{name}={value}" for name, value in variables.items()]})
         return path
 
-    def adopt(self, folder: ReplicaFolder) -> None:
+    def adopt(self, folder: ReplicaDirectory) -> None:
         """Redacts the replica's stored values from messages. Blocks."""
         if (in_memory := memory.find(folder.path)) is None:
             return
@@ -124,7 +126,7 @@ def _volumes(sandbox: Sandbox, container: Container) -> dict[str, SecretVolume]:
     return {target: source for target, source in mounts if source is not None}
 
 
-def _values_file(folder: ReplicaFolder, container: str) -> Path | None:
+def _values_file(folder: ReplicaDirectory, container: str) -> Path | None:
     in_memory = memory.find(folder.path)
     path = None if in_memory is None else in_memory / _VARIABLES / f"{container}.values"
     return path if path is not None and path.exists() else None

@@ -25,7 +25,7 @@ from cloudless.agent.runtime.process.cgroups import Cgroups
 from cloudless.agent.runtime.process.events import EventHub
 from cloudless.agent.runtime.process.failures import refused
 from cloudless.agent.runtime.process.replica_secrets import DIRECTORY_VARIABLE, Fetched, ReplicaSecrets, files_directory
-from cloudless.agent.runtime.process.watches import Key, Watches, group_of
+from cloudless.agent.runtime.process.watches import ExitWatcher, Key, group_of
 from cloudless.agent.runtime.secret_source import ReadSecret, no_secrets
 from cloudless.agent.runtime.service_accounts import ServiceAccounts
 from cloudless.agent.runtime_api import (
@@ -87,11 +87,11 @@ class ProcessRuntime:
         self._node = node
         self._secrets = ReplicaSecrets(read_secret)
         self._accounts = accounts or ServiceAccounts()
-        self._abilities: confine.Abilities | None = None
+        self._confinement: confine.Confinement | None = None
         self._users = ids.IdBook(self.user_ids)
         self._hub = EventHub()
         self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
-        self._watches = Watches(directory, clock, self._hub, lambda: self._ready().cgroups, self._close_sessions)
+        self._watches = ExitWatcher(directory, clock, self._hub, lambda: self._ready().cgroups, self._close_sessions)
         self._sessions: dict[Key, set[exec.ProcessExec]] = {}
 
     # --- the runtime itself ---
@@ -101,7 +101,7 @@ class ProcessRuntime:
             raise FailedPrecondition("the process runtime needs Linux", reason="FeatureMissing")
         self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         await asyncio.to_thread(state.empty_trash, self._directory)
-        abilities = self._abilities = await self._detect()
+        confinement = self._confinement = await self._detect()
         known = list(state.replicas(self._directory))
         self._users.restore({folder.replica_id: user for folder in known if (user := folder.user)})
         for folder in known:
@@ -110,16 +110,16 @@ class ProcessRuntime:
                 attempt = folder.attempt(container)
                 if attempt and attempt.exit is None:
                     self._watches.watch((folder.replica_id, container), attempt)
-        if "memory" in abilities.cgroups.missing:
+        if "memory" in confinement.cgroups.missing:
             self._watches.guard_memory()
 
-    async def _detect(self) -> confine.Abilities:
+    async def _detect(self) -> confine.Confinement:
         probes = await asyncio.to_thread(findings.run)
         cgroups = Cgroups.prepare(self._cgroup_prefix, root=self._root)
         arch = _ARCHITECTURES.get(platform.machine(), platform.machine())
         root = users.is_root()
         own_users = root and users.are_here(self.user_ids)
-        return confine.Abilities(root, arch, probes, cgroups, own_users)
+        return confine.Confinement(root, arch, probes, cgroups, own_users)
 
     async def close(self) -> None:
         self._hub.close()
@@ -142,24 +142,24 @@ class ProcessRuntime:
     async def describe(self) -> tuple[RuntimeInfo, tuple[Feature, ...]]:
         if sys.platform != "linux":
             return RuntimeInfo(self.name, __version__, False, f"needs Linux, this is {sys.platform}"), ()
-        abilities = self._abilities or await self._detect()
-        features = abilities.features()
+        confinement = self._confinement or await self._detect()
+        features = confinement.features()
         missing = [f.name for f in features if not f.available]
         detail = f"without {', '.join(missing)}" if missing else ""
         return RuntimeInfo(self.name, __version__, True, detail), features
 
-    def _ready(self) -> confine.Abilities:
-        if self._abilities is None:
+    def _ready(self) -> confine.Confinement:
+        if self._confinement is None:
             raise Unavailable("the process runtime was not started", reason="RuntimeUnavailable")
-        return self._abilities
+        return self._confinement
 
     # --- sandboxes ---
 
     def _lock(self, replica_id: str) -> asyncio.Lock:
         return self._locks.setdefault(replica_id, asyncio.Lock())
 
-    def _folder(self, replica_id: str) -> state.ReplicaFolder:
-        folder = state.ReplicaFolder(self._directory, replica_id)
+    def _folder(self, replica_id: str) -> state.ReplicaDirectory:
+        folder = state.ReplicaDirectory(self._directory, replica_id)
         if not folder.exists():
             raise NotFound(f"replica {replica_id} has no sandbox on this node")
         return folder
@@ -176,7 +176,7 @@ class ProcessRuntime:
             raise FailedPrecondition(f"{container} of {replica_id} is not running", reason="ContainerNotRunning")
         return attempt
 
-    def _view(self, folder: state.ReplicaFolder) -> SandboxView:
+    def _view(self, folder: state.ReplicaDirectory) -> SandboxView:
         found = [self._watches.settled(folder, container) for container in folder.containers()]
         return folder.view(tuple(a.view(folder.replica_id) for a in found if a is not None))
 
@@ -185,11 +185,11 @@ class ProcessRuntime:
         return [self._view(folder) for folder in state.replicas(self._directory)]
 
     async def ensure_sandbox(self, sandbox: Sandbox) -> SandboxView:
-        abilities = self._ready()
-        folder = state.ReplicaFolder(self._directory, sandbox.replica_id)
+        confinement = self._ready()
+        folder = state.ReplicaDirectory(self._directory, sandbox.replica_id)
         async with self._lock(sandbox.replica_id):
             if not folder.exists():
-                user = self._user_for(sandbox.replica_id) if abilities.root else None
+                user = self._user_for(sandbox.replica_id) if confinement.root else None
                 try:
                     await asyncio.to_thread(folder.create, sandbox, user=user, address=self._address)
                 except OSError as error:
@@ -199,15 +199,15 @@ class ProcessRuntime:
             return self._view(folder)
 
     async def remove_sandbox(self, replica_id: str) -> None:
-        abilities = self._ready()
+        confinement = self._ready()
         async with self._lock(replica_id):
-            folder = state.ReplicaFolder(self._directory, replica_id)
+            folder = state.ReplicaDirectory(self._directory, replica_id)
             for container in folder.containers():
                 if attempt := folder.attempt(container):
                     await self._stop(replica_id, container, grace_ms=0, first=signal.SIGKILL)
-                    await self._watches.departed(attempt)
+                    await self._watches.wait_for_shim(attempt)
                 await self._close_sessions((replica_id, container))
-                await asyncio.to_thread(abilities.cgroups.remove, group_of(replica_id, container))
+                await asyncio.to_thread(confinement.cgroups.remove, group_of(replica_id, container))
                 self._watches.forget((replica_id, container))
             self._accounts.release(replica_id)
             await asyncio.to_thread(memory.remove, folder.path)
@@ -228,16 +228,16 @@ class ProcessRuntime:
                 return await self._launch(sandbox, container, folder, attempt)
 
     async def _launch(
-        self, sandbox: Sandbox, container: Container, folder: state.ReplicaFolder, attempt: int
+        self, sandbox: Sandbox, container: Container, folder: state.ReplicaDirectory, attempt: int
     ) -> ContainerView:
-        abilities = self._ready()
+        confinement = self._ready()
         replica_id, group = sandbox.replica_id, group_of(sandbox.replica_id, container.name)
         run = folder.run(container.name)
         if earlier := self._watches.settled(folder, container.name):
             if earlier.exit is None:  # started by a killed agent's shim; the next call adopts it
                 raise Unavailable(f"container {container.name} has just started", reason="RuntimeUnavailable")
-            await self._watches.departed(earlier)
-        if abilities.root and folder.user is None:
+            await self._watches.wait_for_shim(earlier)
+        if confinement.root and folder.user is None:
             await self._hand_over(folder)
         await self._prepare_account(sandbox, folder)
         await self._keep_secrets(sandbox, container, folder, await self._secrets.fetch(sandbox, container, folder))
@@ -250,8 +250,8 @@ class ProcessRuntime:
                 fields["secret_env"] = str(self._secrets.write_environment(folder, container.name, hidden))
             run.mkdir(mode=0o700, exist_ok=True)
             with _locked(run / "lock") as lock:
-                await asyncio.to_thread(abilities.cgroups.make, group, container.resources)
-                records.write(run / f"{attempt}.spec", fields | {"shim_cgroup": abilities.cgroups.shim_folders()})
+                await asyncio.to_thread(confinement.cgroups.make, group, container.resources)
+                records.write(run / f"{attempt}.spec", fields | {"shim_cgroup": confinement.cgroups.shim_folders()})
                 answer = await _run_shim(run, attempt, lock)
         except ValueError as error:
             raise InvalidArgument(str(error), reason="BadValue") from None
@@ -266,11 +266,11 @@ class ProcessRuntime:
             # Report it as running even if it has already exited; the exit is observed next.
             return state.Attempt(started.folder, attempt, started.status, None).view(replica_id)
         (run / f"{attempt}.spec").unlink(missing_ok=True)
-        await asyncio.to_thread(abilities.cgroups.remove, group)
+        await asyncio.to_thread(confinement.cgroups.remove, group)
         raise refused(answer or b"setup 0 the supervisor exited without a result")
 
     def _resolve(
-        self, sandbox: Sandbox, container: Container, folder: state.ReplicaFolder
+        self, sandbox: Sandbox, container: Container, folder: state.ReplicaDirectory
     ) -> tuple[Container, Mapping[str, str]]:
         """The container with final variables, of which the secret ones are empty, and the values of those."""
         facts, own = (
@@ -289,7 +289,7 @@ class ProcessRuntime:
         env = tuple(EnvVar(*each) for each in (values | dict.fromkeys(resolved.secrets, "")).items())
         return replace(resolved.container, env=env), resolved.secrets
 
-    def _own_variables(self, container: Container, folder: state.ReplicaFolder) -> Mapping[str, str]:
+    def _own_variables(self, container: Container, folder: state.ReplicaDirectory) -> Mapping[str, str]:
         """The fabric's variables for this container alone. A process sees the node's file system, so its mount paths
         are below a directory."""
         in_memory = memory.MOUNTED_AT if self._ready().private_tmp else memory.find(folder.path)
@@ -301,35 +301,37 @@ class ProcessRuntime:
         return self._ready().private_tmp
 
     async def _fetch_secrets(self, sandbox: Sandbox, container: Container) -> None:
-        folder = state.ReplicaFolder(self._directory, sandbox.replica_id)
+        folder = state.ReplicaDirectory(self._directory, sandbox.replica_id)
         if (fetched := await self._secrets.fetch(sandbox, container, folder)) is not None:
             async with self._lock(sandbox.replica_id):
                 await self._keep_secrets(sandbox, container, folder, fetched)
 
     async def _keep_secrets(
-        self, sandbox: Sandbox, container: Container, folder: state.ReplicaFolder, fetched: Fetched | None
+        self, sandbox: Sandbox, container: Container, folder: state.ReplicaDirectory, fetched: Fetched | None
     ) -> None:
         """Needs the replica's lock."""
         if fetched is not None and folder.exists():
-            abilities = self._ready()
-            _, gid = confine.user_of(confine.merged(sandbox, container), abilities, own=folder.user)
-            by_path = abilities.root and not self._has_own_mounts()
+            confinement = self._ready()
+            _, gid = confine.user_of(confine.merged(sandbox, container), confinement, own=folder.user)
+            by_path = confinement.root and not self._has_own_mounts()
             await asyncio.to_thread(self._secrets.keep, folder, container, fetched, gid=gid, by_path=by_path)
 
-    async def _prepare_account(self, sandbox: Sandbox, folder: state.ReplicaFolder) -> None:
+    async def _prepare_account(self, sandbox: Sandbox, folder: state.ReplicaDirectory) -> None:
         if sandbox.spec.service_account:
-            abilities = self._ready()
-            directory = memory.ensure(folder.path, other_user=abilities.root and not abilities.private_tmp) / _ACCOUNT
+            confinement = self._ready()
+            directory = (
+                memory.ensure(folder.path, other_user=confinement.root and not confinement.private_tmp) / _ACCOUNT
+            )
             directory.mkdir(exist_ok=True)
             directory.chmod(0o755)
             await self._accounts.prepare(sandbox.replica_id, directory)
 
-    def _variables(self, sandbox: Sandbox, folder: state.ReplicaFolder) -> Mapping[str, str]:
+    def _variables(self, sandbox: Sandbox, folder: state.ReplicaDirectory) -> Mapping[str, str]:
         """The variables by which a replica finds services and the API."""
         seen_at = memory.MOUNTED_AT if self._ready().private_tmp else memory.find(folder.path)
         return {**self._proxy(sandbox.replica_id), **self._accounts.variables(sandbox, f"{seen_at}/{_ACCOUNT}")}
 
-    async def _hand_over(self, folder: state.ReplicaFolder) -> None:
+    async def _hand_over(self, folder: state.ReplicaDirectory) -> None:
         """Moves the replica to its own user, unless a container still runs as the shared user and would lose access to
         its files."""
         attempts = [self._watches.settled(folder, container) for container in folder.containers()]
@@ -339,16 +341,16 @@ class ProcessRuntime:
     def _user_for(self, replica_id: str) -> int:
         return self._users.allocate(replica_id) if self._ready().own_users else users.SHARED
 
-    def _program(self, container: Container, folder: state.ReplicaFolder) -> Container:
+    def _program(self, container: Container, folder: state.ReplicaDirectory) -> Container:
         """The container with the process that runs it here. Blocks."""
         return container
 
     def _record(
-        self, sandbox: Sandbox, container: Container, folder: state.ReplicaFolder, group: str
+        self, sandbox: Sandbox, container: Container, folder: state.ReplicaDirectory, group: str
     ) -> dict[str, Any]:
         """The launch record for `launch.py`. Raises InvalidArgument or FailedPrecondition."""
         proxy = self._variables(sandbox, folder)
-        return confine.record(sandbox, container, folder=folder, group=group, abilities=self._ready(), proxy=proxy)
+        return confine.record(sandbox, container, folder=folder, group=group, confinement=self._ready(), proxy=proxy)
 
     async def stop_container(self, replica_id: str, container: str, *, grace_ms: int) -> None:
         await self._stop(replica_id, container, grace_ms=grace_ms, first=signal.SIGTERM)
@@ -363,7 +365,7 @@ class ProcessRuntime:
         """No effect: a process binds its port itself."""
 
     def log_path(self, replica_id: str, container: str) -> Path:
-        return state.ReplicaFolder(self._directory, replica_id).log(container)
+        return state.ReplicaDirectory(self._directory, replica_id).log(container)
 
     async def exec(self, request: ExecRequest) -> exec.ProcessExec:
         attempt = self._running(request.replica_id, request.container)
@@ -399,7 +401,7 @@ class ProcessRuntime:
         lock = self._lock(sandbox.replica_id)
         if self._accounts.outdated(sandbox) and not lock.locked():  # the call is repeated
             async with lock:
-                if (folder := state.ReplicaFolder(self._directory, sandbox.replica_id)).exists():
+                if (folder := state.ReplicaDirectory(self._directory, sandbox.replica_id)).exists():
                     await self._prepare_account(sandbox, folder)
 
     async def over_limit(self, sandbox: Sandbox) -> str:

@@ -76,7 +76,7 @@ class Attempt:
         )
 
 
-class ReplicaFolder:
+class ReplicaDirectory:
     """Raises InvalidArgument for a name that would leave the directory."""
 
     def __init__(self, root: Path, replica_id: str) -> None:
@@ -207,10 +207,10 @@ def delete(path: Path) -> None:
     shutil.rmtree(path)
 
 
-def replicas(root: Path) -> Iterator[ReplicaFolder]:
+def replicas(root: Path) -> Iterator[ReplicaDirectory]:
     for name in sorted(os.listdir(root)):
         if not name.startswith("."):
-            folder = ReplicaFolder(root, name)
+            folder = ReplicaDirectory(root, name)
             if folder.exists():
                 yield folder
 

@@ -38,7 +38,7 @@ def group_of(replica_id: str, container: str) -> str:
 
 
 @dataclass(eq=False)
-class Watches:
+class ExitWatcher:
     """`close_sessions` is awaited when a container has ended, before its exit is published."""
 
     directory: Path
@@ -67,7 +67,7 @@ class Watches:
     def forget(self, key: Key) -> None:
         self._unwritten.pop(key, None)
 
-    def settled(self, folder: state.ReplicaFolder, container: str) -> state.Attempt | None:
+    def settled(self, folder: state.ReplicaDirectory, container: str) -> state.Attempt | None:
         """The latest attempt. If its shim is gone without an exit record (killed, or the device rebooted), the attempt
         cannot have survived, and is recorded as killed."""
         attempt = folder.attempt(container)
@@ -95,7 +95,7 @@ class Watches:
             self._unwritten[key] = known
         return known
 
-    async def departed(self, attempt: state.Attempt) -> None:
+    async def wait_for_shim(self, attempt: state.Attempt) -> None:
         """Waits briefly for a shim to exit after it has written its exit record."""
         if not attempt.supervised():
             return
@@ -129,7 +129,7 @@ class Watches:
 
     async def _follow(self, key: Key, attempt: state.Attempt, watch: _Watch) -> None:
         replica_id, container = key
-        folder = state.ReplicaFolder(self.directory, replica_id)
+        folder = state.ReplicaDirectory(self.directory, replica_id)
         try:
             if attempt.supervised():
                 await attempt.shim.ended()
@@ -151,12 +151,12 @@ class Watches:
             await asyncio.sleep(_GUARD_INTERVAL_S)
             for key in list(self._watches):
                 try:
-                    self._hold_to_memory(*key)
+                    self._enforce_memory_limit(*key)
                 except OSError as error:  # transient: check the others, and retry this one in the next round
                     log.warning("container.not_measured", replica=key[0], container=key[1], cause=str(error))
 
-    def _hold_to_memory(self, replica_id: str, container: str) -> None:
-        attempt = state.ReplicaFolder(self.directory, replica_id).attempt(container)
+    def _enforce_memory_limit(self, replica_id: str, container: str) -> None:
+        attempt = state.ReplicaDirectory(self.directory, replica_id).attempt(container)
         if attempt is None or attempt.exit is not None:
             return
         limit_bytes = records.number(attempt.spec(), "memory_bytes")

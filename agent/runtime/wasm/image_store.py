@@ -1,4 +1,5 @@
-"""Adapts the module store for pulls and signature checks (`images.pull_policy.Store`, `images.trust.Kept`)."""
+"""Adapts the module store for pulls and signature checks (`images.pull_policy.Store`,
+`images.trust.SignatureStore`)."""
 
 from __future__ import annotations
 
@@ -12,7 +13,7 @@ from cloudless.errors import FailedPrecondition
 from cloudless.host.files import write_private
 
 
-class Shelf:
+class ModuleStore:
     def __init__(self, modules: Modules) -> None:
         self._modules = modules
 
@@ -26,7 +27,7 @@ class Shelf:
         except FailedPrecondition:
             return ""
 
-    async def made_of(self, reference: str) -> str:
+    async def manifest_digest(self, reference: str) -> str:
         return (await asyncio.to_thread(self._modules.find, reference))[1].identity
 
     async def signatures(self, digest: str) -> Sequence[Signed]:

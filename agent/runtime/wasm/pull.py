@@ -117,7 +117,7 @@ class ModulePuller:
                 progress.received(-progress.bytes_done)
                 if error.reason == MISMATCH and continued:
                     continue  # the resumed partial data may have been corrupt; it is now deleted
-                if not self._registry.pass_over(hosts.pop(0), reference, error):
+                if not self._registry.skip_mirror(hosts.pop(0), reference, error):
                     raise
 
     async def _fetch_from(

@@ -15,18 +15,18 @@ from pathlib import Path
 from typing import Any, Final
 
 from cloudless.agent.images.credentials import AskSecrets
-from cloudless.agent.images.pull_policy import Keeper
+from cloudless.agent.images.pull_policy import ImageManager
 from cloudless.agent.images.pulls import Pulls
 from cloudless.agent.images.reference import PullSecrets, names_registry
 from cloudless.agent.images.registry import Registry
-from cloudless.agent.images.trust import Trust
+from cloudless.agent.images.trust import SignatureVerifier
 from cloudless.agent.runtime import ids
 from cloudless.agent.runtime.process import landlock, memory, records, state
-from cloudless.agent.runtime.process.confine import Abilities, loader_rules
+from cloudless.agent.runtime.process.confine import Confinement, loader_rules
 from cloudless.agent.runtime.process.replica_secrets import files_directory
 from cloudless.agent.runtime.process.runtime import ProcessRuntime
 from cloudless.agent.runtime.secret_source import ReadSecret, no_secrets
-from cloudless.agent.runtime.wasm.image_store import Shelf
+from cloudless.agent.runtime.wasm.image_store import ModuleStore
 from cloudless.agent.runtime.wasm.modules import HOST, Module, Modules
 from cloudless.agent.runtime.wasm.pull import ModulePuller
 from cloudless.agent.runtime_api import ContainerView, ExecRequest, Image, Sandbox, StepDirectory
@@ -76,7 +76,7 @@ class WasmRuntime(ProcessRuntime):
         self._modules = Modules(directory / "modules")
         self._registries = registries or RegistriesConfig()
         self._ask_secrets = ask_secrets
-        self._keeper: Keeper | None = None
+        self._manager: ImageManager | None = None
         self._found: dict[tuple[str, str], tuple[Path, Module]] = {}  # replica, container: what is being started
 
     async def start(self) -> None:
@@ -84,17 +84,17 @@ class WasmRuntime(ProcessRuntime):
             raise FailedPrecondition(why, reason="FeatureMissing", remedy="pip install wasmtime")
         self._top.mkdir(mode=0o711, parents=True, exist_ok=True)
         await super().start()
-        if self._keeper is None:
-            registry, shelf = Registry(self._registries, ask_secrets=self._ask_secrets), Shelf(self._modules)
+        if self._manager is None:
+            registry, store = Registry(self._registries, ask_secrets=self._ask_secrets), ModuleStore(self._modules)
             puller = ModulePuller(self._modules, registry, now_ms=self._clock.now_ms)
             pulls = Pulls(puller.pull, at_once=self._registries.pulls_at_once)
-            self._keeper = Keeper(shelf, registry, pulls, Trust(shelf, registry))
+            self._manager = ImageManager(store, registry, pulls, SignatureVerifier(store, registry))
             await asyncio.to_thread(self._modules.drop_partial, older_than_s=_PARTIAL_KEPT_S, now_s=time.time())
 
     async def close(self) -> None:
-        keeper, self._keeper = self._keeper, None
-        if keeper is not None:
-            await keeper.close()
+        manager, self._manager = self._manager, None
+        if manager is not None:
+            await manager.close()
         await super().close()
 
     async def purge(self) -> None:
@@ -126,7 +126,7 @@ class WasmRuntime(ProcessRuntime):
         return await super().start_container(sandbox, container, attempt=attempt)
 
     async def _launch(
-        self, sandbox: Sandbox, container: Container, folder: state.ReplicaFolder, attempt: int
+        self, sandbox: Sandbox, container: Container, folder: state.ReplicaDirectory, attempt: int
     ) -> ContainerView:
         found = await asyncio.to_thread(self._modules.find, container.module)
         demands = _demanded(sandbox, container)
@@ -144,16 +144,16 @@ class WasmRuntime(ProcessRuntime):
 
     def _ran(self, sandbox: Sandbox, container: Container) -> str:
         """The identity of the module that this container last ran; empty if it never started."""
-        attempt = state.ReplicaFolder(self._directory, sandbox.replica_id).attempt(container.name)
+        attempt = state.ReplicaDirectory(self._directory, sandbox.replica_id).attempt(container.name)
         return records.one(attempt.spec(), _IDENTITY) if attempt is not None else ""
 
-    def _own_variables(self, container: Container, folder: state.ReplicaFolder) -> Mapping[str, str]:
+    def _own_variables(self, container: Container, folder: state.ReplicaDirectory) -> Mapping[str, str]:
         return {}  # a module has its secret volumes at their mount paths
 
     def _has_own_mounts(self) -> bool:
         return False
 
-    def _program(self, container: Container, folder: state.ReplicaFolder) -> Container:
+    def _program(self, container: Container, folder: state.ReplicaDirectory) -> Container:
         path, _ = self._found[folder.replica_id, container.name]
         # Link it into the replica's directory, as the sandbox can see no other file of the agent.
         link = folder.work / MODULE
@@ -182,24 +182,24 @@ class WasmRuntime(ProcessRuntime):
         return replace(container, process=tuple(argv), module="", image="", command=(), args=(), resources=resources)
 
     def _record(
-        self, sandbox: Sandbox, container: Container, folder: state.ReplicaFolder, group: str
+        self, sandbox: Sandbox, container: Container, folder: state.ReplicaDirectory, group: str
     ) -> dict[str, Any]:
-        abilities = self._ready()
+        confinement = self._ready()
         fields = super()._record(sandbox, container, folder, group)
         # No private /tmp: the interpreter itself may lie below it, and a module sees nothing of it anyway.
         fields.pop("private_tmp", None)
         fields.pop("private_terminals", None)
         fields["home"] = str(folder.work)
         fields[_IDENTITY] = self._found[sandbox.replica_id, container.name][1].identity
-        if abi := abilities.landlock_abi:
+        if abi := confinement.landlock_abi:
             fields["landlock_rule"] = [
                 *landlock.rules(abi, own=(str(folder.work),)),
                 *landlock.to_read(abi, [*_interpreter(), *_secret_files(container, folder)]),
-                *loader_rules(abilities),
+                *loader_rules(confinement),
             ]
-        if abilities.root and not _everyone_reaches():
+        if confinement.root and not _everyone_reaches():
             # Run as root without any capability, under Landlock, which restricts its reads just as much.
-            _require_landlock(abilities)
+            _require_landlock(confinement)
             fields["uid"] = fields["gid"] = 0
         return fields
 
@@ -213,21 +213,21 @@ class WasmRuntime(ProcessRuntime):
 
     # --- modules ---
 
-    def _images(self) -> Keeper:
+    def _images(self) -> ImageManager:
         self._ready()
-        assert self._keeper is not None
-        return self._keeper
+        assert self._manager is not None
+        return self._manager
 
     async def prepare_image(self, sandbox: Sandbox, container: Container, *, tell: Callable[[str, str], None]) -> str:
         """A module whose name includes a registry is pulled like an image; others must have been imported."""
         if not container.module:
             return ""
         await self._fetch_secrets(sandbox, container)
-        demands, keeper = _demanded(sandbox, container), self._images()
+        demands, manager = _demanded(sandbox, container), self._images()
         ran = self._ran(sandbox, container) if demands else ""
         if names_registry(container.module):
             secrets = PullSecrets.of(sandbox.namespace, sandbox.spec)
-            return await keeper.prepare(container, tell=tell, secrets=secrets, demands=demands, ran=ran)
+            return await manager.prepare(container, tell=tell, secrets=secrets, demands=demands, ran=ran)
         _, module = await asyncio.to_thread(self._modules.find, container.module)
         if demands and ran != module.identity:
             raise FailedPrecondition(
@@ -243,7 +243,7 @@ class WasmRuntime(ProcessRuntime):
     async def prune_images(
         self, keep: frozenset[str], *, unused_for_ms: int, enough: Callable[[], bool] | None = None
     ) -> Sequence[Image]:
-        pulling = self._keeper.pulls.under_way if self._keeper is not None else frozenset()
+        pulling = self._manager.pulls.in_progress if self._manager is not None else frozenset()
         return await asyncio.to_thread(
             self._modules.prune,
             keep.union(map(str, pulling)),
@@ -259,7 +259,7 @@ class WasmRuntime(ProcessRuntime):
         return await asyncio.to_thread(self._modules.all)
 
 
-def _secret_files(container: Container, folder: state.ReplicaFolder) -> list[str]:
+def _secret_files(container: Container, folder: state.ReplicaDirectory) -> list[str]:
     """The directory with the container's secret volumes, if it has any."""
     in_memory = memory.find(folder.path) if container.volume_mounts else None
     return [] if in_memory is None else [str(files_directory(in_memory, container.name))]
@@ -287,8 +287,8 @@ def _everyone_reaches() -> bool:
     return all(parent.stat().st_mode & stat.S_IXOTH for place in places for parent in place.parents)
 
 
-def _require_landlock(abilities: Abilities) -> None:
-    if not abilities.landlock_abi:
+def _require_landlock(confinement: Confinement) -> None:
+    if not confinement.landlock_abi:
         raise FailedPrecondition(
             f"other users cannot access {sys.prefix}, and this device has no other way to confine the engine",
             reason="FeatureMissing",

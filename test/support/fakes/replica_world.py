@@ -91,7 +91,7 @@ class Harness:
         assert wake is None or wake > self.now_ms, "a wake-up in the past would spin"
         for effect in effects:
             match effect:
-                case m.Remember(facts):
+                case m.SaveFacts(facts):
                     self.facts = facts
                 case m.ReportGone():
                     self.gone = True
@@ -100,7 +100,7 @@ class Harness:
                 case m.ReportStatus():
                     pass
                 case _:
-                    if isinstance(effect, m.Look):
+                    if isinstance(effect, m.Observe):
                         self.seen = self.world.view()
                     self.pending.append(effect)
         keys = [(type(e), getattr(e, "container", "")) for e in self.pending if not isinstance(e, m.RunProbe)]
@@ -121,7 +121,7 @@ class Harness:
     def _end(self, effect: m.Effect, *, fail: bool, happens: bool, ok: bool) -> None:
         wall = self.now_ms
         match effect:
-            case m.Look():
+            case m.Observe():
                 self.post(m.Observed(self.seen))
             case m.EnsureSandbox():
                 if not fail or happens:

@@ -22,7 +22,7 @@ from cloudless.errors import Corrupt, InvalidArgument, NotFound
 _KNOWN_MAX: Final = 256
 
 
-class Shelf:
+class BlobExporter:
     """Serves image blobs. Event loop only. Caches the digests of each image's parts, which are immutable."""
 
     def __init__(self, client: Client) -> None:

@@ -9,14 +9,14 @@ from typing import Final
 from cloudless.agent.images.builtin_worker import WorkerImage
 from cloudless.agent.images.credentials import AskSecrets
 from cloudless.agent.images.peers import Neighbours
-from cloudless.agent.images.pull_policy import Keeper
+from cloudless.agent.images.pull_policy import ImageManager
 from cloudless.agent.images.pulls import DISK_FULL, Pulls
 from cloudless.agent.images.reference import Reference
 from cloudless.agent.images.registry import Registry
 from cloudless.agent.images.sources import Sources
-from cloudless.agent.images.trust import Trust
+from cloudless.agent.images.trust import SignatureVerifier
 from cloudless.agent.runtime.containerd.client import Client
-from cloudless.agent.runtime.containerd.image_store.blob_export import Shelf
+from cloudless.agent.runtime.containerd.image_store.blob_export import BlobExporter
 from cloudless.agent.runtime.containerd.image_store.images import ImageStore, this_platform
 from cloudless.agent.runtime.containerd.image_store.pruning import Pruner
 from cloudless.agent.runtime.containerd.image_store.pull import Puller
@@ -32,7 +32,7 @@ _DISK_LOW: Final = ResourceExhausted(
 
 
 class ImageService:
-    """The images of one containerd connection. `store` holds local images, `keeper` pulls missing ones, and `shelf`
+    """The images of one containerd connection. `store` holds local images, `manager` pulls missing ones, and `exporter`
     serves them to other nodes."""
 
     def __init__(
@@ -50,10 +50,10 @@ class ImageService:
         puller = Puller(client, store, Sources(registry, neighbours), layers_at_once=registries.layers_at_once)
         self._pulls = Pulls(puller.pull, at_once=registries.pulls_at_once)
         self.store = store
-        self.keeper = Keeper(store, registry, self._pulls, Trust(store.signatures, registry))
-        self.shelf = Shelf(client)
+        self.manager = ImageManager(store, registry, self._pulls, SignatureVerifier(store.signatures, registry))
+        self.exporter = BlobExporter(client)
         self.worker = WorkerImage(
-            spool, architecture=this_platform().architecture, take_in=store.import_archive, target=store.target
+            spool, architecture=this_platform().architecture, import_archive=store.import_archive, target=store.target
         )
 
     async def prune(
@@ -63,10 +63,10 @@ class ImageService:
         `used_before_ms`. If there are none and `enough` is False, pulls are aborted, so that no running replica is
         evicted for an image that does not fit."""
         pruner = Pruner(self._client, self.store)
-        removed = await pruner.prune(keep, self._under_way, used_before_ms=used_before_ms, enough=enough)
+        removed = await pruner.prune(keep, self._in_progress, used_before_ms=used_before_ms, enough=enough)
         if enough is not None and not removed and not enough() and await self._pulls.refuse(_DISK_LOW):
-            await pruner.drop_leftovers(self._under_way)
+            await pruner.drop_leftovers(self._in_progress)
         return removed
 
-    def _under_way(self) -> frozenset[Reference]:
-        return self._pulls.under_way
+    def _in_progress(self) -> frozenset[Reference]:
+        return self._pulls.in_progress

@@ -208,7 +208,7 @@ class ImageStore:
                 return image
         return None
 
-    async def made_of(self, reference: str) -> str:
+    async def manifest_digest(self, reference: str) -> str:
         """The digest of the manifest that this device runs. Raises the errors of `resolve`."""
         return (await self.resolve(reference)).digest
 

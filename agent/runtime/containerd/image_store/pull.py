@@ -176,9 +176,9 @@ class Puller:
         async with self._store.blob_lock(layer.digest), self._layers:
             route = self._sources.route(reference, layer.digest, size=layer.size, progress=progress)
             while True:
-                counted = _Counted(progress, route.kind)
+                counted = _AttemptProgress(progress, route.kind)
 
-                async def pieces(offset: int, counted: _Counted = counted) -> AsyncGenerator[bytes, None]:
+                async def pieces(offset: int, counted: _AttemptProgress = counted) -> AsyncGenerator[bytes, None]:
                     counted.before(offset)
                     async with contextlib.aclosing(route.pieces(offset)) as source:
                         async for piece in source:
@@ -189,7 +189,7 @@ class Puller:
                     await content.write_stream(self._client, layer.digest, layer.size, pieces, labels={})
                 except CloudlessError as error:
                     counted.undo()
-                    if not route.goes_on(error, continued=counted.continued):
+                    if not route.advance(error, continued=counted.continued):
                         failure = route.verdict(error)
                         if failure.reason == MISMATCH:
                             failure = mismatch(f"the layer {layer.digest} of {reference} does not match its digest")
@@ -206,7 +206,7 @@ class Puller:
             await content.write_bytes(self._client, document.digest, document.data, labels=labels)
 
 
-class _Counted:
+class _AttemptProgress:
     """What one attempt at a layer adds to the progress."""
 
     def __init__(self, progress: Progress, source: str) -> None:

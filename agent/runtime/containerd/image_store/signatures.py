@@ -21,7 +21,7 @@ LABEL: Final = "containerd.io/gc.ref.content.cloudless-signatures"
 
 
 class KeptSignatures:
-    """Implements `images.trust.Kept`. Event loop only."""
+    """Implements `images.trust.SignatureStore`. Event loop only."""
 
     def __init__(self, client: Client, blob_lock: Callable[[str], asyncio.Lock]) -> None:
         """`blob_lock` returns the lock to hold while a blob is written."""

@@ -35,7 +35,7 @@ _run = functools.partial(run_command, timeout_s=_TRIAL_TIMEOUT_S)
 
 
 @dataclass(frozen=True, slots=True)
-class Users:
+class UserNamespace:
     """`namespace`: the file that the replica's user namespace is bound to. `first_id`: the host uid of its user 0.
     `layers`: a directory for the clones, used during a start."""
 
@@ -44,7 +44,7 @@ class Users:
     layers: Path
 
 
-def ensure(users: Users) -> None:
+def ensure(users: UserNamespace) -> None:
     """Creates the user namespace if it is missing, as after a reboot. Raises FailedPrecondition."""
     if namespaces.exists(users.namespace):
         return
@@ -54,7 +54,7 @@ def ensure(users: Users) -> None:
         raise _impossible(error) from None
 
 
-def shifted(mounts: Sequence[Any], users: Users) -> Sequence[Any]:
+def shifted(mounts: Sequence[Any], users: UserNamespace) -> Sequence[Any]:
     """A snapshot's mounts, id-mapped for the replica. Call `release` once they are mounted. Raises
     FailedPrecondition(reason="FeatureMissing")."""
     if len(mounts) != 1 or mounts[0].type != "overlay":
@@ -87,7 +87,7 @@ def with_overlay_options(overlay: types_pb2.Mount, **options: str) -> list[types
     return [changed]
 
 
-def mount_mapped(source: Path, target: Path, users: Users) -> None:
+def mount_mapped(source: Path, target: Path, users: UserNamespace) -> None:
     """Mounts a directory whose owners are the ids that the replica sees. Raises OSError."""
     with users.namespace.open("rb", buffering=0) as namespace:
         _clone(str(source), target, namespace.fileno())
@@ -114,7 +114,7 @@ def why_not(directory: Path, *, state: Path) -> str:
     try:
         with tempfile.TemporaryDirectory(dir=directory, prefix=".users-") as scratch:
             place = Path(scratch)
-            users = Users(place / "namespace", ids.CONTAINERS[0], place / "layers")
+            users = UserNamespace(place / "namespace", ids.CONTAINERS[0], place / "layers")
             for name in ("lower", "upper", "work", "merged"):
                 (place / name).mkdir()
             options = [f"{name}dir={place / name}" for name in ("lower", "upper", "work")]

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.network import namespaces
-from cloudless.agent.runtime.containerd.oci.idmap import Users
+from cloudless.agent.runtime.containerd.oci.idmap import UserNamespace
 from cloudless.errors import FailedPrecondition
 from cloudless.host import linux
 
@@ -21,7 +21,7 @@ _MS_NOSUID, _MS_NODEV, _MS_NOEXEC = 2, 4, 8
 
 
 @dataclass(frozen=True, slots=True)
-class Shared:
+class SharedNamespaces:
     """`ipc`, `uts`: the files that the namespaces are bound to. `shm`: the mount point of the tmpfs."""
 
     ipc: Path
@@ -29,7 +29,7 @@ class Shared:
     shm: Path
 
 
-def ensure(shared: Shared, *, shm_size_bytes: int, users: Users | None) -> None:
+def ensure(shared: SharedNamespaces, *, shm_size_bytes: int, users: UserNamespace | None) -> None:
     """Creates what is missing, as after a reboot. `shm_size_bytes` 0: the default. Blocks. Raises FailedPrecondition
     (StartFailed)."""
     owner = users.namespace if users else None
@@ -46,7 +46,7 @@ def ensure(shared: Shared, *, shm_size_bytes: int, users: Users | None) -> None:
         ) from None
 
 
-def remove(shared: Shared) -> None:
+def remove(shared: SharedNamespaces) -> None:
     """Idempotent. The kernel frees the memory when the last container has exited."""
     namespaces.remove(shared.ipc)
     namespaces.remove(shared.uts)

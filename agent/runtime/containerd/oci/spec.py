@@ -11,9 +11,9 @@ from typing import Any
 
 from cloudless.agent.runtime import variables
 from cloudless.agent.runtime.containerd.oci import init, seccomp, security
-from cloudless.agent.runtime.containerd.oci.idmap import Users
+from cloudless.agent.runtime.containerd.oci.idmap import UserNamespace
 from cloudless.agent.runtime.containerd.oci.seccomp import Profile
-from cloudless.agent.runtime.containerd.oci.shared_namespaces import SHM_BYTES_DEFAULT, Shared
+from cloudless.agent.runtime.containerd.oci.shared_namespaces import SHM_BYTES_DEFAULT, SharedNamespaces
 from cloudless.agent.runtime.containerd.oci.users import User
 from cloudless.agent.runtime.parent_cgroup import PIDS_WITHOUT_PARENT, Bounds
 from cloudless.agent.runtime_api import Sandbox
@@ -73,7 +73,7 @@ class Host:
 
 
 @dataclass(frozen=True, slots=True)
-class Surroundings:
+class SandboxResources:
     """What the sandbox gives to its containers."""
 
     network_namespace: Path | None  # None: the host's
@@ -82,9 +82,9 @@ class Surroundings:
     environment: Mapping[str, str] = field(default_factory=dict)
     seccomp_profile: Profile | None = None  # that of Localhost, if the container asks for one
     volumes: Mapping[str, Path] = field(default_factory=dict)  # by name: those that the container mounts
-    users: Users | None = None  # None: the host's
+    users: UserNamespace | None = None  # None: the host's
     image_volumes: Mapping[str, Path] = field(default_factory=dict)  # by path in the container, parents first
-    shared: Shared | None = None  # None: the container has its own IPC, host name and /dev/shm
+    shared: SharedNamespaces | None = None  # None: the container has its own IPC, host name and /dev/shm
     mounts: Mapping[str, Path] = field(default_factory=dict)  # by `mount_target`: to mount instead of a volume's root
 
 
@@ -96,21 +96,21 @@ def build(
     user: User,
     container_id: str,
     host: Host,
-    surroundings: Surroundings,
+    provided: SandboxResources,
 ) -> dict[str, Any]:
     """The spec of one container. Raises InvalidArgument where it can never start, FailedPrecondition where another
     node could start it."""
     context = security_rules.merged(sandbox.spec.security_context, container.security_context)
     privileged = bool(context.privileged)
     capabilities = security.effective_capabilities(context.capabilities, host=host.capabilities, privileged=privileged)
-    process = _process(container, image_config, user, capabilities, surroundings)
+    process = _process(container, image_config, user, capabilities, provided)
     process["noNewPrivileges"] = not privileged
     process["oomScoreAdj"] = host.bounds.oom_score_adj(container.resources.limits.memory_bytes)
     if container.tty:
         process["terminal"] = True
     if container.ulimits:
         process["rlimits"] = [_rlimit(limit) for limit in container.ulimits]
-    mounts = _mounts(sandbox, container, surroundings, privileged=privileged, host_ipc=bool(context.host_ipc))
+    mounts = _mounts(sandbox, container, provided, privileged=privileged, host_ipc=bool(context.host_ipc))
     if container.init and not context.host_pid:  # there, the host's init reaps orphans
         mounts.append(_init_mount(host))
         process["args"] = [init.PATH_IN_CONTAINER, "--", *process["args"]]
@@ -120,7 +120,7 @@ def build(
         process["selinuxLabel"] = label
     linux: dict[str, Any] = {
         "cgroupsPath": cgroup_path(host.cgroup_prefix, container_id),
-        "namespaces": _namespaces(context, surroundings),
+        "namespaces": _namespaces(context, provided),
         "resources": resources(
             container.resources,
             swap_accounting=host.swap_accounting,
@@ -130,26 +130,26 @@ def build(
         ),
         "rootfsPropagation": "rprivate",
     }
-    if surroundings.users is not None:
+    if provided.users is not None:
         _check_ids(user)
-        ids = [{"containerID": 0, "hostID": surroundings.users.first_id, "size": USERS_OF_A_NAMESPACE}]
+        ids = [{"containerID": 0, "hostID": provided.users.first_id, "size": USERS_OF_A_NAMESPACE}]
         linux |= {"uidMappings": ids, "gidMappings": ids}
     if label:
         linux["mountLabel"] = _file_label(label)
     if not privileged:
         linux["maskedPaths"] = list(_MASKED_PATHS)
         linux["readonlyPaths"] = list(_READONLY_PATHS)
-        if (calls := _seccomp(context, host, capabilities.granted, surroundings)) is not None:
+        if (calls := _seccomp(context, host, capabilities.granted, provided)) is not None:
             linux["seccomp"] = calls
     # The spec's own field for it needs runc 1.2.
     domain = {"kernel.domainname": sandbox.spec.domainname} if sandbox.spec.domainname else {}
-    if settings := _sysctls(context, surroundings) | domain:
+    if settings := _sysctls(context, provided) | domain:
         linux["sysctl"] = settings
     return {
         "ociVersion": "1.0.2",
         "process": process,
         "root": {"path": "rootfs", "readonly": bool(context.read_only_root_filesystem)},
-        "hostname": surroundings.hostname,
+        "hostname": provided.hostname,
         "mounts": mounts,
         "linux": linux,
         "annotations": {
@@ -241,16 +241,16 @@ def _process(
     image_config: Mapping[str, Any],
     user: User,
     capabilities: security.CapabilitySet,
-    surroundings: Surroundings,
+    provided: SandboxResources,
 ) -> dict[str, Any]:
     env = dict(entry.partition("=")[::2] for entry in _strings(image_config, "Env"))
     env.setdefault("PATH", DEFAULT_PATH)
     env.setdefault("HOME", user.home)
     if container.tty:
         env.setdefault("TERM", "xterm")
-    env.setdefault("HOSTNAME", surroundings.hostname)
-    env |= surroundings.environment
-    env |= variables.values_of(container, {**variables.NO_PROXY, **surroundings.environment})
+    env.setdefault("HOSTNAME", provided.hostname)
+    env |= provided.environment
+    env |= variables.values_of(container, {**variables.NO_PROXY, **provided.environment})
     for name, value in env.items():
         if not name or "=" in name or "\0" in name + value:
             raise InvalidArgument(
@@ -345,7 +345,7 @@ def _categories(replica_id: str) -> str:
 
 
 def _seccomp(
-    context: SecurityContext, host: Host, capabilities: Sequence[str], surroundings: Surroundings
+    context: SecurityContext, host: Host, capabilities: Sequence[str], provided: SandboxResources
 ) -> dict[str, Any] | None:
     """The filter; None: unconfined. Not stated means RuntimeDefault, where the kernel has filters at all."""
     wanted = context.seccomp_profile
@@ -356,7 +356,7 @@ def _seccomp(
         if wanted is not None:
             raise FailedPrecondition("this node's kernel has no seccomp", reason="FeatureMissing")
         return None
-    profile = surroundings.seccomp_profile if kind == "Localhost" else host.seccomp_profiles.get(kind)
+    profile = provided.seccomp_profile if kind == "Localhost" else host.seccomp_profiles.get(kind)
     if profile is None:
         raise InvalidArgument(
             f"the seccomp profile {kind!r} is not known",
@@ -366,38 +366,38 @@ def _seccomp(
     return seccomp.compiled(profile, architecture=host.architecture, capabilities=capabilities, kernel=host.kernel)
 
 
-def _sysctls(context: SecurityContext, surroundings: Surroundings) -> dict[str, str]:
+def _sysctls(context: SecurityContext, provided: SandboxResources) -> dict[str, str]:
     settings: dict[str, str] = {}
-    if surroundings.network_namespace is not None:
+    if provided.network_namespace is not None:
         # In the replica's own network, ping and low ports need no capability.
-        groups = 2**31 if surroundings.users is None else USERS_OF_A_NAMESPACE
+        groups = 2**31 if provided.users is None else USERS_OF_A_NAMESPACE
         settings = {"net.ipv4.ping_group_range": f"0 {groups - 1}", "net.ipv4.ip_unprivileged_port_start": "0"}
     for sysctl in context.sysctls:
         space = sysctl_namespace(sysctl.name)
         if space is None:
             raise InvalidArgument(f"the sysctl {sysctl.name!r} is not one that a container may set", reason="BadSysctl")
-        if (space == "network" and surroundings.network_namespace is None) or (space == "ipc" and context.host_ipc):
+        if (space == "network" and provided.network_namespace is None) or (space == "ipc" and context.host_ipc):
             raise InvalidArgument(f"{sysctl.name} would change the host's own {space}", reason="BadSysctl")
         settings[sysctl.name] = sysctl.value
     return settings
 
 
-def _namespaces(context: SecurityContext, surroundings: Surroundings) -> list[dict[str, str]]:
+def _namespaces(context: SecurityContext, provided: SandboxResources) -> list[dict[str, str]]:
     shared = {"pid"} if context.host_pid else set()
     shared |= {"ipc"} if context.host_ipc else set()
     kinds = [{"type": kind} for kind in ("pid", "ipc", "uts", "mount", "cgroup") if kind not in shared]
-    if surroundings.shared is not None:
-        paths = {"ipc": surroundings.shared.ipc, "uts": surroundings.shared.uts}
+    if provided.shared is not None:
+        paths = {"ipc": provided.shared.ipc, "uts": provided.shared.uts}
         kinds = [kind | {"path": str(paths[kind["type"]])} if kind["type"] in paths else kind for kind in kinds]
-    if surroundings.network_namespace is not None:
-        kinds.append({"type": "network", "path": str(surroundings.network_namespace)})
-    if surroundings.users is not None:
-        kinds.append({"type": "user", "path": str(surroundings.users.namespace)})
+    if provided.network_namespace is not None:
+        kinds.append({"type": "network", "path": str(provided.network_namespace)})
+    if provided.users is not None:
+        kinds.append({"type": "user", "path": str(provided.users.namespace)})
     return kinds
 
 
 def _mounts(
-    sandbox: Sandbox, container: Container, surroundings: Surroundings, *, privileged: bool, host_ipc: bool
+    sandbox: Sandbox, container: Container, provided: SandboxResources, *, privileged: bool, host_ipc: bool
 ) -> list[dict[str, Any]]:
     def mount(target: str, kind: str, *options: str, source: str = "") -> dict[str, Any]:
         return {"destination": target, "type": kind, "source": source or kind, "options": list(options)}
@@ -405,7 +405,7 @@ def _mounts(
     sys_mode = "rw" if privileged else "ro"
     size = f"size={sandbox.spec.shm_size_bytes or SHM_BYTES_DEFAULT}"
     shared_memory = mount(_SHM, "tmpfs", "nosuid", "noexec", "nodev", "mode=1777", size, source="shm")
-    if existing := _SHM if host_ipc else surroundings.shared and surroundings.shared.shm:
+    if existing := _SHM if host_ipc else provided.shared and provided.shared.shm:
         shared_memory = mount(_SHM, "bind", "bind", "rw", "nosuid", "noexec", "nodev", source=str(existing))
     mounts = [
         mount("/proc", "proc", "nosuid", "noexec", "nodev"),
@@ -414,7 +414,7 @@ def _mounts(
         shared_memory,
         mount("/dev/mqueue", "mqueue", "nosuid", "noexec", "nodev"),
     ]
-    if surroundings.network_namespace is not None:
+    if provided.network_namespace is not None:
         mounts.append(mount("/sys", "sysfs", "nosuid", "noexec", "nodev", sys_mode))
     else:  # a new sysfs needs its own network namespace, and `ro` would not apply to submounts
         bind = "rbind" if privileged else "bind"
@@ -422,7 +422,7 @@ def _mounts(
     mounts.append(mount("/sys/fs/cgroup", "cgroup", "nosuid", "noexec", "nodev", "relatime", sys_mode))
     mounts += [  # before the manifest's mounts, which may be inside them but never contain them
         mount(target, "bind", "bind", "rprivate", "nosuid", "nodev", "rw", source=str(source))
-        for target, source in surroundings.image_volumes.items()
+        for target, source in provided.image_volumes.items()
     ]
     given = {volume.name for volume in sandbox.spec.volumes if is_file_volume(volume)}
     of_host = {volume.name for volume in sandbox.spec.volumes if volume.host_path is not None}
@@ -431,13 +431,13 @@ def _mounts(
     for target, wanted in sorted(targets.items()):  # a directory before those in it
         if why := volume_mount_problem(wanted.mount_path, is_host_path=wanted.name in of_host):
             raise InvalidArgument(f"the mount path {wanted.mount_path!r} {why}", reason="BadMountPath")
-        source = surroundings.mounts.get(target) or surroundings.volumes[wanted.name]
+        source = provided.mounts.get(target) or provided.volumes[wanted.name]
         mode = "ro" if wanted.read_only or wanted.name in given else "rw"
         devices = "dev" if privileged and wanted.name in of_host else "nodev"
         mounts.append(mount(target, "bind", "bind", "rprivate", "nosuid", devices, mode, source=str(source)))
     mounts += [
         mount(target, "bind", "rbind", "rprivate", "nosuid", "nodev", "noexec", "ro", source=str(source))
-        for target, source in surroundings.files.items()
+        for target, source in provided.files.items()
         if target not in targets
     ]
     return mounts

@@ -20,7 +20,7 @@ _RESOLV_CONF = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf
 _SEARCHED_MAX = 6  # older resolvers read no more
 
 
-class Folders:
+class Directories:
     """Everything below one directory, which other users cannot enter."""
 
     def __init__(self, root: Path) -> None:
@@ -76,15 +76,15 @@ class Folders:
         own = self._replicas / replica_id
         return {path: own / os.path.basename(path) for path in MOUNTED_FILES}
 
-    def users(self, replica_id: str, first_id: int) -> idmap.Users:
+    def users(self, replica_id: str, first_id: int) -> idmap.UserNamespace:
         """The location of a replica's user namespace."""
         own = self._replicas / replica_id
-        return idmap.Users(own / "users", first_id, own / "layers")
+        return idmap.UserNamespace(own / "users", first_id, own / "layers")
 
-    def shared(self, replica_id: str) -> shared_namespaces.Shared:
+    def shared(self, replica_id: str) -> shared_namespaces.SharedNamespaces:
         """Where the namespaces and /dev/shm of a replica with several containers are mounted."""
         own = self._replicas / replica_id
-        return shared_namespaces.Shared(own / "ipc", own / "uts", own / "shm")
+        return shared_namespaces.SharedNamespaces(own / "ipc", own / "uts", own / "shm")
 
     def known(self) -> set[str]:
         """Replicas that have a directory."""

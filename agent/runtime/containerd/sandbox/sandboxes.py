@@ -23,9 +23,9 @@ from cloudless.agent.runtime.containerd import labels
 from cloudless.agent.runtime.containerd.api import containers_pb2
 from cloudless.agent.runtime.containerd.client import Client
 from cloudless.agent.runtime.containerd.oci import idmap, shared_namespaces
-from cloudless.agent.runtime.containerd.oci.idmap import Users
+from cloudless.agent.runtime.containerd.oci.idmap import UserNamespace
 from cloudless.agent.runtime.containerd.sandbox import sandbox_names
-from cloudless.agent.runtime.containerd.sandbox.sandbox_files import Folders
+from cloudless.agent.runtime.containerd.sandbox.sandbox_files import Directories
 from cloudless.agent.runtime.containerd.tasks import RUNTIME, SPEC_TYPE, Tasks
 from cloudless.agent.runtime.containerd.volumes.storage import Storage
 from cloudless.agent.runtime.ids import CONTAINERS, IdBook
@@ -43,7 +43,7 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
     """This device's sandboxes, by replica. Changes require the replica's lock. Event loop only."""
 
     config: RuntimeConfig
-    folders: Folders
+    folders: Directories
     storage: Storage
     _: KW_ONLY
     resolver: ServerFor | None
@@ -184,7 +184,7 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
         if not known.host_network and not self._networks.exists(replica_id):
             await self.repair(known)
 
-    async def share(self, sandbox: Sandbox) -> shared_namespaces.Shared | None:
+    async def share(self, sandbox: Sandbox) -> shared_namespaces.SharedNamespaces | None:
         """What the replica's containers share, created if it is missing. None: there is only one container, whose
         shared memory is then freed whenever it exits. Raises FailedPrecondition."""
         if len(all_containers(sandbox.spec)) < 2:
@@ -209,11 +209,11 @@ class Sandboxes(Mapping[str, labels.SandboxRecord]):
 
     # Queries
 
-    def users(self, replica_id: str) -> Users | None:
+    def users(self, replica_id: str) -> UserNamespace | None:
         """None: the host's."""
         return self._users(self._records[replica_id])
 
-    def _users(self, known: labels.SandboxRecord) -> Users | None:
+    def _users(self, known: labels.SandboxRecord) -> UserNamespace | None:
         return self.folders.users(known.replica_id, known.first_user) if known.first_user else None
 
     def network_namespace(self, replica_id: str) -> Path | None:

@@ -18,9 +18,9 @@ from cloudless.agent.core.pressure import (
     Candidate,
     Limits,
     Reading,
+    Resource,
     State,
     Volume,
-    Word,
 )
 from cloudless.agent.device import Conditions, System, UsageSampler
 from cloudless.agent.runtime_api import ContainerStats
@@ -111,11 +111,11 @@ def test_battery_pressure_applies_without_a_settle_time() -> None:
 def test_evictions_are_paced_and_stop_above_the_threshold() -> None:
     state = after((SHORT, SETTLE_MS + 1000))
     now_ms = 100_000
-    assert pressure.step(state, SHORT, LIMITS, now_ms=now_ms).evict_for is Word.MEMORY
+    assert pressure.step(state, SHORT, LIMITS, now_ms=now_ms).evict_for is Resource.MEMORY
     assert pressure.step(state, BETWEEN, LIMITS, now_ms=now_ms).evict_for is None  # enough for now, though still said
     state = pressure.evicted(state, now_ms=now_ms)
     assert pressure.step(state, SHORT, LIMITS, now_ms=now_ms + EVICTION_INTERVAL_MS - 1).evict_for is None
-    assert pressure.step(state, SHORT, LIMITS, now_ms=now_ms + EVICTION_INTERVAL_MS).evict_for is Word.MEMORY
+    assert pressure.step(state, SHORT, LIMITS, now_ms=now_ms + EVICTION_INTERVAL_MS).evict_for is Resource.MEMORY
 
 
 def test_eviction_order() -> None:
@@ -239,7 +239,7 @@ class Node:
     async def after(self, ms: int) -> None:
         for _ in range(0, ms, 1000):
             self.clock.ms += 1000
-            await self.watch.look()
+            await self.watch.poll()
 
 
 @pytest.fixture

@@ -180,7 +180,7 @@ def test_stop_proceeds_despite_continuous_runtime_events() -> None:
     stop(h)
     for _ in range(3):  # children that run out of memory one after the other tell of it faster than anybody looks
         h.post(m.SomethingChanged())
-        h.answer([type(effect) for effect in h.pending].index(m.Look), fail=False, happens=True)
+        h.answer([type(effect) for effect in h.pending].index(m.Observe), fail=False, happens=True)
     assert m.StopContainer in [type(effect) for effect in h.pending]
 
 
@@ -191,7 +191,7 @@ def test_unknown_replica_is_stopped_and_not_journaled() -> None:
     view = h.world.view()
     state, effects = replica.step(state, m.Observed(view), now_ms=1, wall_ms=1, jitter=0.0)
     assert [type(e) for e in effects if isinstance(e, m.StopContainer)] == [m.StopContainer]
-    assert not any(isinstance(e, m.Remember) for e in effects)
+    assert not any(isinstance(e, m.SaveFacts) for e in effects)
 
 
 def test_exit_is_announced_with_its_cause_and_backoff() -> None:
@@ -269,7 +269,7 @@ def test_container_that_exits_during_its_sleep_hook_is_not_stopped() -> None:
     h.pending.clear()
     stop(h)
     exits(0)(h)
-    h.answer(h.pending.index(asked(h, m.Look)[0]), fail=False, happens=True)
+    h.answer(h.pending.index(asked(h, m.Observe)[0]), fail=False, happens=True)
     assert asked(h, m.RemoveSandbox)
     assert not asked(h, m.StopContainer)
 
@@ -277,7 +277,7 @@ def test_container_that_exits_during_its_sleep_hook_is_not_stopped() -> None:
 def test_a_container_that_does_not_run_has_no_hook() -> None:
     h = settled(assignment(K.ALWAYS, pre_stop=EXEC))
     exits(1)(h)
-    h.answer(h.pending.index(asked(h, m.Look)[0]), fail=False, happens=True)
+    h.answer(h.pending.index(asked(h, m.Observe)[0]), fail=False, happens=True)
     assert status_of(h.state).containers[0].state == "waiting"
     stop(h)
     h.settle()
@@ -295,7 +295,7 @@ def test_restarted_agent_resumes_the_stop(after_hook: bool) -> None:
         h.answer(h.pending.index(asked(h, m.RunPreStop)[0]), fail=False, happens=True)
     h.now_ms += 3_000
     h.boot()
-    h.answer(h.pending.index(asked(h, m.Look)[0]), fail=False, happens=True)
+    h.answer(h.pending.index(asked(h, m.Observe)[0]), fail=False, happens=True)
     if after_hook:
         assert [e.grace_ms for e in asked(h, m.StopContainer)] == [6_000]
     else:
@@ -427,12 +427,12 @@ def test_failure_message_is_unchanged_after_an_agent_restart(retries: int) -> No
     if retries:
         h.settle()
         exits(137, oom=True)(h)
-    h.answer(h.pending.index(asked(h, m.Look)[0]), fail=False, happens=True)
+    h.answer(h.pending.index(asked(h, m.Observe)[0]), fail=False, happens=True)
     before = status_of(h.state)
     assert "OOMKilled (exit code 137): it ran out of memory" in before.message
     assert before.phase is (P.FAILED if retries else P.STARTING)
     h.boot()
-    h.answer(h.pending.index(asked(h, m.Look)[0]), fail=False, happens=True)
+    h.answer(h.pending.index(asked(h, m.Observe)[0]), fail=False, happens=True)
     after = status_of(h.state)
     assert (after.phase, after.reason, after.message) == (before.phase, before.reason, before.message)
     assert after.containers[0].retry_at_ms == before.containers[0].retry_at_ms

@@ -138,7 +138,7 @@ class World:
                     store.clear()
                     raise FailedPrecondition("other bytes", reason=MISMATCH)
             except CloudlessError as error:
-                if not route.goes_on(error, continued=continued):
+                if not route.advance(error, continued=continued):
                     raise route.verdict(error) from None
                 continue
             route.arrived()
@@ -156,23 +156,23 @@ class ScriptedRegistry(Registry):
         self.script = {"registry.lan": list(own), "mirror.lan": list(mirror or ())}
         self.asked = []
 
-    def _next(self, host, hasty):
-        self.asked.append((host.address, hasty))
+    def _next(self, host, fail_fast):
+        self.asked.append((host.address, fail_fast))
         answers = self.script[host.address]
         answer = answers.pop(0) if answers else AWAY
         if isinstance(answer, Exception):
             raise answer.copy()
         return answer
 
-    async def blob(self, reference, host, *, digest, size, offset=0, hasty=False):
-        data = self._next(host, hasty)
+    async def blob(self, reference, host, *, digest, size, offset=0, fail_fast=False):
+        data = self._next(host, fail_fast)
         for at in range(offset, len(data), MIB):
             yield data[at : at + MIB]
         if len(data) < size:
             raise AWAY.copy()
 
-    async def manifest(self, reference, wanted="", *, hasty=False):
-        return Document(wanted, "", self._next(self.hosts(reference)[-1], hasty))
+    async def manifest(self, reference, wanted="", *, fail_fast=False):
+        return Document(wanted, "", self._next(self.hosts(reference)[-1], fail_fast))
 
 
 def story(tell, others, **registries):
@@ -359,7 +359,7 @@ def test_peers_are_not_asked_for_a_manifest_that_the_registry_denies():
         assert (error.value.reason, world.others.starts) == ("RegistryUnauthorized", [])
         with pytest.raises(Unavailable):
             await world.sources.manifest(APP, MANIFEST_DIGEST, world.progress)
-        assert [hasty for _, hasty in world.registry.asked] == [True, True, False]
+        assert [fail_fast for _, fail_fast in world.registry.asked] == [True, True, False]
 
     story(tell, Others(), own=[refused])
 

@@ -8,10 +8,10 @@ import pytest
 
 from cloudless.agent.images import pull_policy as keeping
 from cloudless.agent.images.progress import Progress
-from cloudless.agent.images.pull_policy import Keeper
+from cloudless.agent.images.pull_policy import ImageManager
 from cloudless.agent.images.pulls import Pulls
 from cloudless.agent.images.reference import PullSecrets, parse
-from cloudless.agent.images.trust import Trust
+from cloudless.agent.images.trust import SignatureVerifier
 from cloudless.agent.runtime_api import Image
 from cloudless.core.spec import Container, ImagePullPolicy
 from cloudless.errors import CloudlessError, FailedPrecondition, Unavailable
@@ -90,7 +90,7 @@ def test_pull_is_cancelled_when_its_last_waiter_leaves():
         await third
         assert world.ended == ["cancelled", "pulled"]
         assert len(world.begun) == 2
-        assert world.pulls.under_way == frozenset()
+        assert world.pulls.in_progress == frozenset()
 
     story(tell)
 
@@ -133,10 +133,10 @@ def test_failed_pull_backs_off_except_for_manual_pulls():
             "the registry registry.lan cannot be reached; retrying in 1 s",
         )
         before = world.loop.time()
-        await failure(world.get(patient=False))
+        await failure(world.get(backs_off=False))
         assert world.loop.time() == before + 0.5
         world.error = None
-        await world.get(patient=False)
+        await world.get(backs_off=False)
         world.error = AWAY
         await failure(world.get())  # it was forgotten with the success
         before = world.loop.time()
@@ -150,13 +150,13 @@ def test_manual_pull_ends_the_backoff_of_waiters():
     async def tell(world):
         world.error, world.took_s = AWAY, 0.5
         for _ in range(5):
-            await failure(world.get(patient=False))
+            await failure(world.get(backs_off=False))
         world.told.clear()
-        patient = world.get()  # 16 s
+        waiting = world.get()  # 16 s
         await asyncio.sleep(1.2)
         world.error = None
-        await world.get(patient=False)
-        await patient
+        await world.get(backs_off=False)
+        await waiting
         assert world.loop.time() < 6
         assert [reason for _, reason, _ in world.told] == ["ImagePullBackOff"]
 
@@ -205,8 +205,8 @@ def test_pull_policy_decides_whether_to_pull(image, policy, here, answer, pulls,
     async def tell(world):
         shelf = Shelf(*([image] if here else []))
         shelf.answer = answer
-        keeper = Keeper(shelf, shelf, world.pulls, Trust(shelf, shelf), now_s=world.loop.time)
-        said = await keeper.prepare(Container(image=image, image_pull_policy=policy), tell=world.tell)
+        manager = ImageManager(shelf, shelf, world.pulls, SignatureVerifier(shelf, shelf), now_s=world.loop.time)
+        said = await manager.prepare(Container(image=image, image_pull_policy=policy), tell=world.tell)
         assert said.startswith(note) if note else said == ""
         assert len(world.begun) == pulls
         assert world.loop.time() < 20
@@ -218,13 +218,13 @@ def test_unreachable_registry_delays_only_the_first_start():
     async def tell(world):
         shelf = Shelf("r.lan/a", "r.lan/b")
         shelf.answer = None
-        keeper = Keeper(shelf, shelf, world.pulls, Trust(shelf, shelf), now_s=world.loop.time)
+        manager = ImageManager(shelf, shelf, world.pulls, SignatureVerifier(shelf, shelf), now_s=world.loop.time)
         for image in ("r.lan/a", "r.lan/b", "r.lan/a"):
-            assert "did not respond" in await keeper.prepare(Container(image=image), tell=world.tell)
+            assert "did not respond" in await manager.prepare(Container(image=image), tell=world.tell)
         assert (world.loop.time(), shelf.asked) == (5.0, 1)
         await asyncio.sleep(31)
         shelf.answer = "sha256:1"
-        assert await keeper.prepare(Container(image="r.lan/b"), tell=world.tell) == ""
+        assert await manager.prepare(Container(image="r.lan/b"), tell=world.tell) == ""
 
     story(tell)
 
@@ -232,20 +232,20 @@ def test_unreachable_registry_delays_only_the_first_start():
 def test_prepare_and_pull_errors_keep_their_cause():
     async def tell(world):
         shelf = Shelf()
-        keeper = Keeper(shelf, shelf, world.pulls, Trust(shelf, shelf), now_s=world.loop.time)
+        manager = ImageManager(shelf, shelf, world.pulls, SignatureVerifier(shelf, shelf), now_s=world.loop.time)
         never = Container(image="r.lan/a", image_pull_policy=ImagePullPolicy.NEVER)
-        assert (await failure(keeper.prepare(never, tell=world.tell))).reason == keeping.MISSING
+        assert (await failure(manager.prepare(never, tell=world.tell))).reason == keeping.MISSING
         world.error = AWAY
-        missing = await failure(keeper.prepare(Container(image="r.lan/a:1"), tell=world.tell))
+        missing = await failure(manager.prepare(Container(image="r.lan/a:1"), tell=world.tell))
         assert isinstance(missing, Unavailable)
         # a registry that answers, and says no, is no registry that is away
         shelf.images.add("r.lan/b")
         shelf.answer = FailedPrecondition("gone", reason="ImageNotFound")
-        refused = await failure(keeper.prepare(Container(image="r.lan/b"), tell=world.tell))
+        refused = await failure(manager.prepare(Container(image="r.lan/b"), tell=world.tell))
         assert refused.reason == "ImageNotFound"
         assert "set imagePullPolicy to IfNotPresent" in refused.message, "it is here, perhaps from an archive"
         # over a channel it must not read as a coordinator that is away
-        told = await failure(keeper.pull("r.lan/a:1", tell=world.tell))
+        told = await failure(manager.pull("r.lan/a:1", tell=world.tell))
         assert isinstance(told, FailedPrecondition)
         assert told.reason == "RegistryUnavailable"
 

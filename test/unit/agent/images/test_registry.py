@@ -242,7 +242,7 @@ def test_no_proxy_networks_bypass_the_proxy(serve, monkeypatch, near, through):
 @pytest.mark.parametrize("host", ["[:::1]:5000", "registry.lan:99999"])
 def test_invalid_registry_address_is_unavailable(serve, host):
     server = serve(lambda h: h.reply(200, MANIFEST))
-    refused = fails(server, lambda registry, _: registry.manifest(Reference(host, "team/app", "1"), hasty=True))
+    refused = fails(server, lambda registry, _: registry.manifest(Reference(host, "team/app", "1"), fail_fast=True))
     assert refused.reason == "RegistryUnavailable"
 
 
@@ -286,7 +286,7 @@ def test_blob_download_without_progress_fails(serve):
 def test_slow_download_is_abandoned_only_if_there_is_another_source(serve):
     server = serve(lambda h: h.reply(200, DATA))
     minutes = itertools.count(step=61.0)  # less than 1 MiB comes between two looks at the clock
-    refused = fails(server, lambda r, ref: blob(r, ref, hasty=True), now_s=lambda: next(minutes))
+    refused = fails(server, lambda r, ref: blob(r, ref, fail_fast=True), now_s=lambda: next(minutes))
     assert "too slowly" in refused.message
     assert len(server.seen) == 1
     assert run(server, blob, now_s=lambda: next(minutes)) == DATA

@@ -22,7 +22,7 @@ from cloudless.agent.images.simplesigning import (
     tag_of,
     why_not,
 )
-from cloudless.agent.images.trust import Trust
+from cloudless.agent.images.trust import SignatureVerifier
 from cloudless.config import RegistriesConfig
 from cloudless.coordinator.access.core.policy.rules import policy_violations
 from cloudless.core.access.signatures import BadKey, public_key
@@ -196,14 +196,14 @@ GOOD, FOREIGN = by(OURS, payload(NAME, DIGEST)), by(THEIRS, payload(NAME, DIGEST
 
 def test_verified_signature_is_cached():
     shelf, remote = Shelf(here=False), Remote(registry=[FOREIGN, GOOD])
-    trust = Trust(shelf, remote)
+    trust = SignatureVerifier(shelf, remote)
     assert verify(trust, demand(OURS), ask=False) == "SignatureMissing"
     assert verify(trust, demand(OURS)) == ""
     shelf.here = True  # the image has come
     assert verify(trust, demand(OURS), ask=False) == ""
     assert shelf.kept == (GOOD,)
     assert remote.asked == 3
-    assert verify(Trust(shelf, Remote(registry=[])), demand(OURS)) == ""
+    assert verify(SignatureVerifier(shelf, Remote(registry=[])), demand(OURS)) == ""
     # another key is asked for: the registry may have its signature, too
     assert verify(trust, demand(OURS), demand(THEIRS)) == ""
     assert set(shelf.kept) == {GOOD, FOREIGN}
@@ -213,8 +213,8 @@ def test_verified_signature_is_cached():
 def test_cache_keeps_signatures_for_each_required_key():
     shelf = Shelf()
     for signer in (OURS, THEIRS):
-        assert verify(Trust(shelf, Remote(registry=[FOREIGN, GOOD])), demand(signer)) == ""
-    restarted = Trust(shelf, Remote(registry=Unavailable("away", reason="RegistryUnavailable", remedy="x")))
+        assert verify(SignatureVerifier(shelf, Remote(registry=[FOREIGN, GOOD])), demand(signer)) == ""
+    restarted = SignatureVerifier(shelf, Remote(registry=Unavailable("away", reason="RegistryUnavailable", remedy="x")))
     assert [verify(restarted, demand(signer)) for signer in (OURS, THEIRS)] == ["", ""]
 
 
@@ -232,7 +232,7 @@ def test_cache_keeps_signatures_for_each_required_key():
     ],
 )
 def test_signatures_come_from_the_first_host_that_satisfies_the_demand(places, reason):
-    assert verify(Trust(Shelf(), Remote(**places)), demand(OURS)) == reason
+    assert verify(SignatureVerifier(Shelf(), Remote(**places)), demand(OURS)) == reason
 
 
 def test_sigstore_bundle_format_is_reported():
@@ -243,5 +243,5 @@ def test_sigstore_bundle_format_is_reported():
             return await super().read(host, reference, what, limit=limit, accept=accept)
 
     with pytest.raises(FailedPrecondition, match=r"bundle format.*--new-bundle-format=false") as refused:
-        asyncio.run(Trust(Shelf(), Bundled(registry=[])).verify(f"{NAME}:1", DIGEST, [demand(OURS)]))
+        asyncio.run(SignatureVerifier(Shelf(), Bundled(registry=[])).verify(f"{NAME}:1", DIGEST, [demand(OURS)]))
     assert refused.value.reason == "SignatureMissing"

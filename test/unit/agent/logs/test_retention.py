@@ -62,7 +62,7 @@ async def test_runs_over_a_rotation(tmp_path: Path, rotated_after: int) -> None:
             run_index.mark(path, number // 2)
         append(path, b"%d\n" % number)
         if number == rotated_after:
-            await watcher.look()
+            await watcher.poll()
             assert path.stat().st_size == 0
     assert await read(path, watcher, previous=True) == b"2\n3\n"
     assert await read(path, watcher, previous=True, tail_lines=1) == b"3\n"
@@ -77,7 +77,7 @@ async def test_previous_run_lost_to_rotation_is_reported(tmp_path: Path) -> None
     run_index.mark(path, 1)
     for _ in range(2):
         append(path, b"1\n")
-        await watcher.look()
+        await watcher.poll()
     with pytest.raises(FailedPrecondition) as gone:
         await read(path, watcher, previous=True)
     assert gone.value.reason == "PreviousRunForgotten"
@@ -109,7 +109,7 @@ async def test_reader_resumes_from_a_position_across_rotations(tmp_path: Path, s
         append(path, line)
         written += line
         if chance.random() < 0.2:
-            await watcher.look()  # rotates
+            await watcher.poll()  # rotates
         if chance.random() < 0.4:
             reader = LogReader(path, watcher, from_position=position)
             async with reader:

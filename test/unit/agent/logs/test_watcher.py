@@ -106,7 +106,7 @@ async def test_a_log_that_cannot_be_indexed_is_rotated_all_the_same(tmp_path: Pa
     files.index_of(path).mkdir()  # nothing can be written there
     watcher = LogWatcher(max_bytes=2048)
     watcher.watch([path])
-    await watcher.look()
+    await watcher.poll()
     assert path.stat().st_size == 0
     assert files.rotated(path).stat().st_size == 4096
 
@@ -117,7 +117,7 @@ async def test_a_log_of_a_byte_at_a_time_does_not_grow_an_endless_index(tmp_path
     watcher.watch([path])
     for _ in range(1000):
         append(path, b".")
-        await watcher.look()
+        await watcher.poll()
         assert files.index_of(path).exists() == (path.stat().st_size > 0)
     assert sum(file.stat().st_size for file in tmp_path.iterdir()) < 2 * 2 * 2048
     assert (path.stat().st_size, files.rotated(path).stat().st_size) == (1000 % 128, 128)

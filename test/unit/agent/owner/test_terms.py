@@ -293,7 +293,7 @@ async def test_the_battery_of_the_device_decides(tmp_path: Path) -> None:
         (20, "Discharging"),
     ]:
         device.set_battery(level, status)
-        await watch.look()
+        await watch.poll()
         seen.append(watch.told.not_accepting_reason)
     assert seen == ["", "BatteryLow", "BatteryLow", "", "BatteryLow"]
 
@@ -426,7 +426,7 @@ async def test_terms_are_enforced_on_the_node(tmp_path: Path) -> None:
     device.file.write_text("namespaces: [home]\n")
     supervisor.assign("a", "home")
     supervisor.assign("b", "work")
-    await watch.look()
+    await watch.poll()
     rules.apply()
     assert supervisor.calls[2:] == [("hold", "OwnerTerms", "only"), ("evict", "b", "OwnerTerms")]
     running = asyncio.ensure_future(rules.run())
@@ -443,7 +443,7 @@ async def test_privileged_and_host_access_need_the_owners_consent(tmp_path: Path
     watch = await device.agent()
     rules = OwnerRules(watch, supervisor)
     device.file.write_text("allow_privileged: true\n")
-    await watch.look()
+    await watch.poll()
     assert watch.limits.allow_privileged, "what the device's features are made of"
     rules.apply()
     assert supervisor.calls == [("hold", "OwnerTerms", "only")], "host paths and devices are still refused"
@@ -453,7 +453,7 @@ async def test_privileged_and_host_access_need_the_owners_consent(tmp_path: Path
     supervisor.assign("own-users", context=SecurityContext(host_users=False))
     rules.apply()
     device.file.write_text("allow_privileged: false\n")
-    await watch.look()
+    await watch.poll()
     rules.apply()
     refused = [("evict", name, "OwnerTerms") for name in ("privileged", "host")]
     assert supervisor.calls[1:] == [("hold", "OwnerTerms", "only"), *refused]
@@ -472,7 +472,7 @@ async def test_replicas_over_the_share_are_evicted_by_priority(tmp_path: Path) -
     rules.fit(ResourceAmounts(cpu_millis=999, memory_bytes=1))
     assert supervisor.calls[1:] == [("evict", "middle", "OwnerTerms")]
     device.file.write_text("share: 1\n")  # what the device itself lacks is not the owner's doing
-    await watch.look()
+    await watch.poll()
     rules.fit(ResourceAmounts())
     assert len(supervisor.calls) == 2
 

@@ -11,7 +11,7 @@ from cloudless.agent.core.model import Observed
 from cloudless.agent.runtime.router import RouterRuntime
 from cloudless.agent.runtime_api import ListedInPart, RuntimeEvent, Sandbox, SandboxView
 from cloudless.agent.state.journal import Journal
-from cloudless.agent.supervisor.resync import Looking
+from cloudless.agent.supervisor.resync import Resyncer
 from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.aio.clock import SystemClock
 from cloudless.core.model import Assignment, ReplicaPhase
@@ -124,29 +124,29 @@ def test_replicas_of_a_healthy_runtime_are_resynced_while_another_fails(tmp_path
         router = RouterRuntime([FakeRuntime(one, name="containerd"), FakeRuntime(other, name="process")])
         seen: list[tuple[str, SandboxView | None]] = []
         surveys: list[int] = []
-        looking = Looking(
+        resyncer = Resyncer(
             router,
             resync_interval_s=1000,
             post=lambda replica_id, event: seen.append((replica_id, event.view)) if type(event) is Observed else None,
             operations_ended=lambda _: 0,
-            surveyed=lambda views, _: surveys.append(len(views)),
+            listed_all=lambda views, _: surveys.append(len(views)),
             resyncing=lambda: None,
         )
         for name, container in (("r1", IMAGE), ("r2", PROCESS)):
             await router.ensure_sandbox(sandbox(name, container))
-        task = asyncio.ensure_future(looking.run())
+        task = asyncio.ensure_future(resyncer.run())
         await asyncio.sleep(5)
         before, seen[:] = len(surveys), []
         for _ in range(50):
             other.fail("list", Unavailable("the disk is full"))
-        looking.mark("r1")
-        looking.mark("r2")
+        resyncer.mark("r1")
+        resyncer.mark("r2")
         await asyncio.sleep(5)
         assert [replica_id for replica_id, _ in seen] == ["r1"]
-        looking.mark("r1")
+        resyncer.mark("r1")
         await asyncio.sleep(0.001)
         assert [replica_id for replica_id, view in seen if view is not None] == ["r1", "r1"]
-        looking.resync()
+        resyncer.resync()
         await asyncio.sleep(1000)
         assert ("r2", True) in [(replica_id, view is not None) for replica_id, view in seen]
         assert len(surveys) > before

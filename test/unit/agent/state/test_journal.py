@@ -20,13 +20,13 @@ WANTED = (Assignment("r1", "web", "default", 4, WorkloadSpec(replicas=2, contain
 
 async def test_assignments_and_facts_round_trip(tmp_path: Path) -> None:
     journal = j.Journal(tmp_path / "j", fabric="f")
-    assert journal.load() == j.Remembered()
+    assert journal.load() == j.JournalContents()
     await journal.save_assignments(7, WANTED)
     journal.remember("r1", FACTS)
     journal.learn_coordinators(("a:1", "b:1"))
     await journal.close()
     again = j.Journal(tmp_path / "j", fabric="f").load()
-    assert again == j.Remembered(7, WANTED, {"r1": FACTS}, ("a:1", "b:1"))
+    assert again == j.JournalContents(7, WANTED, {"r1": FACTS}, ("a:1", "b:1"))
     assert (tmp_path / "j").stat().st_mode & 0o777 == 0o700
 
 

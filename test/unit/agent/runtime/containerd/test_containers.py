@@ -51,15 +51,15 @@ class Device:
             lock=self.locks.__getitem__,
         )
 
-    async def look(self) -> ContainerView:
-        view = await self.known.look(self.tasks.record, self.tasks.task)
+    async def observe(self) -> ContainerView:
+        view = await self.known.observe(self.tasks.record, self.tasks.task)
         assert view is not None
         return view
 
 
 async def test_created_but_unstarted_job_is_started() -> None:
     """By an agent that was killed between the two."""
-    view = await Device(process_pb2.CREATED).look()
+    view = await Device(process_pb2.CREATED).observe()
     assert view.state is ContainerState.CREATED
     job = assignment("job-1", policy=RestartPolicyKind.NEVER)
     state = replica.assigned(job, (), now_ms=1000, wall_ms=10**12)
@@ -73,9 +73,9 @@ async def test_exit_is_seen_while_an_operation_on_its_replica_hangs(monkeypatch)
     device = Device(process_pb2.STOPPED, exit_status=3)
     async with device.locks["job-1"]:
         async with asyncio.timeout(10):
-            view = await device.look()
+            view = await device.observe()
         assert (view.state, view.exit_code) == (ContainerState.EXITED, 3)
         assert device.tasks.task is not None  # that is for who has the lock
-    assert await device.look() == view
+    assert await device.observe() == view
     assert device.tasks.task is None
-    assert await device.look() == view
+    assert await device.observe() == view

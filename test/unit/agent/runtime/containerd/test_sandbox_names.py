@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cloudless.agent.runtime.containerd.sandbox import sandbox_names
-from cloudless.agent.runtime.containerd.sandbox.sandbox_files import Folders
+from cloudless.agent.runtime.containerd.sandbox.sandbox_files import Directories
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.rules.host_name import host_name_violations
 from cloudless.core.spec import Container, DnsConfig, HostAlias, WorkloadSpec
@@ -62,8 +62,8 @@ def test_resolver_settings(dns: DnsConfig, forwarded: bool, lines: list[str]) ->
 
 def test_the_files_are_the_same_after_a_reboot_without_the_spec(tmp_path: Path) -> None:
     spec = WorkloadSpec(subdomain="db", host_aliases=(HostAlias("host-gateway", ("node",)),), dns=DnsConfig(("::1",)))
-    sandbox_names.save(Folders(tmp_path).names("db-x"), Sandbox("db-x", "shop", "db", 1, spec, name="db-0"))
-    folders, addresses = Folders(tmp_path), sandbox_names.Addresses("10.160.0.2", "10.160.0.1")
+    sandbox_names.save(Directories(tmp_path).names("db-x"), Sandbox("db-x", "shop", "db", 1, spec, name="db-0"))
+    folders, addresses = Directories(tmp_path), sandbox_names.Addresses("10.160.0.2", "10.160.0.1")
     assert folders.make("db-x", address="10.160.0.2", addresses=addresses, namespace="shop") == ("::1",)
     files = {name: path.read_text() for name, path in folders.mounted_files("db-x").items()}
     assert files["/etc/hostname"] == "db-0\n"

@@ -48,7 +48,7 @@ PASSWD = "root:x:0:0:root:/root:/bin/sh\nweb:x:101:102:web:/srv:/bin/false\nbad 
 GROUP = "root:x:0:\nweb:x:102:\nstaff:x:50:web,other\nwheel:x:10:root\n"
 
 
-OWN_USERS = idmap.Users(Path("/replicas/web-1/users"), 2**30, Path("/replicas/web-1/layers"))
+OWN_USERS = idmap.UserNamespace(Path("/replicas/web-1/users"), 2**30, Path("/replicas/web-1/layers"))
 
 
 def build(container=None, *, workload=None, image=None, user=None, on=HOST, network=True, own_users=None):
@@ -61,7 +61,7 @@ def build(container=None, *, workload=None, image=None, user=None, on=HOST, netw
         user=user or users.User(0, 0),
         container_id="web-1.main",
         host=on,
-        surroundings=spec.Surroundings("/netns/web-1" if network else None, "web-1", users=own_users),
+        provided=spec.SandboxResources("/netns/web-1" if network else None, "web-1", users=own_users),
     )
 
 
@@ -775,7 +775,7 @@ def mounting(*mounts):
     container = Container(name="main", command=("x",), volume_mounts=mounts)
     sandbox = Sandbox("web-1", "default", "web", 1, WorkloadSpec(containers=(container,)))
     names = {mount.name: Path(f"/volumes/{mount.name}") for mount in mounts}
-    around = spec.Surroundings("/netns/web-1", "web-1", files={"/etc/hosts": Path("/h")}, volumes=names)
+    around = spec.SandboxResources("/netns/web-1", "web-1", files={"/etc/hosts": Path("/h")}, volumes=names)
     made = spec.build(
         sandbox,
         container,
@@ -783,7 +783,7 @@ def mounting(*mounts):
         user=users.User(0, 0),
         container_id="web-1.main",
         host=HOST,
-        surroundings=around,
+        provided=around,
     )
     return {mount["destination"]: mount for mount in made["mounts"]}
 

@@ -9,7 +9,7 @@ import pytest
 
 from cloudless.agent.runtime.process import confine, findings
 from cloudless.agent.runtime.process.cgroups import Cgroups
-from cloudless.agent.runtime.process.state import ReplicaFolder
+from cloudless.agent.runtime.process.state import ReplicaDirectory
 from cloudless.agent.runtime_api import Sandbox
 from cloudless.core.spec import Container, SecurityContext, WorkloadSpec
 from cloudless.errors import FailedPrecondition
@@ -19,9 +19,9 @@ OTHER = max(os.geteuid(), os.getegid()) + 1
 
 
 @pytest.fixture
-def abilities() -> confine.Abilities:
+def confinement() -> confine.Confinement:
     probes = {name: findings.Finding(False, "") for name in findings.NAMES}
-    return confine.Abilities(False, "amd64", probes, Cgroups(), own_users=False)
+    return confine.Confinement(False, "amd64", probes, Cgroups(), own_users=False)
 
 
 @pytest.mark.parametrize(
@@ -32,12 +32,12 @@ def abilities() -> confine.Abilities:
     ],
 )
 def test_another_user_or_group_is_refused_and_not_ignored(
-    abilities: confine.Abilities, tmp_path: Path, context: SecurityContext, told: str
+    confinement: confine.Confinement, tmp_path: Path, context: SecurityContext, told: str
 ) -> None:
     container = Container(name="main", process=("true",), security_context=context)
     sandbox = Sandbox("web-1", "default", "web", 1, WorkloadSpec(containers=(container,)))
-    folder = ReplicaFolder(tmp_path, "web-1")
+    folder = ReplicaDirectory(tmp_path, "web-1")
     with pytest.raises(FailedPrecondition) as refused:
-        confine.record(sandbox, container, folder=folder, group="", abilities=abilities, proxy={})
+        confine.record(sandbox, container, folder=folder, group="", confinement=confinement, proxy={})
     assert (refused.value.reason, refused.value.message) == ("FeatureMissing", told)
     assert refused.value.remedy
