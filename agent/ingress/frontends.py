@@ -14,7 +14,6 @@ from cloudless.agent.ingress.routes import GUARDED, Route
 from cloudless.resources.ingress.model import EXACT, PREFIX
 
 UNROUTED: Final = "unrouted"
-SCHEMES: Final = ("http", "https")
 IS_IPV6: Final = "{ var(txn.client) -m sub : }"  # as an address, ::1 and 6to4 addresses would match IPv4 networks
 
 _CHALLENGES: Final = "/.well-known/acme-challenge/"

@@ -6,7 +6,8 @@ import socket
 from dataclasses import dataclass
 from ipaddress import ip_address
 
-from cloudless.agent.storage.listeners import join, split
+from cloudless.agent.storage.listeners import split
+from cloudless.core.overlay.subnets import endpoint
 from cloudless.errors import FailedPrecondition
 
 
@@ -36,8 +37,10 @@ def listener(address: str, advertise: tuple[str, ...], *, last_port: int) -> Lis
         raise FailedPrecondition(
             f"cannot listen on {address}: {error.strerror}", reason="ProxyFailed", remedy="check the ingress settings"
         ) from None
-    own = join("" if ip_address(hosts[0]).is_unspecified else hosts[0], port)
-    return Listener(hosts, port, tuple(join(name, stated or port) for name, stated in map(split, advertise)) or (own,))
+    own = endpoint("" if ip_address(hosts[0]).is_unspecified else hosts[0], port)
+    return Listener(
+        hosts, port, tuple(endpoint(name, stated or port) for name, stated in map(split, advertise)) or (own,)
+    )
 
 
 def _free_port(host: str) -> int:

@@ -22,6 +22,7 @@ from cloudless.agent.ingress.routes import Routing, checked
 from cloudless.agent.network.catalogue import CatalogueCopy
 from cloudless.agent.runtime.process import memory
 from cloudless.aio.backoff import Backoff
+from cloudless.aio.waiting import wait_for_event
 from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressTable
 from cloudless.config.agent import IngressConfig
 from cloudless.core.service import CatalogueService, ServiceEndpoint
@@ -90,9 +91,7 @@ class IngressNode:
     async def _follow_table(self) -> None:
         loaded, backoff = None, Backoff(first_s=_RETRY_DELAY_S_MIN, max_s=10.0)
         while True:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(backoff.delay_s if self._failure[0] else None):
-                    await self._needs_load.wait()
+            await wait_for_event(self._needs_load, backoff.delay_s if self._failure[0] else None)
             self._needs_load.clear()
             if (table := self._table) is None:
                 continue

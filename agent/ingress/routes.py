@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Final
 
@@ -129,8 +129,8 @@ def _with_options(place: Route, said: pb.IngressRoute, lists: Mapping[str, Users
     networks = tuple(ip_network(each, strict=False) for each in said.allow_from)
     if any("%" in each for each in said.allow_from):  # Python takes any text as the zone of an IPv6 address
         raise ValueError("a network of its allow list has a zone")
-    return Route(
-        *(place.id, place.namespace, place.ingress, place.host, place.path, place.path_type),
+    return replace(
+        place,
         service=said.service,
         port=said.port,
         h2c=said.protocol == model.H2C,

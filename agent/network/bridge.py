@@ -31,7 +31,6 @@ from cloudless.agent.network import (
     load_balancer,
     namespaces,
     netfilter,
-    nft,
     ports,
     shaping,
 )
@@ -43,11 +42,13 @@ from cloudless.agent.network.netlink import Netlink
 from cloudless.agent.network.porttable import PortTable
 from cloudless.agent.network.subnets import Subnets
 from cloudless.aio.tasks import cancel_all
+from cloudless.aio.waiting import run_to_completion
 from cloudless.core.model import PortBinding
 from cloudless.core.overlay.subnets import merged
 from cloudless.core.rules.host_name import DOCKER_RESOLVER
 from cloudless.core.spec import Egress
 from cloudless.errors import CloudlessError, FailedPrecondition, InvalidArgument
+from cloudless.host.files import opened
 
 T = TypeVar("T")
 log = structlog.get_logger(__name__)
@@ -144,21 +145,13 @@ class ReplicaNetworks:
         ADDRESSES_USED.set(len(self._book))
         self._ports.close()
         self._ports.shares = await self._run(ports.can_share)
+        owners, egress, nameservers = owners or {}, egress or {}, nameservers or {}
+        residents = {}
         for replica, (address, bindings) in known.items():
-            owner = (owners or {}).get(replica, "")
+            owner, servers = owners.get(replica, ""), nameservers.get(replica, ())
             self._ports.claim(replica, ports.forwards(address, bindings), owner=owner, adopted=True)
-        self.isolation.restore(
-            {
-                replica: self._resident(
-                    replica,
-                    address,
-                    (owners or {}).get(replica, ""),
-                    (egress or {}).get(replica),
-                    (nameservers or {}).get(replica, ()),
-                )
-                for replica, (address, _) in known.items()
-            }
-        )
+            residents[replica] = self._resident(replica, address, owner, egress.get(replica), servers)
+        self.isolation.restore(residents)
         self._note_subnets()
         try:
             await self._run(self._make_bridge)
@@ -322,7 +315,7 @@ class ReplicaNetworks:
             await self._table.write()
         if self.isolation.is_lost(there) or anew:
             await self.isolation.write()
-        await nft.to_its_end(self._run(host_firewall.open_ways, self.bridge))
+        await run_to_completion(self._run(host_firewall.open_ways, self.bridge))
 
     def _make_bridge(self) -> None:
         with Netlink() as kernel:
@@ -391,8 +384,7 @@ class ReplicaNetworks:
             shaping.limit(outer, self._shaper_name(replica_id), bits_per_second=egress_bps)
 
     def _connect(self, kernel: Netlink, outer: str, path: Path, *, bridge: int, address: IPv4Address) -> None:
-        handle = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-        try:
+        with opened(path) as handle:
             kernel.add_veth(
                 outer,
                 master=bridge,
@@ -402,8 +394,6 @@ class ReplicaNetworks:
                 peer_address=_HARDWARE_PREFIX + address.packed,
                 mtu=_MTU,
             )
-        finally:
-            os.close(handle)
 
     def _configure(self, address: IPv4Address) -> None:
         with Netlink() as kernel:
@@ -434,12 +424,9 @@ class ReplicaNetworks:
 
     def _unmake(self, replica_id: str) -> None:
         with Netlink() as kernel:
-            link = kernel.link(self._link_name(replica_id))
-            if link is not None:
-                kernel.delete_link(link.index)
-            shaper = kernel.link(self._shaper_name(replica_id))
-            if shaper is not None:
-                kernel.delete_link(shaper.index)
+            for name in (self._link_name(replica_id), self._shaper_name(replica_id)):
+                if (link := kernel.link(name)) is not None:
+                    kernel.delete_link(link.index)
         namespaces.remove(self.namespace_path(replica_id))
 
     def _remove_unknown(self, known: frozenset[str]) -> list[str]:
@@ -479,8 +466,4 @@ class ReplicaNetworks:
         return Resident(self._link_name(replica_id), address, owner.partition("/")[0], egress, servers)
 
     def _link_name(self, replica_id: str) -> str:
-        return "cl" + _digest(f"{self.bridge}/{self._directory}/{replica_id}").hex()[:12]
-
-
-def _digest(text: str) -> bytes:
-    return hashlib.sha256(text.encode()).digest()
+        return "cl" + hashlib.sha256(f"{self.bridge}/{self._directory}/{replica_id}".encode()).hexdigest()[:12]

@@ -6,7 +6,6 @@ The last version received from the coordinators is stored on disk, for use while
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import dataclasses
 from collections.abc import Callable, Sequence
 from ipaddress import IPv4Network
@@ -18,6 +17,7 @@ from google.protobuf.message import DecodeError
 
 from cloudless.agent.network.policies import Policies
 from cloudless.agent.state.journal import frame, unframe
+from cloudless.aio.waiting import wait_for_event
 from cloudless.api.v1 import service_pb2, session_pb2
 from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.core.service import EVERYBODY, CatalogueNode, CatalogueService, ServiceEndpoint, is_reachable
@@ -43,18 +43,14 @@ class CatalogueCopy:
         self.policies: dict[tuple[str, str], NetworkPolicy] = {}
         self.isolated = False  # whether the coordinators send `nodes`; older versions do not
         self.network = ""  # the virtual IP range; empty until a coordinator has sent it
+        self.revision = 0
         self.changed = asyncio.Event()
         self.followers: list[Callable[[], None]] = []  # called with each change
         self.told = False  # whether a coordinator has sent it since the agent started
         self._path = path
         self._fabric = fabric
-        self._revision = 0
         self._unsaved = asyncio.Event()
         self._urgent = asyncio.Event()  # a policy changed, which a reboot must not undo
-
-    @property
-    def revision(self) -> int:
-        return self._revision
 
     def announce(self) -> None:
         """Signals a change of the catalog, or of the node's view of it."""
@@ -76,7 +72,7 @@ class CatalogueCopy:
     def take(self, parts: Sequence[session_pb2.Catalogue]) -> None:
         """Applies a full catalog or a delta from a coordinator. A delta older than the current revision comes from a
         closing session, and is ignored."""
-        if parts and (parts[0].full or parts[0].revision >= self._revision):
+        if parts and (parts[0].full or parts[0].revision >= self.revision):
             policies = dict(self.policies)
             self.told = True
             self._put(parts)
@@ -103,7 +99,7 @@ class CatalogueCopy:
             self.nodes.clear()
             self.policies.clear()
         for part in parts:
-            self.network, self._revision, self.isolated = _network(part.network), part.revision, part.isolated
+            self.network, self.revision, self.isolated = _network(part.network), part.revision, part.isolated
             for gone in part.removed:
                 self.services.pop((gone.namespace, gone.name), None)
             for gone in part.removed_policies:
@@ -131,9 +127,7 @@ class CatalogueCopy:
                 if not await asyncio.to_thread(self._save, self._written()):
                     self._unsaved.set()
                     await asyncio.sleep(_RETRY_DELAY_S)
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(_SETTLE_S):
-                        await self._urgent.wait()
+                await wait_for_event(self._urgent, _SETTLE_S)
         finally:
             if self._unsaved.is_set():
                 self._save(self._written())
@@ -147,9 +141,7 @@ class CatalogueCopy:
         return True
 
     def _written(self) -> bytes:
-        message = session_pb2.Catalogue(
-            revision=self._revision, full=True, network=self.network, isolated=self.isolated
-        )
+        message = session_pb2.Catalogue(revision=self.revision, full=True, network=self.network, isolated=self.isolated)
         message.services.extend(to_proto(each, service_pb2.CatalogueService) for each in self.services.values())
         message.nodes.extend(to_proto(each, service_pb2.CatalogueNode) for each in self.nodes.values())
         for (namespace, name), each in self.policies.items():

@@ -18,7 +18,8 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address, ip_address
 from typing import Final, TypeAlias
 
 from cloudless.agent.network import netfilter
-from cloudless.agent.network.netfilter import attribute, attributes, header, talk
+from cloudless.agent.network.netfilter import header
+from cloudless.agent.network.netlink import F_ACK, F_DUMP, attribute, attributes, request
 from cloudless.core.overlay.embedded import Embedding
 
 Address: TypeAlias = IPv4Address | IPv6Address
@@ -56,8 +57,8 @@ def unanswered(network: IPv4Network, ipv6: Embedding | None = None) -> dict[byte
         for entry in _entries(kernel, ipv6, wanted):
             if entry.get(_STATUS, b"")[3:] and entry[_STATUS][3] & _SEEN_REPLY[3]:
                 continue
-            sent_to, _, protocol = _way(entry.get(_TUPLE_ORIG, b""), ipv6)
-            _, source, _ = _way(entry.get(_TUPLE_REPLY, b""), ipv6)
+            sent_to, _, protocol = _direction(entry.get(_TUPLE_ORIG, b""), ipv6)
+            _, source, _ = _direction(entry.get(_TUPLE_REPLY, b""), ipv6)
             if protocol == socket.IPPROTO_TCP and sent_to and source and sent_to[0] in network:
                 found[entry[_TUPLE_ORIG]] = str(source[0]), source[1]
     return found
@@ -102,16 +103,16 @@ def _entries(
     kernel: socket.socket, ipv6: Embedding | None, wanted: bytes = b"", *, having: bytes = b""
 ) -> Iterator[dict[int, bytes]]:
     for family in (socket.AF_INET,) if ipv6 is None else (socket.AF_INET, socket.AF_INET6):
-        for payload in talk(kernel, _GET, netfilter.F_DUMP, header(family) + wanted):
+        for payload in request(kernel, _GET, F_DUMP, header(family) + wanted):
             if having in payload:
-                yield dict(attributes(payload[4:]))
+                yield attributes(payload[4:])
 
 
 def _forget(kernel: socket.socket, original: bytes) -> None:
-    addresses = dict(attributes(dict(attributes(original)).get(_TUPLE_IP, b"")))
+    addresses = attributes(attributes(original).get(_TUPLE_IP, b""))
     family = socket.AF_INET if _IP_DST in addresses else socket.AF_INET6
     try:
-        list(talk(kernel, _DELETE, netfilter.F_ACK, header(family) + attribute(_TUPLE_ORIG | _NESTED, original)))
+        list(request(kernel, _DELETE, F_ACK, header(family) + attribute(_TUPLE_ORIG | _NESTED, original)))
     except OSError as error:
         if error.errno != errno.ENOENT:  # it has already expired
             raise
@@ -119,17 +120,17 @@ def _forget(kernel: socket.socket, original: bytes) -> None:
 
 def _datagrams(found: Mapping[int, bytes], ipv6: Embedding | None) -> Flow | None:
     """The flow of an entry; None if it is not UDP."""
-    sent_to, client, protocol = _way(found.get(_TUPLE_ORIG, b""), ipv6)
-    _, source, _ = _way(found.get(_TUPLE_REPLY, b""), ipv6)
+    sent_to, client, protocol = _direction(found.get(_TUPLE_ORIG, b""), ipv6)
+    _, source, _ = _direction(found.get(_TUPLE_REPLY, b""), ipv6)
     if protocol != socket.IPPROTO_UDP or not sent_to or not source:
         return None
     return Flow(sent_to, source[0], client[0] if client else None)
 
 
-def _way(direction: bytes, ipv6: Embedding | None) -> tuple[End | None, End | None, int]:
+def _direction(direction: bytes, ipv6: Embedding | None) -> tuple[End | None, End | None, int]:
     """The destination, source and protocol of one direction. The ends are None for a protocol without ports."""
-    parts = dict(attributes(direction))
-    ip, protocol = dict(attributes(parts.get(_TUPLE_IP, b""))), dict(attributes(parts.get(_TUPLE_PROTO, b"")))
+    parts = attributes(direction)
+    ip, protocol = attributes(parts.get(_TUPLE_IP, b"")), attributes(parts.get(_TUPLE_PROTO, b""))
     to = _end(ip.get(_IP_DST) or ip.get(_IP6_DST, b""), protocol.get(_PROTO_DST_PORT, b""), ipv6)
     source = _end(ip.get(_IP_SRC) or ip.get(_IP6_SRC, b""), protocol.get(_PROTO_SRC_PORT, b""), ipv6)
     return to, source, int.from_bytes(protocol.get(_PROTO_NUM, b""))

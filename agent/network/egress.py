@@ -23,7 +23,6 @@ from cloudless.agent.network import nft, ports
 from cloudless.agent.network.families import IPV4, Family
 from cloudless.agent.network.tables import Table, script
 from cloudless.core.spec import Egress, EgressRule, Protocol
-from cloudless.errors import CloudlessError
 
 Denial: TypeAlias = tuple[str, str, str, int]  # replica's IPv4 address, destination, tcp or udp, port
 
@@ -158,8 +157,4 @@ def why_not() -> str:
     """Why this kernel cannot enforce egress rules; empty if it can. Blocks for about 10 ms the first time."""
     rules = Egress((EgressRule("192.0.2.0/24", (443,)),))
     table = leaving(nft.probe_name(), {IPv4Address("192.0.2.1"): rules}, ["192.0.2.0/24"])
-    try:
-        nft.run(f"{script(None, table)}delete table {table.name}\n")
-    except CloudlessError as error:
-        return error.message
-    return ""
+    return nft.probe(f"{script(None, table)}delete table {table.name}\n")

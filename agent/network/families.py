@@ -15,7 +15,6 @@ from typing import Final
 
 from cloudless.agent.network import netfilter, nft
 from cloudless.core.overlay.embedded import Embedding
-from cloudless.errors import CloudlessError
 
 _SETTINGS: Final = Path("/proc/sys/net/ipv6/conf")
 
@@ -87,8 +86,4 @@ def why_no_ipv6() -> str:
         return "the kernel has no IPv6"
     table = f"ip6 cloudless_{nft.probe_name()}"
     chain = f"add chain {table} c {{ type nat hook postrouting priority srcnat; }}\nadd rule {table} c masquerade\n"
-    try:
-        nft.run(f"add table {table}\n{chain}delete table {table}\n")
-    except CloudlessError as error:
-        return error.message
-    return ""
+    return nft.probe(f"add table {table}\n{chain}delete table {table}\n")

@@ -35,6 +35,7 @@ from cloudless.agent.network.families import IPV4, Family, families
 from cloudless.agent.network.families import remove_tables as remove_named
 from cloudless.agent.network.policies import Policies, Surroundings
 from cloudless.agent.network.tables import Table, script
+from cloudless.aio.waiting import run_to_completion
 from cloudless.core.overlay.embedded import Embedding
 from cloudless.core.overlay.subnets import merged
 from cloudless.core.service import EVERYBODY, CatalogueNode, CatalogueService
@@ -286,7 +287,7 @@ class Isolation:
                     self._named.learn(host, addresses)
             known = self._named.current(hosts)
             work = asyncio.to_thread(self._write, dict(self._residents), self._beyond, known, self._restrictions())
-            await nft.to_its_end(work)
+            await run_to_completion(work)
 
     def _write(
         self,
@@ -327,8 +328,4 @@ def why_not() -> str:
     """Why this kernel cannot isolate the replicas of one node; empty if it can. Blocks for about 10 ms the first
     time."""
     table = frames(nft.probe_name(), [Resident("none", IPv4Address("127.0.0.1"), "")])
-    try:
-        nft.run(f"{script(None, table)}delete table {table.name}\n")
-    except CloudlessError as error:
-        return error.message
-    return ""
+    return nft.probe(f"{script(None, table)}delete table {table.name}\n")

@@ -24,7 +24,6 @@ from cloudless.agent.network.addresses import mesh_link
 from cloudless.agent.network.conntrack import Address, End, Flow
 from cloudless.agent.network.families import IPV4, Family, remove_tables
 from cloudless.core.service import WILDCARDS
-from cloudless.errors import CloudlessError
 
 # The same in all tables, so that a client keeps its replica when the table is rewritten.
 _HASH_SEED: Final = "0xc10d1e55"
@@ -229,8 +228,4 @@ def why_not() -> str:
     two = Backends((("127.0.0.1", 1), ("127.0.0.1", 2)))
     tried = {("127.0.0.1", "tcp", 1): two, ("127.0.0.1", "udp", 1): Backends(two.targets, sticky=True)}
     script = ruleset(bridge, IPv4Network("127.0.0.0/30"), tried)
-    try:
-        nft.run(f"{script}delete table ip {table_name(bridge)}\n")
-    except CloudlessError as error:
-        return error.message
-    return ""
+    return nft.probe(f"{script}delete table ip {table_name(bridge)}\n")

@@ -15,17 +15,19 @@ import os
 import subprocess
 import threading
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Literal, TypeVar
+
+from cloudless.host import linux
+from cloudless.host.files import opened
 
 T = TypeVar("T")
 
 _CLONE_NEWNET = 0x40000000
 _CLONE_FLAGS = {"net": _CLONE_NEWNET, "ipc": 0x08000000, "uts": 0x04000000}
 _MS_BIND = 4096
-_MNT_DETACH = 2
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 def create(path: Path, *, users: Path | None = None, kind: Literal["net", "ipc", "uts"] = "net") -> None:
@@ -33,8 +35,8 @@ def create(path: Path, *, users: Path | None = None, kind: Literal["net", "ipc",
     is bound to `users`, or to the agent's. Raises OSError."""
 
     def make() -> None:
-        _check(_libc.unshare(_CLONE_FLAGS[kind]), "unshare")
-        _bind(f"/proc/self/task/{threading.get_native_id()}/ns/{kind}", path)
+        linux.checked(linux.libc.unshare(_CLONE_FLAGS[kind]), "unshare")
+        linux.mount(f"/proc/self/task/{threading.get_native_id()}/ns/{kind}", path, flags=_MS_BIND)
 
     _prepare(path)
     try:
@@ -42,7 +44,7 @@ def create(path: Path, *, users: Path | None = None, kind: Literal["net", "ipc",
             _in_thread(make)
         else:
             with _running("nsenter", f"--user={users}", "--", "unshare", f"--{kind}") as pid:
-                _bind(f"/proc/{pid}/ns/{kind}", path)
+                linux.mount(f"/proc/{pid}/ns/{kind}", path, flags=_MS_BIND)
     except OSError:
         path.unlink(missing_ok=True)
         raise
@@ -56,7 +58,7 @@ def create_users(path: Path, *, first_id: int, count: int) -> None:
         with _running("unshare", "--user") as pid:
             for name in ("uid_map", "gid_map"):
                 Path(f"/proc/{pid}/{name}").write_text(f"0 {first_id} {count}\n")
-            _bind(f"/proc/{pid}/ns/user", path)
+            linux.mount(f"/proc/{pid}/ns/user", path, flags=_MS_BIND)
     except OSError:
         path.unlink(missing_ok=True)
         raise
@@ -74,11 +76,8 @@ def inside(path: Path, work: Callable[[], T]) -> T:
     """Runs `work` in a thread of its own inside the namespace. Raises OSError, or what `work` raises."""
 
     def enter() -> T:
-        handle = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-        try:
-            _check(_libc.setns(handle, _CLONE_NEWNET), str(path))
-        finally:
-            os.close(handle)
+        with opened(path) as handle:
+            linux.checked(linux.libc.setns(handle, _CLONE_NEWNET), str(path))
         return work()
 
     return _in_thread(enter)
@@ -86,7 +85,7 @@ def inside(path: Path, work: Callable[[], T]) -> T:
 
 def remove(path: Path) -> None:
     """Unbinds the namespace and removes the file. The kernel frees it when its last process is gone. Idempotent."""
-    while _libc.umount2(os.fsencode(path), _MNT_DETACH) == 0:
+    while linux.libc.umount2(os.fsencode(path), linux.MNT_DETACH) == 0:
         pass
     number = ctypes.get_errno()
     if number not in (errno.EINVAL, errno.ENOENT):
@@ -98,10 +97,6 @@ def _prepare(path: Path) -> None:
     remove(path)
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o711)
     path.touch(mode=0o444)
-
-
-def _bind(source: str, path: Path) -> None:
-    _check(_libc.mount(os.fsencode(source), os.fsencode(path), b"none", _MS_BIND, None), str(path))
 
 
 @contextmanager
@@ -120,25 +115,6 @@ def _running(*command: str) -> Iterator[int]:
             process.stdin.close()
 
 
-def _check(result: int, what: str) -> None:
-    if result != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number), what)
-
-
 def _in_thread(work: Callable[[], T]) -> T:
-    outcome: list[T] = []
-    failure: list[BaseException] = []
-
-    def run() -> None:
-        try:
-            outcome.append(work())
-        except BaseException as error:  # carried over to the caller
-            failure.append(error)
-
-    thread = threading.Thread(target=run, name="network-namespace")
-    thread.start()
-    thread.join()
-    if failure:
-        raise failure[0]
-    return outcome[0]
+    with ThreadPoolExecutor(1, "network-namespace") as thread:
+        return thread.submit(work).result()

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import asyncio
 import functools
 import math
 import os
 import subprocess
 import threading
 import time
-from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from collections.abc import Callable
+from typing import Final
 
-from cloudless.errors import FailedPrecondition, Internal
+from cloudless.errors import CloudlessError, FailedPrecondition, Internal
 
 _PROGRAM: Final = "nft"
 _TIMEOUT_S: Final = 20
@@ -20,7 +19,6 @@ _FAILURE_S: Final = 60.0
 # nft allocates about 0.5 MiB for each table on the machine, and starts over whenever another process commits. If glibc
 # returns that memory in between, each attempt faults it in again, and on a busy machine no attempt finishes in time.
 _KEEP_HEAP: Final = {"MALLOC_TRIM_THRESHOLD_": str(2**28), "MALLOC_MMAP_THRESHOLD_": str(2**25)}
-T = TypeVar("T")
 
 
 def run(script: str) -> None:
@@ -45,31 +43,29 @@ def run(script: str) -> None:
         raise Internal(f"nft refused the table: {done.stderr.strip().splitlines()[0] if done.stderr else '?'}")
 
 
-async def to_its_end(work: Awaitable[T]) -> T:
-    """Waits for `work`, which runs in a thread, also when the caller is cancelled: the next script must not overtake
-    this one."""
-    running = asyncio.ensure_future(work)
-    try:
-        return await asyncio.shield(running)
-    except asyncio.CancelledError:
-        await asyncio.wait([running])
-        raise
-
-
-def remembered(probe: Callable[[], str]) -> Callable[[], str]:
-    """Caches a `probe` that returns why the kernel lacks a capability. Success (empty) is cached permanently. A failure
+def remembered(check: Callable[[], str]) -> Callable[[], str]:
+    """Caches a `check` that returns why the kernel lacks a capability. Success (empty) is cached permanently. A failure
     may be transient, as on a busy machine, so it is probed again after a minute."""
     known: tuple[str, float] | None = None  # the result and its expiry
 
-    @functools.wraps(probe)
+    @functools.wraps(check)
     def ask() -> str:
         nonlocal known
         if known is None or time.monotonic() >= known[1]:
-            why = probe()
+            why = check()
             known = why, time.monotonic() + _FAILURE_S if why else math.inf
         return known[0]
 
     return ask
+
+
+def probe(script: str) -> str:
+    """Runs a script that leaves no state. Returns why it failed; empty if it did not. Blocks for about 10 ms."""
+    try:
+        run(script)
+    except CloudlessError as error:
+        return error.message
+    return ""
 
 
 def probe_name() -> str:

@@ -23,7 +23,6 @@ from cloudless.agent.network.tables import Table, script
 from cloudless.core.service import CatalogueReplica
 from cloudless.core.spec import Metadata, Protocol
 from cloudless.core.syntax.host_names import parse_network
-from cloudless.errors import CloudlessError
 from cloudless.resources.networkpolicy.matching import applies_to, is_peer, named, numbered
 from cloudless.resources.networkpolicy.model import (
     NetworkPolicy,
@@ -236,8 +235,4 @@ def why_not() -> str:
     network = "192.0.2.0/24"
     around = Surroundings({"r": ("n", "192.0.2.1")}, (network,), network)
     tried = table(nft.probe_name(), Policies((policy,), (CatalogueReplica("r", "n"),)), around)
-    try:
-        nft.run(f"{script(None, tried)}delete table {tried.name}\n")
-    except CloudlessError as error:
-        return error.message
-    return ""
+    return nft.probe(f"{script(None, tried)}delete table {tried.name}\n")

@@ -24,7 +24,7 @@ from cloudless.agent.network.addresses import LINK_GROUP, mesh_link
 from cloudless.agent.network.families import IPV4, Family, remove_tables
 from cloudless.core.model import PortBinding
 from cloudless.core.spec import Protocol
-from cloudless.errors import CloudlessError, FailedPrecondition
+from cloudless.errors import FailedPrecondition
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -280,11 +280,7 @@ def can_share() -> bool:
     table = f"cloudless_{nft.probe_name()}"
     rule = "meta l4proto tcp dnat ip addr . port to numgen inc mod 2 map { 0 : 127.0.0.1 . 1, 1 : 127.0.0.1 . 2 }"
     script = f"add table ip {table}\nadd chain ip {table} c {{ type nat hook prerouting priority dstnat; }}\n"
-    try:
-        nft.run(f"{script}add rule ip {table} c {rule}\ndelete table ip {table}\n")
-    except CloudlessError:
-        return False
-    return True
+    return not nft.probe(f"{script}add rule ip {table} c {rule}\ndelete table ip {table}\n")
 
 
 def remove_table(bridge: str) -> None:

@@ -13,6 +13,7 @@ import structlog
 from cloudless.agent.network import conntrack, nft
 from cloudless.agent.network.conntrack import Flow
 from cloudless.agent.network.ports import HostPorts
+from cloudless.aio.waiting import run_to_completion
 from cloudless.core.overlay.embedded import Embedding
 
 log = structlog.get_logger(__name__)
@@ -41,7 +42,7 @@ class PortTable:
             script, served = self._ports.table(), self._ports.datagram_ports()
             self._stale = False
             try:
-                await nft.to_its_end(self._run(nft.run, script))
+                await run_to_completion(self._run(nft.run, script))
             except BaseException:
                 self._stale = True
                 raise

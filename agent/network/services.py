@@ -34,6 +34,7 @@ from cloudless.agent.network.node_ports import Entrances
 from cloudless.agent.network.outlier_detection import Silent
 from cloudless.agent.state.status import ReportBook
 from cloudless.aio.backoff import Backoff
+from cloudless.aio.waiting import run_to_completion
 from cloudless.api.v1.session_pb2 import EgressDenial
 from cloudless.core.model import ReplicaPhase
 from cloudless.core.overlay.embedded import Embedding
@@ -286,7 +287,7 @@ class ServiceNetwork:
             )
         if not script:
             return False
-        await nft.to_its_end(asyncio.to_thread(self._apply, script, network))
+        await run_to_completion(asyncio.to_thread(self._apply, script, network))
         if whole or load_balancer.of_datagrams(before[0]) != load_balancer.of_datagrams(wanted[0]):
             # After the table is written, so that new flows go to a serving replica.
             try:

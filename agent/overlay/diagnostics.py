@@ -161,11 +161,7 @@ def other_firewalls(links: Collection[str]) -> tuple[tuple[FirewallBlock, ...], 
 def _why_no_nftables() -> str:
     """Why nftables is unusable; empty if it works."""
     name = f"cloudless_{nft.probe_name()}"
-    try:
-        nft.run(f"add table ip {name}\ndelete table ip {name}\n")
-    except CloudlessError as error:
-        return error.message
-    return ""
+    return nft.probe(f"add table ip {name}\ndelete table ip {name}\n")
 
 
 def foreign_routes(system: System, *, own: Collection[str]) -> tuple[tuple[IPv4Network, str], ...]:

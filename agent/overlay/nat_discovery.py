@@ -21,6 +21,7 @@ import structlog
 
 from cloudless.agent.overlay import metrics
 from cloudless.aio.datagrams import UdpSocket
+from cloudless.aio.waiting import wait_for_event
 from cloudless.core.overlay import paths, relay, stun
 from cloudless.core.overlay.paths import Endpoint, Nat, Path
 from cloudless.core.overlay.subnets import endpoint as in_words
@@ -96,9 +97,7 @@ class Outside:
                 self._moved.clear()
                 await self.ask()
                 nothing_to_keep = self.nat is not Nat.UNSEEN and not self.addresses
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(_RARELY_S if nothing_to_keep else paths.KEEPALIVE_S):
-                        await self._moved.wait()
+                await wait_for_event(self._moved, _RARELY_S if nothing_to_keep else paths.KEEPALIVE_S)
         finally:
             for task in self._joining.values():
                 task.cancel()

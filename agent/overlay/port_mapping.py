@@ -16,6 +16,7 @@ from typing import Final
 
 import structlog
 
+from cloudless.aio.waiting import wait_for_event
 from cloudless.core.overlay import natpmp
 from cloudless.core.overlay.paths import Endpoint
 
@@ -57,9 +58,7 @@ class Opening:
                     self.endpoint = found
                     log.info("mesh.opened", at=f"{found[0]}:{found[1]}" if found else "")
                     self._changed()
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(_AGAIN_S):
-                        await self._moved.wait()
+                await wait_for_event(self._moved, _AGAIN_S)
         finally:
             if self.endpoint is not None:
                 await self._close(self._router())

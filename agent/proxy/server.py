@@ -50,11 +50,11 @@ class ServiceProxy:
         proxy. Raises FailedPrecondition (`NoLoopback`)."""
         self._passes.load()
         try:
-            self._listening = _bound(self._passes.port)
+            self._listening = socket.create_server((ADDRESS, self._passes.port), backlog=_BACKLOG)
         except OSError as error:
             log.warning("proxy.port_taken", port=self._passes.port, cause=error.strerror)
             try:
-                self._listening = _bound(0)
+                self._listening = socket.create_server((ADDRESS, 0), backlog=_BACKLOG)
             except OSError as without:
                 raise FailedPrecondition(f"cannot listen on {ADDRESS}: {without}", reason="NoLoopback") from None
         self._passes.keep(self._listening.getsockname()[1])
@@ -162,15 +162,3 @@ async def _refuse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, an
         async with asyncio.timeout(_LEAVING_S):
             while await reader.read(protocol.HEAD_BYTES_MAX):
                 pass
-
-
-def _bound(port: int) -> socket.socket:
-    made = socket.socket(socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK)
-    try:
-        made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        made.bind((ADDRESS, port))
-        made.listen(_BACKLOG)
-    except OSError:
-        made.close()
-        raise
-    return made

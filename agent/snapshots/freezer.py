@@ -18,15 +18,13 @@ from pathlib import Path
 from cloudless.agent.snapshots import freeze_guard
 from cloudless.errors import FailedPrecondition
 from cloudless.host import linux
+from cloudless.host.files import opened
 
 
 def thaw(mount: Path) -> bool:
     """Whether a volume was frozen at this path. Raises OSError."""
-    descriptor = os.open(mount, os.O_RDONLY | os.O_DIRECTORY)
-    try:
+    with opened(mount, os.O_DIRECTORY) as descriptor:
         return freeze_guard.is_mount_root(descriptor) and freeze_guard.thaw(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 class Freezer:

@@ -8,7 +8,6 @@ a volume stores the ids that containers see, and each node maps them when it mou
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import os
 import stat
 import time
@@ -29,7 +28,6 @@ from cloudless.host import linux
 _SPARE: Final = b"restore.spare"  # beside the data: files that the snapshot has under another name
 _PUNCH_HOLE: Final = 0x3  # FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE
 _TICK_S: Final = 0.02
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 def restore(repository: Repository, top: int, work: Path, *, snapshot: Reference, progress: Progress) -> None:
@@ -167,7 +165,7 @@ class _Restore:
             os.ftruncate(file, entry.size)
             covered = [(piece.offset, piece.offset + piece.size) for piece in entry.pieces]
             for start, end in without(data_ranges(file, entry.size), covered):
-                _punch_hole(file, start, end)
+                linux.allocate(file, start, end, mode=_PUNCH_HOLE)
             present = set(known or ())
             return [
                 piece
@@ -200,10 +198,3 @@ def _set_metadata(tree: Tree, entry: Entry) -> None:
     if not stat.S_ISLNK(status.st_mode):
         os.chmod(path, stat.S_IMODE(entry.mode))
     os.utime(path, ns=(entry.atime_ns, entry.mtime_ns), follow_symlinks=False)
-
-
-def _punch_hole(file: int, start: int, end: int) -> None:
-    allocate = getattr(_libc, "fallocate64", None) or _libc.fallocate
-    if allocate(file, _PUNCH_HOLE, ctypes.c_int64(start), ctypes.c_int64(end - start)) != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number))

@@ -9,7 +9,6 @@ import asyncio
 import contextlib
 import dataclasses
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from pathlib import Path
 from typing import Any, Final, Protocol
 
 import structlog
@@ -20,6 +19,7 @@ from cloudless.agent.runtime_api import Runtime
 from cloudless.agent.snapshots import freezer, hook, launcher
 from cloudless.agent.snapshots.progress import Progress
 from cloudless.agent.volumes.store import VolumeStore
+from cloudless.aio.waiting import run_to_completion
 from cloudless.api.v1 import volume_task_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.core.storage.volume_tasks import VolumeTask, VolumeTaskState, VolumeTaskStatus
@@ -152,9 +152,10 @@ class VolumeTasks:
         if task.prune is not None:
             await launcher.run_worker(self._volumes.tasks.get(task.id, task), location, key, None, progress)
         elif task.restore is not None:
-            if (mount := await _finished(store.begin_restore, uid, task.restore.snapshot.root)) is not None:
+            root = task.restore.snapshot.root
+            if (mount := await run_to_completion(asyncio.to_thread(store.begin_restore, uid, root))) is not None:
                 await launcher.run_worker(task, location, key, mount, progress)
-                await _finished(store.finish_restore, uid, task.restore.snapshot.root)
+                await run_to_completion(asyncio.to_thread(store.finish_restore, uid, root))
         elif task.capture is not None:
             async with store.pinned(uid, name=store.describe(uid)) as data:
                 command = task.capture.hook
@@ -194,12 +195,3 @@ class VolumeTasks:
         except CloudlessError as error:
             log.debug("volume_task.not_reported", task=task.id, cause=error.message)
             return False
-
-
-async def _finished(function: Callable[[str, str], Path | None], uid: str, root: str) -> Path | None:
-    """Waits for the thread even when cancelled, so that it cannot overtake the volume's next task."""
-    work = asyncio.ensure_future(asyncio.to_thread(function, uid, root))
-    try:
-        return await asyncio.shield(work)
-    finally:
-        await asyncio.wait([work])

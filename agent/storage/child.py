@@ -14,6 +14,7 @@ import msgspec
 
 from cloudless.agent.storage import orders
 from cloudless.agent.storage.orders import Orders, Setup
+from cloudless.aio.waiting import wait_for_event
 
 _STOP_TIMEOUT_S: Final = 5.0
 _METRICS_TIMEOUT_S: Final = 2.0
@@ -62,9 +63,7 @@ class Child:
     async def refresh_metrics(self) -> None:
         self._answered.clear()
         if self._write(orders.METRICS):
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_METRICS_TIMEOUT_S):
-                    await self._answered.wait()
+            await wait_for_event(self._answered, _METRICS_TIMEOUT_S)
 
     async def stop(self) -> None:
         self._input.close()

@@ -8,10 +8,10 @@ from typing import Final
 
 import structlog
 
-from cloudless.agent.network import nft
 from cloudless.agent.network.addresses import mesh_link
 from cloudless.agent.network.firewall import host_firewall
 from cloudless.agent.network.isolation import Isolation
+from cloudless.aio.waiting import run_to_completion
 from cloudless.errors import CloudlessError
 
 log = structlog.get_logger(__name__)
@@ -42,7 +42,9 @@ class StorageFirewall:
                     isolation.s3 = s3
                     if isolation.held():
                         await isolation.write()
-                await nft.to_its_end(asyncio.to_thread(host_firewall.open_storage, isolation.bridge, ports, anew=anew))
+                await run_to_completion(
+                    asyncio.to_thread(host_firewall.open_storage, isolation.bridge, ports, anew=anew)
+                )
             except (CloudlessError, OSError) as error:
                 if str(error) != self._failure:
                     log.warning("storage.ports_not_opened", cause=str(error))

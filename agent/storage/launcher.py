@@ -32,6 +32,7 @@ from cloudless.agent.storage.orders import Orders, Setup
 from cloudless.aio.backoff import exponential_delay
 from cloudless.config import AgentConfig
 from cloudless.core.model import Feature
+from cloudless.core.overlay.subnets import endpoint
 from cloudless.core.storage.storage_node import HOLDER_FEATURE, STORAGE_FEATURE
 from cloudless.core.syntax.quantity import format_bytes
 from cloudless.errors import CloudlessError, FailedPrecondition
@@ -105,7 +106,7 @@ class StorageLauncher:
             await self._open_firewall()
         else:
             listener = await self._local_socket(LOOPBACK, "127.0.0.1")
-        return f"http://{listeners.join(*listener.getsockname()[:2])}"
+        return f"http://{endpoint(*listener.getsockname()[:2])}"
 
     async def refresh_metrics(self) -> None:
         if self._child is not None:
@@ -162,7 +163,7 @@ class StorageLauncher:
         local = list(self._local.values())
         child = self._child = await self._start(public, local)
         RUNNING.set(1)
-        log.info("storage.process_started", pid=child.pid, **{k: listeners.join(*v) for k, v in self._bound.items()})
+        log.info("storage.process_started", pid=child.pid, **{k: endpoint(*v) for k, v in self._bound.items()})
         try:
             while self._wanted and local == list(self._local.values()) and public == self._public(now := facts()):
                 child.tell(self._orders(now))
@@ -198,7 +199,7 @@ class StorageLauncher:
     async def _local_socket(self, role: str, host: str) -> socket.socket:
         async with self._opening:
             if host not in self._local:
-                address = listeners.join(host, self._config.storage.s3_local_port)
+                address = endpoint(host, self._config.storage.s3_local_port)
                 self._local[host] = await asyncio.to_thread(listeners.listen, self._config.data_dir, role, address)
             return self._local[host]
 
@@ -246,7 +247,7 @@ class StorageLauncher:
             addresses = listeners.advertised(bound[CHUNKS], config.advertise, facts.addresses)
             host, port = bound[CHUNKS]
             if facts.meshed and self.subnets is not None and self.subnets.own and host in ("::", "0.0.0.0"):  # noqa: S104
-                addresses += (listeners.join(str(gateway(self.subnets.own[0]).ip), port),)
+                addresses += (endpoint(str(gateway(self.subnets.own[0]).ip), port),)
         endpoints = []
         if HTTPS in bound:
             names = listeners.advertised(bound[HTTPS], config.s3_advertise, facts.addresses)

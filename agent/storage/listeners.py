@@ -14,6 +14,7 @@ from typing import Final
 
 import structlog
 
+from cloudless.core.overlay.subnets import endpoint
 from cloudless.errors import FailedPrecondition
 from cloudless.host.files import write_private
 
@@ -61,11 +62,11 @@ def advertised(bound: tuple[str, int], configured: Sequence[str], own: Sequence[
     """host:port at which others reach a listener: as `configured`, else its address, else the device's `own`."""
     host, port = bound
     if configured:
-        return tuple(join(name, stated or port) for name, stated in map(split, configured))
+        return tuple(endpoint(name, stated or port) for name, stated in map(split, configured))
     if not ipaddress.ip_address(host).is_unspecified:
-        return (join(host, port),)
+        return (endpoint(host, port),)
     usable = [address for address in own if ":" in host or ":" not in address]
-    return tuple(join(address, port) for address in usable[:_ADDRESSES_MAX] or ["127.0.0.1"])
+    return tuple(endpoint(address, port) for address in usable[:_ADDRESSES_MAX] or ["127.0.0.1"])
 
 
 def split(address: str) -> tuple[str, int]:
@@ -74,10 +75,6 @@ def split(address: str) -> tuple[str, int]:
     if not port.isdigit() or not host or (":" in host and not host.endswith("]")):
         host, port = (address, "0") if host or not port.isdigit() else ("", port)
     return host.strip("[]"), int(port)
-
-
-def join(host: str, port: int) -> str:
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def _first_free(host: str, ports: Sequence[int], *, free_bind: bool) -> socket.socket:

@@ -16,6 +16,7 @@ from cloudless.agent.storage.view import MapView
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
 from cloudless.aio.tasks import TaskSet, cancel_all
+from cloudless.aio.waiting import wait_for_event
 from cloudless.api.v1 import storage_pb2 as pb
 from cloudless.errors import CloudlessError, Unavailable
 from cloudless.identity.channel import write_to
@@ -124,6 +125,4 @@ class StorageSession:
             while True:
                 due.clear()
                 await write_to(call, self._report())
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(HEARTBEAT_S):
-                        await due.wait()
+                await wait_for_event(due, HEARTBEAT_S)

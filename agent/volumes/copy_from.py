@@ -23,7 +23,7 @@ from cloudless.archive.digests import content_digests, upload_digest
 from cloudless.archive.tarstream import END, Entry, Kind, header, padding, parts
 from cloudless.archive.unpacking import Owners, Unpacker
 from cloudless.host import linux
-from cloudless.host.files import write_private
+from cloudless.host.files import opened, write_private
 
 _LEDGER: Final = "copied.json"
 # In the ledger, beside the workloads' names: the last copy by any of them, and the last version that was not copied,
@@ -48,7 +48,7 @@ class Verdict(enum.Enum):
 
 def compare(data: Path, digests: Mapping[str, str], *, workload: str) -> dict[str, Verdict]:
     """What `copy_changed` would do now with a source of these files. Blocks. Raises OSError, BadArchive."""
-    with _opened(data) as root:
+    with opened(data, os.O_DIRECTORY) as root:
         return _verdicts(root, _ledger(data), digests, workload=workload)
 
 
@@ -61,7 +61,7 @@ def copy_changed(source: Path, data: Path, *, workload: str, uid: int, gid: int,
     ledger, kept = _ledger(data), []
     before = json.dumps(ledger)
     own, newest, withheld = (ledger.setdefault(key, {}) for key in (workload, _NEWEST, _WITHHELD))
-    with _opened(data) as root:
+    with opened(data, os.O_DIRECTORY) as root:
         verdicts = _verdicts(root, ledger, digests, workload=workload)
         for name, digest in digests.items():
             verdict = Verdict.CREATE if is_new else verdicts.get(name)
@@ -148,15 +148,6 @@ def _is_open_for_writing(root: int, name: str) -> bool:
     except OSError as error:
         return error.errno not in (errno.EINVAL, errno.EACCES)  # those two: leases are not available
     return False
-
-
-@contextmanager
-def _opened(data: Path) -> Iterator[int]:
-    root = os.open(data, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        yield root
-    finally:
-        os.close(root)
 
 
 @contextmanager

@@ -8,7 +8,6 @@ CAP_SYS_RESOURCE, which containers and some virtual machines withhold.
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import errno
 import functools
 import os
@@ -17,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from cloudless.agent.volumes import loop
+from cloudless.host import linux
 from cloudless.host.commands import run_command
 
 FEATURE: Final = "containerd.persistent-volumes"
@@ -31,10 +31,9 @@ _FORMAT: Final = {
     EXT4: ("mkfs.ext4", "-q", "-F", "-j", "-m", "0", "-b", _BLOCK, "-i", "8192", "-E", "nodiscard,lazy_itable_init=0"),
 }
 _OPTIONS: Final = {XFS: b"", EXT4: b"errors=remount-ro"}
-_MS_NOSUID, _MS_NODEV, _MNT_DETACH = 2, 4, 2
+_MS_NOSUID, _MS_NODEV = 2, 4
 _FSCK_CORRECTED: Final = (0, 1, 2)
 _TIMEOUT_S: Final = 1800  # a full check of a large volume on a memory card
-_libc = ctypes.CDLL(None, use_errno=True)
 
 _run = functools.partial(run_command, timeout_s=_TIMEOUT_S)
 
@@ -82,14 +81,13 @@ def check(kind: str, device: str, *, force: bool = False) -> None:
 
 
 def mount(kind: str, device: str, target: Path) -> None:
-    flags = ctypes.c_ulong(_MS_NOSUID | _MS_NODEV)
-    _checked(_libc.mount(device.encode(), os.fsencode(target), kind.encode(), flags, _OPTIONS[kind]))
+    linux.mount(device, target, kind, flags=_MS_NOSUID | _MS_NODEV, options=_OPTIONS[kind])
 
 
 def unmount(target: Path, *, detach: bool = False) -> None:
     """`detach`: also while files are open in it. Idempotent."""
     while is_mounted(target):
-        _checked(_libc.umount2(os.fsencode(target), _MNT_DETACH if detach else 0))
+        linux.checked(linux.libc.umount2(os.fsencode(target), linux.MNT_DETACH if detach else 0))
 
 
 def is_mounted(target: Path) -> bool:
@@ -115,9 +113,3 @@ def grow_unmounted(device: str) -> None:
     """ext4, to the size of the device."""
     check(EXT4, device, force=True)
     _run("resize2fs", device)
-
-
-def _checked(result: int) -> None:
-    if result != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number))

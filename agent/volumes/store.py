@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import ctypes
 import errno
 import fcntl
 import json
@@ -55,7 +54,6 @@ _MOUNT_RETRY_SCANS: Final = 60
 _RESERVE_INTERVAL_S: Final = 60.0
 _FS_IOC_SETFLAGS: Final = 0x4000_6602 | struct.calcsize("l") << 16
 _FS_NOCOW_FL: Final = 0x0080_0000
-_libc = ctypes.CDLL(None, use_errno=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -362,14 +360,14 @@ def _format(directory: Path, record: _Record) -> None:
 
 
 def _allocate(image: Path, size_bytes: int) -> None:
-    """Not os.posix_fallocate: where the file system cannot allocate, glibc writes to the file instead."""
-    allocate = getattr(_libc, "fallocate64", None) or _libc.fallocate
     with image.open("r+b", buffering=0) as file:
         before_bytes = os.fstat(file.fileno()).st_size
-        if allocate(file.fileno(), 0, ctypes.c_int64(0), ctypes.c_int64(size_bytes)) != 0:
-            number = ctypes.get_errno()
+        try:
+            linux.allocate(file.fileno(), 0, size_bytes)
+        except OSError as error:
             file.truncate(before_bytes)
-            raise OSError(number, f"cannot reserve {format_bytes(size_bytes)} on the disk: {os.strerror(number)}")
+            message = f"cannot reserve {format_bytes(size_bytes)} on the disk: {error.strerror}"
+            raise OSError(error.errno, message) from None
         os.fsync(file.fileno())
 
 

@@ -11,6 +11,7 @@ import re
 import shlex
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final
 
 from cloudless.core.model import DeviceClass
@@ -26,6 +27,7 @@ _SUBNET_PREFIXES: Final = range(8, 30)
 _RUNTIMES: Final = ("containerd", "process", "wasm")
 
 _HOST = re.compile(r"[A-Za-z0-9_](?:[A-Za-z0-9_-]*[A-Za-z0-9_])?(?:\.[A-Za-z0-9_](?:[A-Za-z0-9_-]*[A-Za-z0-9_])?)*\.?")
+_HTTPS_URL = re.compile(r"https://[^\s/@?#]+(/\S*)?")
 _LINK = re.compile(r"[A-Za-z0-9._-]+")
 _CONTAINERD_NAME = re.compile(r"[A-Za-z0-9]+(?:[._-][A-Za-z0-9]+)*")
 
@@ -67,60 +69,9 @@ def _is_host_port(text: str, *, lowest: int) -> bool:
     return port.isascii() and port.isdigit() and len(port) <= 5 and lowest <= int(port) <= _PORT_MAX
 
 
-def _listener(text: str) -> None:
-    _require(_is_host_port(text, lowest=0), text, "HOST:PORT, for example 0.0.0.0:8443")
-
-
-def _origin(text: str) -> None:
-    scheme, _, address = text.partition("://")
-    good = scheme in ("http", "https") and _is_host_port(address.removesuffix("/"), lowest=1)
-    _require(good, text, "http://HOST:PORT or https://HOST:PORT, for example http://127.0.0.1:4317")
-
-
-def _https_url(text: str) -> None:
-    good = re.fullmatch(r"https://[^\s/@?#]+(/\S*)?", text) is not None
-    _require(good, text, "an https URL, for example https://ca.example.org/directory")
-
-
-def _domains(names: tuple[str, ...]) -> None:
-    for name in names:
-        _require(_is_host(name) and not _is_ip(name), name, "a DNS name, for example office.example.org")
-
-
-def _dialled(addresses: tuple[str, ...]) -> None:
-    for address in addresses:
-        _require(_is_host_port(address, lowest=1), address, "HOST:PORT, for example 192.0.2.10:8443")
-
-
-def _advertised(addresses: tuple[str, ...]) -> None:
-    for address in addresses:
-        bare = address.removeprefix("[").removesuffix("]")
-        _require(_is_host_port(address, lowest=0) or _is_host(bare), address, "HOST:PORT or HOST")
-
-
-def _certificate_names(names: tuple[str, ...]) -> None:
-    for name in names:
-        _require(_is_host(name.removeprefix("*.")), name, "a DNS name or an IP address")
-
-
 def _subnet(text: str) -> None:
     network = ipaddress.IPv4Network(text)
     _require(network.prefixlen in _SUBNET_PREFIXES, text, f"between /{_SUBNET_PREFIXES[0]} and /{_SUBNET_PREFIXES[-1]}")
-
-
-def _subnets(texts: tuple[str, ...]) -> None:
-    for text in texts:
-        _subnet(text)
-
-
-def _runtimes(names: tuple[str, ...]) -> None:
-    for name in names:
-        _require(name in _RUNTIMES, name, f"a runtime: {', '.join(_RUNTIMES)}")
-
-
-def _cgroup(text: str) -> None:
-    good = all(_LINK.fullmatch(part) and part not in (".", "..") for part in text.split("/"))
-    _require(good, text, "a cgroup name: letters, digits, '.', '_', '-'")
 
 
 def _labels(labels: Mapping[str, str]) -> None:
@@ -130,28 +81,12 @@ def _labels(labels: Mapping[str, str]) -> None:
         _require(not key.startswith(RESTRICTED), key, "a label that a device may set: only administrators can set it")
 
 
-def _hours(windows: tuple[str, ...]) -> None:
-    for text in windows:
-        hours.parse(text)
-
-
-def _namespaces(names: tuple[str, ...]) -> None:
-    for name in names:
-        _require(is_dns_label(name), name, "a namespace: at most 63 lower-case letters, digits and dashes")
-
-
 def _mirrors(mirrors: Mapping[str, str]) -> None:
     for registry, hosts in mirrors.items():
         _require(registry == "*" or _is_registry(registry), registry, "a registry, such as docker.io, or *")
         _require(bool(hosts.split()), registry, "followed by its mirrors")
         for host in hosts.split():
             _require(_is_registry(host), host, "a mirror's host or host:port")
-
-
-def _insecure_hosts(entries: tuple[str, ...]) -> None:
-    for entry in entries:
-        bare = entry.removeprefix("https://") if entry.startswith("https://") else entry.removeprefix("http://")
-        _require(_is_registry(bare), entry, "host:port or http://host:port")
 
 
 def _is_registry(text: str) -> bool:
@@ -176,12 +111,45 @@ def _key_source(text: str) -> None:
         shlex.split(place)
 
 
+def _is_origin(text: str) -> bool:
+    scheme, _, address = text.partition("://")
+    return scheme in ("http", "https") and _is_host_port(address.removesuffix("/"), lowest=1)
+
+
+def _is_advertised(text: str) -> bool:
+    return _is_host_port(text, lowest=0) or _is_host(text.removeprefix("[").removesuffix("]"))
+
+
+def _is_link(text: str) -> bool:
+    return _LINK.fullmatch(text) is not None and text not in (".", "..")
+
+
+def _rule(metavar: str, is_valid: Callable[[Any], object], rule: str) -> Kind:
+    return Kind(metavar, lambda value: _require(bool(is_valid(value)), value, rule))
+
+
+def _optional(kind: Kind) -> Kind:
+    return Kind(kind.metavar, lambda text: kind.check(text) if text else None)
+
+
+def _list_of(check: Callable[[str], object]) -> Kind:
+    def check_each(items: tuple[str, ...]) -> None:
+        for item in items:
+            check(item)
+
+    return Kind("LIST", check_each)
+
+
+def _each(is_valid: Callable[[str], object], rule: str) -> Kind:
+    return _list_of(_rule("", is_valid, rule).check)
+
+
 def at_least(lowest: int) -> Kind:
-    return Kind("NUMBER", lambda value: _require(value >= lowest, value, f"{lowest} or more"))
+    return _rule("NUMBER", lambda value: value >= lowest, f"{lowest} or more")
 
 
 def between(lowest: int, highest: int) -> Kind:
-    return Kind("NUMBER", lambda value: _require(lowest <= value <= highest, value, f"between {lowest} and {highest}"))
+    return _rule("NUMBER", lambda value: lowest <= value <= highest, f"between {lowest} and {highest}")
 
 
 def one_of(*words: str) -> Kind:
@@ -192,73 +160,64 @@ def one_of(*words: str) -> Kind:
 
 ANYTHING: Final = Kind("TEXT", _accept)
 TEXTS: Final = Kind("LIST", _accept)
-NUMBER: Final = Kind("NUMBER", lambda value: _require(value >= 0, value, "0 or more"))
+NUMBER: Final = at_least(0)
 SWITCH: Final = Kind("true|false", _accept)
-WEIGHT: Final = Kind(
-    "NUMBER", lambda value: _require(math.isfinite(value) and value >= 0, value, "a number of 0 or more")
-)
-SHARE: Final = Kind("NUMBER", lambda value: _require(0 <= value <= 1, value, "between 0 and 1"))
-PERCENT: Final = Kind("PERCENT", lambda value: _require(0 <= value <= 100, value, "between 0 and 100"))
-HOURS: Final = Kind("LIST", _hours)
-NAMESPACES: Final = Kind("LIST", _namespaces)
+WEIGHT: Final = _rule("NUMBER", lambda value: math.isfinite(value) and value >= 0, "a number of 0 or more")
+SHARE: Final = between(0, 1)
+PERCENT: Final = Kind("PERCENT", between(0, 100).check)
+HOURS: Final = _list_of(hours.parse)
+NAMESPACES: Final = _each(is_dns_label, "a namespace: at most 63 lower-case letters, digits and dashes")
 DURATION: Final = Kind("DURATION", lambda ms: _require(ms > 0, f"{ms}ms", "longer than 0"))
 DURATION_OR_NONE: Final = Kind("DURATION", _accept)
-SIZE: Final = Kind("SIZE", lambda size: _require(size > 0, size, "more than 0 bytes"))
+SIZE: Final = _rule("SIZE", lambda size: size > 0, "more than 0 bytes")
 SIZE_OR_NONE: Final = Kind("SIZE", _accept)
 CPUS: Final = Kind("CPUS", _accept)
 FILE: Final = Kind("FILE", _accept)
 KEY_SOURCE: Final = Kind("SOURCE", _key_source)
 S3_ENDPOINT: Final = Kind("URL", _s3_endpoint)
 FOLDER: Final = Kind("DIR", _accept)
-LISTENER: Final = Kind("HOST:PORT", _listener)
-OPTIONAL_LISTENER: Final = Kind("HOST:PORT", lambda text: _listener(text) if text else None)
-OPTIONAL_ORIGIN: Final = Kind("URL", lambda text: _origin(text) if text else None)
-OPTIONAL_HTTPS_URL: Final = Kind("URL", lambda text: _https_url(text) if text else None)
-DOMAINS: Final = Kind("LIST", _domains)
-DIALLED: Final = Kind("LIST", _dialled)
-ADVERTISED: Final = Kind("LIST", _advertised)
-CERTIFICATE_NAMES: Final = Kind("LIST", _certificate_names)
-IP_ADDRESS: Final = Kind("ADDRESS", lambda text: _require(_is_ip(text), text, "an IP address"))
-OPTIONAL_TRUST_DOMAIN: Final = Kind(
-    "NAME",
-    lambda text: _require(
-        not text or is_trust_domain(text), text, "a trust domain: lower-case DNS labels, at most 200 characters"
-    ),
+LISTENER: Final = _rule("HOST:PORT", partial(_is_host_port, lowest=0), "HOST:PORT, for example 0.0.0.0:8443")
+OPTIONAL_LISTENER: Final = _optional(LISTENER)
+OPTIONAL_ORIGIN: Final = _optional(
+    _rule("URL", _is_origin, "http://HOST:PORT or https://HOST:PORT, for example http://127.0.0.1:4317")
 )
-COORDINATOR_ID: Final = Kind(
-    "NAME",
-    lambda text: _require(
-        is_name(COORDINATOR, text), text, "a name: at most 63 letters, digits, dots, dashes and underscores"
-    ),
+OPTIONAL_HTTPS_URL: Final = _optional(
+    _rule("URL", _HTTPS_URL.fullmatch, "an https URL, for example https://ca.example.org/directory")
 )
-OPTIONAL_NODE_NAME: Final = Kind(
-    "NAME",
-    lambda text: _require(
-        not text or is_dns_label(text), text, "a node name: at most 63 lower-case letters, digits and dashes"
-    ),
+DOMAINS: Final = _each(lambda name: _is_host(name) and not _is_ip(name), "a DNS name, for example office.example.org")
+DIALLED: Final = _each(partial(_is_host_port, lowest=1), "HOST:PORT, for example 192.0.2.10:8443")
+ADVERTISED: Final = _each(_is_advertised, "HOST:PORT or HOST")
+CERTIFICATE_NAMES: Final = _each(lambda name: _is_host(name.removeprefix("*.")), "a DNS name or an IP address")
+IP_ADDRESS: Final = _rule("ADDRESS", _is_ip, "an IP address")
+OPTIONAL_TRUST_DOMAIN: Final = _optional(
+    _rule("NAME", is_trust_domain, "a trust domain: lower-case DNS labels, at most 200 characters")
+)
+COORDINATOR_ID: Final = _rule(
+    "NAME", partial(is_name, COORDINATOR), "a name: at most 63 letters, digits, dots, dashes and underscores"
+)
+OPTIONAL_NODE_NAME: Final = _optional(
+    _rule("NAME", is_dns_label, "a node name: at most 63 lower-case letters, digits and dashes")
 )
 DEVICE_CLASS: Final = one_of("", *DeviceClass)
 LABELS: Final = Kind("LIST", _labels)
 MIRRORS: Final = Kind("LIST", _mirrors)
-INSECURE_HOSTS: Final = Kind("LIST", _insecure_hosts)
-RUNTIMES: Final = Kind("LIST", _runtimes)
-LINK_NAME: Final = Kind(
+INSECURE_HOSTS: Final = _each(
+    lambda text: _is_registry(re.sub("^https?://", "", text)), "host:port or http://host:port"
+)
+RUNTIMES: Final = _each(lambda name: name in _RUNTIMES, f"a runtime: {', '.join(_RUNTIMES)}")
+LINK_NAME: Final = _rule(
     "NAME",
-    lambda text: _require(
-        _LINK.fullmatch(text) is not None and len(text) <= _LINK_NAME_MAX and text not in (".", ".."),
-        text,
-        f"an interface name: at most {_LINK_NAME_MAX} letters, digits, '.', '_', '-'",
-    ),
+    lambda text: _is_link(text) and len(text) <= _LINK_NAME_MAX,
+    f"an interface name: at most {_LINK_NAME_MAX} letters, digits, '.', '_', '-'",
 )
 SUBNET: Final = Kind("SUBNET", _subnet)
-SUBNETS: Final = Kind("LIST", _subnets)
-OPTIONAL_SUBNET: Final = Kind("SUBNET", lambda text: _subnet(text) if text else None)
-CGROUP: Final = Kind("NAME", _cgroup)
-CONTAINERD_NAMESPACE: Final = Kind(
+SUBNETS: Final = _list_of(_subnet)
+OPTIONAL_SUBNET: Final = _optional(SUBNET)
+CGROUP: Final = _rule(
+    "NAME", lambda text: all(map(_is_link, text.split("/"))), "a cgroup name: letters, digits, '.', '_', '-'"
+)
+CONTAINERD_NAMESPACE: Final = _rule(
     "NAME",
-    lambda text: _require(
-        _CONTAINERD_NAME.fullmatch(text) is not None and len(text) <= _CONTAINERD_NAMESPACE_MAX,
-        text,
-        "a containerd namespace: letters and digits, with single '.', '_', '-' between them",
-    ),
+    lambda text: _CONTAINERD_NAME.fullmatch(text) and len(text) <= _CONTAINERD_NAMESPACE_MAX,
+    "a containerd namespace: letters and digits, with single '.', '_', '-' between them",
 )

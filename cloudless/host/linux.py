@@ -48,6 +48,19 @@ def sync_filesystem(folder: str) -> None:
         os.close(descriptor)
 
 
+def mount(
+    source: str, target: os.PathLike[str], kind: str = "none", *, flags: int, options: bytes | None = None
+) -> None:
+    """mount(2). Raises OSError."""
+    checked(libc.mount(os.fsencode(source), os.fsencode(target), kind.encode(), ctypes.c_ulong(flags), options))
+
+
+def allocate(descriptor: int, start: int, end: int, *, mode: int = 0) -> None:
+    """fallocate(2). Unlike `os.posix_fallocate`, it never writes to the file instead. Raises OSError."""
+    call = getattr(libc, "fallocate64", None) or libc.fallocate
+    checked(call(descriptor, mode, ctypes.c_int64(start), ctypes.c_int64(end - start)))
+
+
 def detach_mounts(path: os.PathLike[str]) -> None:
     """Lazily unmounts everything that is stacked on `path`. No effect if nothing is mounted there."""
     while libc.umount2(os.fsencode(path), MNT_DETACH) == 0:

@@ -15,6 +15,7 @@ import shutil
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from cryptography import x509
@@ -161,12 +162,7 @@ class CertificateAuthority:
         root_key, issuing_key = ca_files.next_keys(self._directory)
         now_ms, domain = self._clock.now_ms(), self.trust_domain
         begin_ms = now_ms - BACKDATE_MS_MAX
-        root = authority_certificate(
-            root_key, root_key, None, trust_domain=domain, begin_ms=begin_ms, end_ms=now_ms + ROOT_TTL_MS
-        )
-        issuing = authority_certificate(
-            issuing_key, root_key, root, trust_domain=domain, begin_ms=begin_ms, end_ms=now_ms + ISSUING_TTL_MS
-        )
+        root, issuing = _new_certificates(root_key, issuing_key, domain, now_ms)
         # Each is sent in every handshake, so the chain leads to two earlier roots at most.
         crossings = [cross_certificate(root, issuer=self._root, signer=signer), *_certificates(self._cross_pem)[:1]]
         # `signing.Verifier` and Go count a cross-signed root towards the path length, so they need a direct path.
@@ -201,14 +197,7 @@ class CertificateAuthority:
             shutil.rmtree(draft)
         draft.mkdir(mode=PRIVATE_DIRECTORY)
         root_key, issuing_key = new_private_key(), new_private_key()
-        now_ms = clock.now_ms()
-        begin_ms = now_ms - BACKDATE_MS_MAX
-        root = authority_certificate(
-            root_key, root_key, None, trust_domain=trust_domain, begin_ms=begin_ms, end_ms=now_ms + ROOT_TTL_MS
-        )
-        issuing = authority_certificate(
-            issuing_key, root_key, root, trust_domain=trust_domain, begin_ms=begin_ms, end_ms=now_ms + ISSUING_TTL_MS
-        )
+        root, issuing = _new_certificates(root_key, issuing_key, trust_domain, clock.now_ms())
         write_private(draft / "root.key", key_pem(root_key))
         write_private(draft / "root.pem", to_pem(root))
         write_private(draft / "issuing.key", key_pem(issuing_key))
@@ -329,7 +318,8 @@ class CertificateAuthority:
         usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
         if expected.kind == COORDINATOR:
             usages.append(ExtendedKeyUsageOID.SERVER_AUTH)
-        return self._sign(csr_der, expected, ttl_ms, subject=expected.name, names=names, usages=usages)
+        key = self._requested_key(csr_der, expected)
+        return self._certify(key, ttl_ms, subject=expected.name, names=names, usages=usages)
 
     def sign_server(self, csr_der: bytes, requester: SpiffeId, ttl_ms: int, hosts: Sequence[str]) -> IssuedCertificate:
         """Signs a leaf for a TLS server at these DNS names and addresses. It has no SPIFFE id and is not valid for
@@ -339,23 +329,15 @@ class CertificateAuthority:
             address = parse_address(host)
             names.append(x509.DNSName(host) if address is None else x509.IPAddress(address))
         usages = [ExtendedKeyUsageOID.SERVER_AUTH]
-        return self._sign(csr_der, requester, ttl_ms, subject="Cloudless S3 gateway", names=names, usages=usages)
+        key = self._requested_key(csr_der, requester)
+        return self._certify(key, ttl_ms, subject="Cloudless S3 gateway", names=names, usages=usages)
 
     def sign_host(self, key: ec.EllipticCurvePublicKey, host: str, ttl_ms: int) -> IssuedCertificate:
         """As `sign_server`, for one DNS name of an ingress and a key that the coordinator made."""
         usages = [ExtendedKeyUsageOID.SERVER_AUTH]
         return self._certify(key, ttl_ms, subject="Cloudless ingress", names=[x509.DNSName(host)], usages=usages)
 
-    def _sign(
-        self,
-        csr_der: bytes,
-        expected: SpiffeId,
-        ttl_ms: int,
-        *,
-        subject: str,
-        names: list[x509.GeneralName],
-        usages: list[x509.ObjectIdentifier],
-    ) -> IssuedCertificate:
+    def _requested_key(self, csr_der: bytes, expected: SpiffeId) -> ec.EllipticCurvePublicKey:
         if expected.trust_domain != self.trust_domain:
             raise ValueError(f"{expected} is not in the trust domain {self.trust_domain}")
         info, key = requests.open_csr(csr_der)
@@ -363,7 +345,7 @@ class CertificateAuthority:
             raise InvalidArgument(
                 f"the certificate request is for {info.spiffe_id}, not for {expected}", reason="CsrIdMismatch"
             )
-        return self._certify(key, ttl_ms, subject=subject, names=names, usages=usages)
+        return key
 
     def _certify(
         self,
@@ -417,6 +399,15 @@ class CertificateAuthority:
             expires_at_ms=expires_at_ms,
             public_key_sha256=public_key_sha256(key),
         )
+
+
+def _new_certificates(
+    root_key: PrivateKey, issuing_key: PrivateKey, trust_domain: str, now_ms: int
+) -> tuple[x509.Certificate, x509.Certificate]:
+    """A root and its issuing certificate."""
+    sign = partial(authority_certificate, trust_domain=trust_domain, begin_ms=now_ms - BACKDATE_MS_MAX)
+    root = sign(root_key, root_key, None, end_ms=now_ms + ROOT_TTL_MS)
+    return root, sign(issuing_key, root_key, root, end_ms=now_ms + ISSUING_TTL_MS)
 
 
 def _certificates(pem: bytes) -> list[x509.Certificate]:

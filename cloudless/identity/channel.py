@@ -173,8 +173,7 @@ def server_credentials(certificate: ServerCertificate, *, require_client: bool) 
 
     With `require_client`, only holders of a valid certificate of the fabric complete the handshake (API listener).
     Without it, no client certificate is requested, and the root is included in the chain, so that a device can check it
-    against its join token's pin (enrollment listener). Without, nobody is asked, and the root is sent along, so that a
-    device with a join token can check it against the token's pin (enrolment listener).
+    against its join token's pin (enrollment listener).
     """
 
     def configuration(credentials: Credentials) -> grpc.ServerCertificateConfiguration:

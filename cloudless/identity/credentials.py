@@ -11,7 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from cloudless.errors import Corrupt, NotFound
+from cloudless.errors import Corrupt, NotFound, Unauthenticated
 from cloudless.host.files import make_private_directory, write_private
 from cloudless.identity.spiffe import SpiffeId, parse
 
@@ -76,7 +76,6 @@ class Credentials:
     def from_pem(cls, *, key_pem: bytes, chain_pem: bytes, bundle_pem: bytes) -> Credentials:
         """Reads id and times from the leaf. Raises Unauthenticated with reason `CertificateInvalid` for a certificate
         that is not a member's, or does not match this key."""
-        from cloudless.errors import Unauthenticated
         from cloudless.identity.csr import read_certificate
         from cloudless.identity.keys import load_key_pem, public_key_sha256
 
@@ -98,7 +97,6 @@ class Credentials:
     def renewed(self, chain_pem: bytes) -> Credentials:
         """The same member and key with a new certificate. Raises Unauthenticated when the certificate is for another
         id or key."""
-        from cloudless.errors import Unauthenticated
 
         fresh = Credentials.from_pem(key_pem=self.key_pem, chain_pem=chain_pem, bundle_pem=self.bundle_pem)
         if fresh.spiffe_id != self.spiffe_id:

@@ -22,6 +22,7 @@ from cryptography.x509 import verification
 
 from cloudless.errors import Unauthenticated
 from cloudless.identity import spiffe
+from cloudless.identity.certificates import begins_at_ms, ends_at_ms
 from cloudless.identity.channel import ServerCertificate
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.keys import PrivateKey, load_key_pem
@@ -131,7 +132,7 @@ class Verifier:
             names = chain[0].extensions.get_extension_for_class(x509.SubjectAlternativeName).value
             (uri,) = names.get_values_for_type(x509.UniformResourceIdentifier)
             who, key = spiffe.parse(uri), chain[0].public_key()
-            in_time = all(_ms(c.not_valid_before_utc) <= at_ms <= _ms(c.not_valid_after_utc) for c in chain)
+            in_time = all(begins_at_ms(c) <= at_ms <= ends_at_ms(c) for c in chain)
         except Exception as error:
             # The parsers raise a dozen types on hostile bytes; for the caller they are one case.
             raise Unauthenticated(
@@ -152,14 +153,10 @@ class Verifier:
         return _Trusted(
             who,
             key,
-            not_before_ms=max(_ms(each.not_valid_before_utc) for each in path),
-            expires_at_ms=min(_ms(each.not_valid_after_utc) for each in path),
+            not_before_ms=max(begins_at_ms(each) for each in path),
+            expires_at_ms=min(ends_at_ms(each) for each in path),
         )
 
 
 def _expired(who: SpiffeId) -> Unauthenticated:
     return Unauthenticated(f"the certificate of {who} was not valid when this was signed", reason="SignerExpired")
-
-
-def _ms(moment: datetime.datetime) -> int:
-    return int(moment.timestamp() * 1000)

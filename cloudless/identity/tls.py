@@ -101,12 +101,7 @@ def failure_reason(error: BaseException) -> str:
 _BY_VERIFY_CODE = {  # X509_V_ERR_..., x509_vfy.h
     9: "CertificateNotYetValid",
     10: "CertificateExpired",
-    2: "NotTrusted",
-    7: "NotTrusted",
-    18: "NotTrusted",
-    19: "NotTrusted",
-    20: "NotTrusted",
-    21: "NotTrusted",
+    **dict.fromkeys((2, 7, 18, 19, 20, 21), "NotTrusted"),
 }
 
 

@@ -156,17 +156,9 @@ class TokenSigner:
 
 
 # Audience, issuer and expiry are checked here, against an injected time and with specific reasons.
-_SIGNATURE_ONLY: Any = {
-    "verify_signature": True,
-    "verify_exp": False,
-    "verify_iat": False,
-    "verify_nbf": False,
-    "verify_aud": False,
-    "verify_iss": False,
-    "verify_sub": False,
-    "verify_jti": False,
-}
-_NOTHING_CHECKED: Any = {**_SIGNATURE_ONLY, "verify_signature": False}
+_CLAIMS_UNCHECKED = {f"verify_{claim}": False for claim in ("exp", "iat", "nbf", "aud", "iss", "sub", "jti")}
+_SIGNATURE_ONLY: Any = {**_CLAIMS_UNCHECKED, "verify_signature": True}
+_NOTHING_CHECKED: Any = {**_CLAIMS_UNCHECKED, "verify_signature": False}
 
 
 def peek(token: str) -> TokenClaims:

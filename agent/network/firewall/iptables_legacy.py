@@ -8,7 +8,6 @@ from __future__ import annotations
 import os
 import shlex
 import shutil
-import subprocess
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,6 +16,7 @@ from typing import Final
 import structlog
 
 from cloudless.errors import Internal
+from cloudless.host.commands import run_command
 
 log = structlog.get_logger(__name__)
 _KERNEL: Final = Path("/proc/thread-self/net")
@@ -85,11 +85,6 @@ def _program(name: str) -> str:
 
 def _run(program: str, *arguments: str) -> str:
     try:
-        done = subprocess.run(
-            [program, "-w", str(_LOCK_S), *arguments], capture_output=True, text=True, timeout=_TIMEOUT_S, check=False
-        )
-    except (OSError, subprocess.TimeoutExpired) as error:
-        raise Internal(f"{program} did not run: {error}") from None
-    if done.returncode:
-        raise Internal(f"{program} failed: {done.stderr.strip()}")
-    return done.stdout
+        return run_command(program, "-w", str(_LOCK_S), *arguments, timeout_s=_TIMEOUT_S)
+    except OSError as error:
+        raise Internal(str(error.strerror)) from None

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from typing import Final
 
 import structlog
@@ -16,6 +15,7 @@ from cloudless.agent.storage.repair.comparison import Comparison
 from cloudless.agent.storage.repair.pacing import Pacer
 from cloudless.agent.storage.repair.scrub import Scrubber
 from cloudless.aio.backoff import Backoff
+from cloudless.aio.waiting import wait_for_event
 from cloudless.api.v1 import repair_pb2 as pb
 from cloudless.errors import CloudlessError
 
@@ -119,16 +119,10 @@ class RepairWorker:
         if due and self._orders.trash_retention_ms and self._compared and self._compared[0] == self._orders.sweep:
             await self._store.empty_trash(self._view.now_ms() - self._orders.trash_retention_ms)
             self._emptied_s = now_s
-        await _wait(self._sweep_changed)
+        await wait_for_event(self._sweep_changed, _LOOK_INTERVAL_S)
 
     async def _scrub(self) -> None:
         await self._has_orders.wait()
         self._scrub_changed.clear()
         await self._scrubber.step(lambda: self._orders)
-        await _wait(self._scrub_changed)
-
-
-async def _wait(event: asyncio.Event) -> None:
-    with suppress(TimeoutError):
-        async with asyncio.timeout(_LOOK_INTERVAL_S):
-            await event.wait()
+        await wait_for_event(self._scrub_changed, _LOOK_INTERVAL_S)

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from cloudless.agent.network import nft
+from cloudless.aio.waiting import run_to_completion
 
 
 def test_transient_failure_is_not_cached_forever(monkeypatch):
@@ -26,7 +27,7 @@ async def test_cancelled_caller_waits_for_the_running_script():
         began.set()
         await ended.wait()
 
-    waiting = asyncio.create_task(nft.to_its_end(work()))
+    waiting = asyncio.create_task(run_to_completion(work()))
     await began.wait()
     waiting.cancel()
     for _ in range(5):

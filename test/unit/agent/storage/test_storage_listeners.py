@@ -17,6 +17,7 @@ from cloudless.agent.storage.child import Child
 from cloudless.agent.storage.holder import layout
 from cloudless.agent.storage.launcher import NodeFacts, StorageLauncher
 from cloudless.config.agent import AgentConfig, StorageConfig
+from cloudless.core.overlay.subnets import endpoint
 from cloudless.errors import FailedPrecondition
 
 GIB = 2**30
@@ -25,7 +26,7 @@ GIB = 2**30
 def test_a_second_agent_gets_another_port_and_the_doctor_says_so(tmp_path):
     (first_dir := tmp_path / "first").mkdir()
     with listeners.listen(first_dir, listeners.CHUNKS, "127.0.0.1:0") as first:
-        address = listeners.join(*first.getsockname())
+        address = endpoint(*first.getsockname())
         with listeners.listen(tmp_path, listeners.CHUNKS, address) as second:
             port = second.getsockname()[1]
         assert listeners.remembered_ports(tmp_path)[listeners.CHUNKS] == port != first.getsockname()[1]
