@@ -349,7 +349,7 @@ class Agent:
             next_port_report=network.services.entrances.next_report if network.services is not None else None,
         )
         session = calls.session = Session(connect, link_services, addresses=addresses, jitter=jitter)
-        network.membership.tell_with(session.endpoints_changed)
+        network.membership.on_endpoints_changed(session.endpoints_changed)
 
         runtimes.accounts.fabric = service_accounts.Fabric(
             issue=lambda replica_id: calls.connection().replica_token(replica_id),

@@ -64,13 +64,13 @@ class IngressRole:
             self._wanted.set()
         while True:
             await self._wanted.wait()
-            from cloudless.agent.ingress.node import IngressNode, Surroundings
-            from cloudless.agent.network.catalogue import CatalogueCopy
+            from cloudless.agent.ingress.node import IngressNode, NodeContext
+            from cloudless.agent.network.catalogue import CatalogueCache
 
-            catalogue = network.catalogue or CatalogueCopy(self._directory / "catalogue", fabric=fabric)
+            catalogue = network.catalogue or CatalogueCache(self._directory / "catalogue", fabric=fabric)
             services = catalogue.services.copy if network.services is None else network.services.current
             meshed = network.overlay is not None and bool(self._config.mesh.listen)
-            around = Surroundings(node_id, fabric, catalogue, services, meshed)
+            around = NodeContext(node_id, fabric, catalogue, services, meshed)
             self._node = IngressNode(self._config.ingress, self._directory, around, self._publish)
             if self._table is not None:
                 self._node.take(self._table)

@@ -20,7 +20,7 @@ from cloudless.core.overlay.embedded import IPV6_MTU_MIN, Embedding
 from cloudless.identity.credentials import Credentials
 
 if TYPE_CHECKING:
-    from cloudless.agent.network.catalogue import CatalogueCopy
+    from cloudless.agent.network.catalogue import CatalogueCache
     from cloudless.agent.network.services import ServiceNetwork
     from cloudless.agent.proxy.node import NodeProxy
 
@@ -88,7 +88,7 @@ class NodeNetwork:
         if has_replica_networks(self._config):
             from cloudless.agent.overlay import reserved_routes
 
-            self.membership.keep_clear(lambda: reserved_routes.networks(System.here(), coordinators()))
+            self.membership.reserve_routes(lambda: reserved_routes.networks(System.here(), coordinators()))
             self.overlay = Overlay(
                 self._config.mesh,
                 self.membership,
@@ -101,7 +101,7 @@ class NodeNetwork:
             )
 
     @property
-    def catalogue(self) -> CatalogueCopy | None:
+    def catalogue(self) -> CatalogueCache | None:
         """The node's copy of the service catalog; None if nothing on this node needs it."""
         if self.services is not None:
             return self.services.catalogue

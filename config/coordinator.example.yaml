@@ -210,13 +210,13 @@ repair:
   delay: 4h
   # The same for a device that is usually absent for longer, or if many holders vanish together.
   delay_max: 72h
-  # Bytes per second that one holder fetches for repair at most.
+  # Maximum bytes per second that one holder fetches for repair.
   rate: 32Mi
   # Interval at which each holder verifies its chunks; 0: on request.
   scrub_interval: 720h
-  # Bytes per second that a scrub reads at most.
+  # Maximum bytes per second that a scrub reads.
   scrub_rate: 8Mi
-  # Least interval between sweeps for garbage; an upload of one object or part may take this long.
+  # Minimum interval between garbage collection sweeps; an upload of one object or part may take this long.
   collection_interval: 1h
   # How long holders keep discarded chunks while they have space; at least two backup intervals.
   trash_retention: 72h

@@ -19,7 +19,7 @@ from cloudless.agent.core.locality import distance_from
 from cloudless.agent.ingress import access_log, metrics, proxy, tables
 from cloudless.agent.ingress.endpoints import Endpoints, endpoints_of
 from cloudless.agent.ingress.routes import Routing, checked
-from cloudless.agent.network.catalogue import CatalogueCopy
+from cloudless.agent.network.catalogue import CatalogueCache
 from cloudless.agent.runtime.process import memory
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.waiting import wait_for_event
@@ -30,7 +30,7 @@ from cloudless.errors import CloudlessError
 
 log = structlog.get_logger(__name__)
 
-_LOOK_INTERVAL_S: Final = 0.5
+_POLL_INTERVAL_S: Final = 0.5
 _RETRY_DELAY_S_MIN: Final = 0.5
 _PAUSE_S_MAX: Final = 0.3
 _REJECTIONS_MAX: Final = 1000  # of a report
@@ -39,31 +39,31 @@ _network: Final = functools.cache(IPv4Network)
 
 
 @dataclass(frozen=True, slots=True)
-class Surroundings:
+class NodeContext:
     """`services`: as this node sees them. `meshed`: whether it reaches other nodes' replicas."""
 
     node_id: str
     fabric: str
-    catalogue: CatalogueCopy
+    catalogue: CatalogueCache
     services: Callable[[], Mapping[tuple[str, str], CatalogueService]]
     meshed: bool
 
 
 class IngressNode:
-    """Event loop only. `tell` gets each report that differs from the last."""
+    """Event loop only. `on_report` gets each report that differs from the last."""
 
     def __init__(
-        self, settings: IngressConfig, directory: Path, around: Surroundings, tell: Callable[[IngressReport], None]
+        self, settings: IngressConfig, directory: Path, context: NodeContext, on_report: Callable[[IngressReport], None]
     ) -> None:
         self.proxy = proxy.Proxy(settings, directory)
-        self._settings, self._directory, self._around, self._tell = settings, directory, around, tell
+        self._settings, self._directory, self._context, self._on_report = settings, directory, context, on_report
         self._table: IngressTable | None = None
         self._served_revision = 0
         self._failure: tuple[str, str] = ("", "")  # reason and message
         self._obstacles: dict[str, str] = {}  # by id of route
         self._reported: IngressReport | None = None
         self._needs_load, self._needs_steering = asyncio.Event(), asyncio.Event()
-        self._anew = False
+        self._force_reload = False
 
     def take(self, table: IngressTable) -> None:
         self._table = table
@@ -72,20 +72,22 @@ class IngressNode:
     async def run(self) -> None:
         """Returns when a table has switched the proxy off, and it is removed. Cancellation leaves it running."""
         places = (memory.find(self._directory), self._directory)
-        kept = await asyncio.to_thread(tables.load, *places, fabric=self._around.fabric)
+        kept = await asyncio.to_thread(tables.load, *places, fabric=self._context.fabric)
         self._table = self._table or kept
         self._needs_load.set()
         REGISTRY.register(self.proxy.metrics)
-        self._around.catalogue.followers.append(self._needs_steering.set)
+        self._context.catalogue.followers.append(self._needs_steering.set)
         try:
             async with asyncio.TaskGroup() as group:
-                helpers = [group.create_task(job()) for job in (self._follow_catalogue, self._watch, self._keep_log)]
+                helpers = [
+                    group.create_task(job()) for job in (self._follow_catalogue, self._watch, self._copy_access_log)
+                ]
                 await self._follow_table()
                 for helper in helpers:
                     helper.cancel()
             await self._remove()
         finally:
-            self._around.catalogue.followers.remove(self._needs_steering.set)
+            self._context.catalogue.followers.remove(self._needs_steering.set)
             REGISTRY.unregister(self.proxy.metrics)
 
     async def _follow_table(self) -> None:
@@ -110,13 +112,13 @@ class IngressNode:
                 await asyncio.sleep(min(time.monotonic() - began_s, _PAUSE_S_MAX))
 
     async def _load(self, table: IngressTable, *, keep: bool) -> None:
-        fabric = self._around.fabric
+        fabric = self._context.fabric
         if keep:
             await asyncio.to_thread(tables.save, table, self.proxy.memory(), fabric=fabric, secrets=True)
         routing = await asyncio.to_thread(checked, table)
-        anew, self._anew = self._anew, False
+        force, self._force_reload = self._force_reload, False
         try:
-            await self.proxy.load(routing, self._endpoints(routing), anew=anew)
+            await self.proxy.load(routing, self._endpoints(routing), force=force)
         finally:
             self._needs_steering.set()
         self._served_revision = table.revision
@@ -136,7 +138,7 @@ class IngressNode:
         if isinstance(error, CloudlessError):
             failure = (error.reason, "; ".join(filter(None, (error.message, error.remedy))))
         else:
-            failure = ("ProxyFailed", str(error) or "HAProxy does not answer")
+            failure = ("ProxyFailed", str(error) or "HAProxy does not respond")
         metrics.FAILURES.inc()
         if failure != self._failure:
             log.error("ingress.proxy_failed", reason=failure[0], cause=failure[1])
@@ -151,7 +153,7 @@ class IngressNode:
                     continue
                 generation, endpoints = self.proxy.generation, self._endpoints(self.proxy.serving)
                 if not await self.proxy.steer(endpoints) and generation is self.proxy.generation:
-                    self._anew = True
+                    self._force_reload = True
                     if not self._failure[0]:  # else a retry is due
                         self._needs_load.set()
             except (CloudlessError, OSError):  # it has exited, or is being replaced
@@ -165,7 +167,7 @@ class IngressNode:
 
     def _catalogue_is_current(self) -> bool:
         """The one on disk is written with a delay: after a crash of the agent, the proxy may have later endpoints."""
-        catalogue, root = self._around.catalogue, memory.find(self._directory)
+        catalogue, root = self._context.catalogue, memory.find(self._directory)
         if root is not None:
             with contextlib.suppress(OSError, ValueError):
                 if not catalogue.told and int((root / _STEERED_FILE).read_text()) > catalogue.revision:
@@ -175,35 +177,35 @@ class IngressNode:
         return True
 
     def _endpoints(self, routing: Routing) -> dict[str, Endpoints]:
-        around = self._around
-        distance = distance_from(around.node_id, around.catalogue.nodes)
-        return endpoints_of(routing.routes, around.services(), distance, self._obstacle)
+        context = self._context
+        distance = distance_from(context.node_id, context.catalogue.nodes)
+        return endpoints_of(routing.routes, context.services(), distance, self._obstacle)
 
     def _obstacle(self, endpoint: ServiceEndpoint, port: int) -> str:
-        around = self._around
-        if not around.catalogue.admits_process(endpoint, port):
+        context = self._context
+        if not context.catalogue.admits_process(endpoint, port):
             return f"a network policy closes port {port} to the proxy: allow the port with a rule that has no peers"
         if not endpoint.replica_id and self._is_inside(endpoint.address):  # it could be another namespace's
             return f"the external address {endpoint.address} is in the fabric's own networks: select replicas instead"
-        if not around.meshed and endpoint.node_id not in ("", around.node_id):
+        if not context.meshed and endpoint.node_id not in ("", context.node_id):
             return "this node has no overlay network to reach other nodes: it needs root, containerd and mesh.listen"
         return ""
 
     def _is_inside(self, address: str) -> bool:
-        catalogue, ip = self._around.catalogue, IPv4Address(address)
+        catalogue, ip = self._context.catalogue, IPv4Address(address)
         networks = (catalogue.network, *(subnet for node in catalogue.nodes.values() for subnet in node.subnets))
         return any(ip in _network(each) for each in networks if each)
 
-    async def _keep_log(self) -> None:
+    async def _copy_access_log(self) -> None:
         while True:
             with contextlib.suppress(OSError):
                 if (root := memory.find(self._directory)) is not None:
                     await access_log.keep(root, self._directory, bytes_max=self._settings.access_log_bytes)
-            await asyncio.sleep(_LOOK_INTERVAL_S)
+            await asyncio.sleep(_POLL_INTERVAL_S)
 
     async def _watch(self) -> None:
         while True:
-            await asyncio.sleep(_LOOK_INTERVAL_S)
+            await asyncio.sleep(_POLL_INTERVAL_S)
             with contextlib.suppress(OSError):
                 if await self.proxy.exited():
                     metrics.FAILURES.inc()
@@ -225,4 +227,4 @@ class IngressNode:
         metrics.REJECTED.set(len(rejected))
         if report != self._reported:
             self._reported = report
-            self._tell(report)
+            self._on_report(report)

@@ -48,13 +48,13 @@ class Generation:
 def program(name: str) -> Program:
     """Blocks. Raises FailedPrecondition (ProxyMissing)."""
     path = shutil.which(name) or shutil.which(name, path=_SYSTEM_PATH)
-    remedy = "install Debian's or Ubuntu's on the node: apt-get install haproxy"
+    remedy = "install the Debian or Ubuntu package on the node: apt-get install haproxy"
     if path is None:
         raise FailedPrecondition(f"{name} is not installed", reason="ProxyMissing", remedy=remedy)
-    said = ""
+    banner = ""
     with contextlib.suppress(OSError, subprocess.TimeoutExpired):
-        said = subprocess.run([path, "-v"], capture_output=True, text=True, timeout=_TIMEOUT_S, check=False).stdout
-    found = re.search(r"version (\d+)\.(\d+)(?:\.(\d+))?", said)
+        banner = subprocess.run([path, "-v"], capture_output=True, text=True, timeout=_TIMEOUT_S, check=False).stdout
+    found = re.search(r"version (\d+)\.(\d+)(?:\.(\d+))?", banner)
     if found is None or (version := (int(found[1]), int(found[2]), int(found[3] or 0))) < VERSION_MIN:
         raise FailedPrecondition(f"{path} is not HAProxy 2.4 or later", reason="ProxyMissing", remedy=remedy)
     return Program(os.path.abspath(path), version)
@@ -189,7 +189,7 @@ class Predecessor:
             async with asyncio.timeout(_TIMEOUT_S):
                 return (await self._reader.readuntil(b"\n> ")).decode(errors="replace")
         except (asyncio.IncompleteReadError, asyncio.LimitOverrunError):
-            raise ConnectionResetError("HAProxy does not answer") from None
+            raise ConnectionResetError("HAProxy does not respond") from None
 
     def close(self) -> None:
         self._writer.close()

@@ -85,18 +85,18 @@ class Proxy:
         self.generation = None
         return True
 
-    async def load(self, routing: Routing, endpoints: Mapping[str, Endpoints], *, anew: bool = False) -> None:
+    async def load(self, routing: Routing, endpoints: Mapping[str, Endpoints], *, force: bool = False) -> None:
         """Returns when the proxy serves these routes, except those that HAProxy refuses. A process that has them
-        already is kept, unless `anew`. Raises FailedPrecondition and OSError; the previous routes are then still
+        already is kept, unless `force`. Raises FailedPrecondition and OSError; the previous routes are then still
         served."""
         await self.exited()
         self._loading = True
         try:
-            await self._load(routing, endpoints, anew=anew)
+            await self._load(routing, endpoints, force=force)
         finally:
             self._loading = False
 
-    async def _load(self, routing: Routing, endpoints: Mapping[str, Endpoints], *, anew: bool) -> None:
+    async def _load(self, routing: Routing, endpoints: Mapping[str, Endpoints], *, force: bool) -> None:
         root = self.memory()
         haproxy = await asyncio.to_thread(processes.program, self._settings.program)
         if self.generation is None:
@@ -104,21 +104,21 @@ class Proxy:
         setup = await asyncio.to_thread(self._setup, root, haproxy)
         present = {*routing.routes, *routing.certificates} if self._refused else set()
         self._refused = {item: why for item, why in self._refused.items() if item in present}
-        failure = await self._launch(haproxy, self._accepted(routing), endpoints, setup, anew=anew)
+        failure = await self._launch(haproxy, self._accepted(routing), endpoints, setup, force=force)
         if failure and not _is_about_ports(failure):
             accepted = self._accepted(routing)
             if not await asyncio.to_thread(_refusal, haproxy, [], setup):
                 items: list[Route | Certificate] = [*accepted.routes, *accepted.certificates]
-                self._refused |= await asyncio.to_thread(_culprits, haproxy, items, setup)
+                self._refused |= await asyncio.to_thread(_find_rejected, haproxy, items, setup)
             if self._accepted(routing) != accepted:
-                failure = await self._launch(haproxy, self._accepted(routing), endpoints, setup, anew=anew)
+                failure = await self._launch(haproxy, self._accepted(routing), endpoints, setup, force=force)
         if failure:
             if self.generation is None:
                 self._ports = {}
             raise _error(failure)
 
     async def steer(self, endpoints: Mapping[str, Endpoints]) -> bool:
-        """Gives the served routes these endpoints, by id. False: a `load` with `anew` is needed. Raises OSError."""
+        """Gives the served routes these endpoints, by id. False: a `load` with `force` is needed. Raises OSError."""
         async with self._switching:
             if self.generation is None:
                 return True
@@ -189,14 +189,20 @@ class Proxy:
         )
 
     async def _launch(
-        self, haproxy: Program, routing: Routing, endpoints: Mapping[str, Endpoints], setup: config.Setup, *, anew: bool
+        self,
+        haproxy: Program,
+        routing: Routing,
+        endpoints: Mapping[str, Endpoints],
+        setup: config.Setup,
+        *,
+        force: bool,
     ) -> str:
         """Returns why it failed."""
         began_s, root, old = time.monotonic(), setup.jail.parent, self.generation
         digest = await asyncio.to_thread(_digest, routing, setup)
-        if old is not None and digest == self._digest and not anew:
+        if old is not None and digest == self._digest and not force:
             if not self._backends:  # adopted
-                self._took_over(routing, setup, {})
+                self._record_serving(routing, setup, {})
             self.serving = routing
             return ""
         earlier = processes.generations(root)
@@ -214,26 +220,26 @@ class Proxy:
                 os.close(pipe)
 
         with contextlib.ExitStack() as stack:
-            farewell = None if old is None else await Predecessor.open(old.directory)
-            if farewell is not None:
-                stack.callback(farewell.close)
+            predecessor = None if old is None else await Predecessor.open(old.directory)
+            if predecessor is not None:
+                stack.callback(predecessor.close)
             failure = await asyncio.to_thread(start)
             if failure or (new := await processes.adopt(directory)) is None:
                 shutil.rmtree(directory, ignore_errors=True)
-                return failure or "it exited at once"
+                return failure or "it exited immediately"
             async with self._switching:
                 with contextlib.suppress(OSError):
-                    if farewell is not None:
-                        self.metrics.read(await farewell.last_answer(metrics.QUESTION))
+                    if predecessor is not None:
+                        self.metrics.read(await predecessor.last_answer(metrics.QUESTION))
                 self.generation, self._digest, self._ports, self._sticky = new, digest, ports, frozenset(sticky)
-                self._took_over(routing, setup, endpoints)
+                self._record_serving(routing, setup, endpoints)
         metrics.RELOADS.inc()
         metrics.APPLY_SECONDS.observe(time.monotonic() - began_s)
         log.info("ingress.proxy_loaded", pid=new.pid, routes=len(routing.routes), **ports)
-        await asyncio.to_thread(_tidy, root, earlier)
+        await asyncio.to_thread(_remove_old_generations, root, earlier)
         return ""
 
-    def _took_over(self, routing: Routing, setup: config.Setup, endpoints: Mapping[str, Endpoints]) -> None:
+    def _record_serving(self, routing: Routing, setup: config.Setup, endpoints: Mapping[str, Endpoints]) -> None:
         self.serving, self.listeners = routing, setup.listeners
         self._backends = {route.id: route.backend for route in routing.routes if not route.closed}
         self._steered = {name: endpoints[route] for route, name in self._backends.items() if route in endpoints}
@@ -244,7 +250,7 @@ def _digest(routing: Routing, setup: config.Setup) -> str:
     return hashlib.sha256(json.dumps(config.files(routing, {}, setup), sort_keys=True).encode()).hexdigest()
 
 
-def _tidy(root: Path, earlier: Sequence[Path]) -> None:
+def _remove_old_generations(root: Path, earlier: Sequence[Path]) -> None:
     for directory in earlier:
         shutil.rmtree(directory, ignore_errors=True)
     replaced = processes.running(root)[:-1]
@@ -271,7 +277,7 @@ def _refusal(haproxy: Program, items: Sequence[Route | Certificate], setup: conf
         shutil.rmtree(directory, ignore_errors=True)
 
 
-def _culprits(
+def _find_rejected(
     haproxy: Program, items: Sequence[Route | Certificate], setup: config.Setup
 ) -> dict[Route | Certificate, str]:
     """Those that HAProxy refuses, found by bisection, and why. Blocks."""
@@ -280,7 +286,7 @@ def _culprits(
     if len(items) == 1:
         return {items[0]: f"HAProxy refuses it: {failure.rpartition(' : ')[2]}"[:300]}
     half = len(items) // 2
-    return _culprits(haproxy, items[:half], setup) | _culprits(haproxy, items[half:], setup)
+    return _find_rejected(haproxy, items[:half], setup) | _find_rejected(haproxy, items[half:], setup)
 
 
 def _is_about_ports(failure: str) -> bool:
@@ -289,7 +295,7 @@ def _is_about_ports(failure: str) -> bool:
 
 def _error(failure: str) -> FailedPrecondition:
     if not _is_about_ports(failure):
-        return FailedPrecondition(f"HAProxy does not start: {failure}"[:400], reason="ProxyFailed")
+        return FailedPrecondition(f"HAProxy failed to start: {failure}"[:400], reason="ProxyFailed")
     cause = failure[failure.index("cannot bind") :]
     if "in use" in cause:
         remedy = "stop the program that has the port, or set the agent's ingress.listen and ingress.https_listen"

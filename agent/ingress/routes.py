@@ -86,18 +86,18 @@ def checked(table: pb.IngressTable) -> Routing:
     lists = within_budget(lists)
     routes: dict[str, Route] = {}
     certificates, rejected = [], {}
-    for said in table.routes:
-        if not (_HOST.fullmatch(said.host) and _PATH.fullmatch(said.path)):
-            rejected[said.id] = "its host or path is not valid"
+    for entry in table.routes:
+        if not (_HOST.fullmatch(entry.host) and _PATH.fullmatch(entry.path)):
+            rejected[entry.id] = "its host or path is not valid"
             continue
-        namespace, ingress = (name if _NAME.fullmatch(name) else "invalid" for name in (said.namespace, said.ingress))
-        place = Route(said.id, namespace, ingress, said.host, said.path, said.path_type)
+        namespace, ingress = (name if _NAME.fullmatch(name) else "invalid" for name in (entry.namespace, entry.ingress))
+        base = Route(entry.id, namespace, ingress, entry.host, entry.path, entry.path_type)
         try:
-            route = place.shut() if said.closed else _with_options(place, said, lists)
+            route = base.shut() if entry.closed else _with_options(base, entry, lists)
         except ValueError as error:
-            route, rejected[said.id] = place.shut(), str(error)
+            route, rejected[entry.id] = base.shut(), str(error)
         if route.users is not None and route.users.problem:
-            rejected[said.id] = route.users.problem
+            rejected[entry.id] = route.users.problem
         routes.setdefault(route.backend, route)
     for each in table.certificates:
         chain, key = [found[0] for found in _CERTIFICATE.finditer(each.chain_pem)], _KEY.search(each.key_pem)
@@ -115,30 +115,30 @@ def checked(table: pb.IngressTable) -> Routing:
     return Routing(tuple(routes.values()), tuple(certificates), challenges, rejected)
 
 
-def _with_options(place: Route, said: pb.IngressRoute, lists: Mapping[str, Users]) -> Route:
+def _with_options(base: Route, entry: pb.IngressRoute, lists: Mapping[str, Users]) -> Route:
     """Raises ValueError."""
-    known_type = said.path_type in (model.EXACT, model.PREFIX, model.STRING_PREFIX)
-    if not known_type or said.protocol not in ("", model.HTTP, model.H2C):
+    known_type = entry.path_type in (model.EXACT, model.PREFIX, model.STRING_PREFIX)
+    if not known_type or entry.protocol not in ("", model.HTTP, model.H2C):
         raise ValueError("this agent does not know its path type or protocol: upgrade the agent")
-    if not said.path.startswith(said.strip_prefix.rstrip("/")):
+    if not entry.path.startswith(entry.strip_prefix.rstrip("/")):
         raise ValueError("its path does not start with the prefix to strip")
-    if not 0 <= said.max_body_size_bytes <= _BODY_BYTES_MAX or not 0 <= said.timeout_ms <= _TIMEOUT_MS_MAX:
+    if not 0 <= entry.max_body_size_bytes <= _BODY_BYTES_MAX or not 0 <= entry.timeout_ms <= _TIMEOUT_MS_MAX:
         raise ValueError("its body size or timeout is out of range")
-    if said.user_list and (said.user_list not in lists or not _REALM.fullmatch(said.realm)):
+    if entry.user_list and (entry.user_list not in lists or not _REALM.fullmatch(entry.realm)):
         raise ValueError("its users are missing, or its realm is not valid")
-    networks = tuple(ip_network(each, strict=False) for each in said.allow_from)
-    if any("%" in each for each in said.allow_from):  # Python takes any text as the zone of an IPv6 address
+    networks = tuple(ip_network(each, strict=False) for each in entry.allow_from)
+    if any("%" in each for each in entry.allow_from):  # Python takes any text as the zone of an IPv6 address
         raise ValueError("a network of its allow list has a zone")
     return replace(
-        place,
-        service=said.service,
-        port=said.port,
-        h2c=said.protocol == model.H2C,
-        strip_prefix=said.strip_prefix,
-        redirect_to_https=said.redirect_to_https,
-        max_body_size_bytes=said.max_body_size_bytes,
-        timeout_ms=said.timeout_ms or model.TIMEOUT_MS_DEFAULT,
-        users=lists[said.user_list] if said.user_list else None,
-        realm=said.realm if said.user_list else "",
+        base,
+        service=entry.service,
+        port=entry.port,
+        h2c=entry.protocol == model.H2C,
+        strip_prefix=entry.strip_prefix,
+        redirect_to_https=entry.redirect_to_https,
+        max_body_size_bytes=entry.max_body_size_bytes,
+        timeout_ms=entry.timeout_ms or model.TIMEOUT_MS_DEFAULT,
+        users=lists[entry.user_list] if entry.user_list else None,
+        realm=entry.realm if entry.user_list else "",
         allow_from=networks,
     )

@@ -70,7 +70,7 @@ def choose(network: IPv4Network, replica_id: str, *, taken: Collection[IPv4Addre
     )
 
 
-class AddressBook:
+class AddressAllocator:
     """The addresses in use. Not persisted: `restore` rebuilds it from the running replicas. New addresses come from
     `network`; existing ones are kept when that changes."""
 

@@ -37,7 +37,7 @@ from cloudless.agent.network import (
 from cloudless.agent.network.dns import docker_resolver
 from cloudless.agent.network.families import families
 from cloudless.agent.network.firewall import host_firewall
-from cloudless.agent.network.isolation import Isolation, NameServers, Resident
+from cloudless.agent.network.isolation import AttachedReplica, Isolation, NameServers
 from cloudless.agent.network.netlink import Netlink
 from cloudless.agent.network.porttable import PortTable
 from cloudless.agent.network.subnets import Subnets
@@ -92,7 +92,7 @@ class ReplicaNetworks:
         self.bridge = bridge
         self._subnets = subnets or Subnets(subnet)
         self._directory = Path(os.path.realpath(directory))
-        self._book = addresses.AddressBook(next(iter(self._subnets.own), None))
+        self._allocator = addresses.AddressAllocator(next(iter(self._subnets.own), None))
         self._ports = ports.HostPorts(bridge)
         self.isolation = isolation or Isolation(bridge, self._subnets.ipv6)
         self._ports.families = self._families = families(self._subnets.ipv6)
@@ -104,8 +104,8 @@ class ReplicaNetworks:
     @property
     def network(self) -> IPv4Network:
         """The subnet for new replicas."""
-        assert self._book.network is not None, "no subnet was given yet"
-        return self._book.network
+        assert self._allocator.network is not None, "no subnet was given yet"
+        return self._allocator.network
 
     @property
     def gateway(self) -> IPv4Address:
@@ -120,14 +120,14 @@ class ReplicaNetworks:
 
     def reserve(self, replica_id: str) -> IPv4Address:
         """Allocates the replica's address, before its network is created. Raises ResourceExhausted."""
-        address = self._book.allocate(replica_id)
+        address = self._allocator.allocate(replica_id)
         self._subnets.use(self._in_use())
-        ADDRESSES_USED.set(len(self._book))
+        ADDRESSES_USED.set(len(self._allocator))
         return address
 
     async def ready(self) -> None:
         """Waits until there is a subnet for new replicas. A new node gets it from a coordinator."""
-        if self._book.network != await self._subnets.first():
+        if self._allocator.network != await self._subnets.first():
             await self._take_subnets()
 
     async def start(
@@ -141,8 +141,8 @@ class ReplicaNetworks:
         """Creates the bridge and the table, adopts the networks of `known` replicas, and removes this agent's other
         networks. All adopted replicas serve their host ports until `set_serving`. `owners`, `egress` and `nameservers`
         are as in `ensure`, by replica. Idempotent. Raises FailedPrecondition(reason="NetworkUnavailable")."""
-        self._book.restore({replica: address for replica, (address, _) in known.items()})
-        ADDRESSES_USED.set(len(self._book))
+        self._allocator.restore({replica: address for replica, (address, _) in known.items()})
+        ADDRESSES_USED.set(len(self._allocator))
         self._ports.close()
         self._ports.shares = await self._run(ports.can_share)
         owners, egress, nameservers = owners or {}, egress or {}, nameservers or {}
@@ -219,21 +219,21 @@ class ReplicaNetworks:
     async def remove(self, replica_id: str) -> None:
         """Removes the replica's network. Idempotent."""
         await self._table.write(changed=self._ports.release(replica_id))
-        await self._run(self._unmake, replica_id)
+        await self._run(self._destroy, replica_id)
         self.isolation.drop(replica_id)
         await self.isolation.write()
-        if (address := self._book.of(replica_id)) is not None:
+        if (address := self._allocator.of(replica_id)) is not None:
             # After the tables are written, so that new flows go to a remaining replica.
             await self._table.forget(address)
-        self._book.release(replica_id)
+        self._allocator.release(replica_id)
         self._subnets.use(self._in_use())
-        ADDRESSES_USED.set(len(self._book))
+        ADDRESSES_USED.set(len(self._allocator))
 
     async def remove_all(self) -> None:
         """Removes every namespace, link and table of this agent, the bridge last. Idempotent."""
         await self._end_followers()
         self._ports.close()
-        self._book.restore({})
+        self._allocator.restore({})
         ADDRESSES_USED.set(0)
         await self._run(self._remove_unknown, frozenset())
         await self._run(self._remove_bridge)
@@ -242,7 +242,7 @@ class ReplicaNetworks:
             await self._run(load_balancer.remove_table, self.bridge)
             await self._run(isolation.remove_tables, self.bridge)
             with contextlib.suppress(OSError):  # there is no packet filter
-                await self._run(host_firewall.close_ways, self.bridge)
+                await self._run(host_firewall.remove_rules, self.bridge)
             self._table.lost()
 
     async def close(self) -> None:
@@ -260,10 +260,10 @@ class ReplicaNetworks:
     # the subnets may change while replicas run, which keep their addresses
 
     def _in_use(self) -> frozenset[IPv4Network]:
-        return frozenset(self._subnets.of(address) for address in self._book.in_use())
+        return frozenset(self._subnets.of(address) for address in self._allocator.in_use())
 
     def _note_subnets(self) -> None:
-        self._book.network = next(iter(self._subnets.own), None)
+        self._allocator.network = next(iter(self._subnets.own), None)
         self._subnets.use(self._in_use())
         self._ports.networks = merged({*self._subnets.used, *self._subnets.own[:1]})
         self._ports.fabric = self._subnets.fabric
@@ -295,27 +295,27 @@ class ReplicaNetworks:
     async def _keep_tables(self) -> None:
         """Restores the tables when another program removes them (`nft flush ruleset`), and the firewall exceptions when
         one starts to drop forwarded traffic."""
-        async with contextlib.aclosing(netfilter.changes()) as turns:
-            async for _ in turns:
+        async with contextlib.aclosing(netfilter.changes()) as events:
+            async for _ in events:
                 failed = False
                 while True:
                     try:
-                        await self._restore_tables(anew=failed)
+                        await self._restore_tables(force=failed)
                         break
                     except (OSError, CloudlessError) as error:
                         failed = True
                         log.warning("network.tables_not_kept", bridge=self.bridge, cause=str(error))
                         await asyncio.sleep(_TABLES_RETRY_S)
 
-    async def _restore_tables(self, *, anew: bool) -> None:
-        """Rewrites the missing tables, or all of them with `anew`."""
-        there = netfilter.tables()
-        if anew or any(f"{each.name} {ports.table_name(self.bridge)}" not in there for each in self._families):
+    async def _restore_tables(self, *, force: bool) -> None:
+        """Rewrites the missing tables, or all of them with `force`."""
+        existing = netfilter.tables()
+        if force or any(f"{each.name} {ports.table_name(self.bridge)}" not in existing for each in self._families):
             log.warning("network.tables_lost", bridge=self.bridge)
             await self._table.write()
-        if self.isolation.is_lost(there) or anew:
+        if self.isolation.is_lost(existing) or force:
             await self.isolation.write()
-        await run_to_completion(self._run(host_firewall.open_ways, self.bridge))
+        await run_to_completion(self._run(host_firewall.allow_forwarding, self.bridge))
 
     def _make_bridge(self) -> None:
         with Netlink() as kernel:
@@ -408,21 +408,21 @@ class ReplicaNetworks:
             kernel.add_default_route(inner.index, gateway)
             if (ipv6 := self._subnets.ipv6) is not None:
                 # All traffic goes through the host, so a static entry replaces neighbour discovery.
-                beside = ip_address(ipv6.of(gateway))
+                gateway6 = ip_address(ipv6.of(gateway))
                 kernel.add_address(inner.index, ip_interface(ipv6.of(address)))
-                kernel.add_neighbour(inner.index, beside, addresses.hardware_address(self.bridge))
-                kernel.add_route(inner.index, ip_network(beside))
-                kernel.add_default_route(inner.index, beside)
+                kernel.add_neighbour(inner.index, gateway6, addresses.hardware_address(self.bridge))
+                kernel.add_route(inner.index, ip_network(gateway6))
+                kernel.add_default_route(inner.index, gateway6)
             for network in self._subnets.fabric if self._subnets.mtu else ():
                 if not network.subnet_of(subnet):
                     # Set the route's MTU, so that no packet is lost to path MTU discovery.
                     kernel.add_narrow_route(inner.index, network, gateway=gateway, mtu=self._subnets.mtu)
                     if ipv6 is not None:
                         kernel.add_narrow_route(
-                            inner.index, ip_network(ipv6.of(network)), gateway=beside, mtu=self._subnets.mtu
+                            inner.index, ip_network(ipv6.of(network)), gateway=gateway6, mtu=self._subnets.mtu
                         )
 
-    def _unmake(self, replica_id: str) -> None:
+    def _destroy(self, replica_id: str) -> None:
         with Netlink() as kernel:
             for name in (self._link_name(replica_id), self._shaper_name(replica_id)):
                 if (link := kernel.link(name)) is not None:
@@ -435,7 +435,7 @@ class ReplicaNetworks:
         if self._directory.is_dir():
             for path in list(self._directory.iterdir()):
                 if path.name not in known:
-                    self._unmake(path.name)
+                    self._destroy(path.name)
                     removed.append(path.name)
         mine = {self._link_name(replica) for replica in known}
         with Netlink() as kernel:
@@ -460,10 +460,10 @@ class ReplicaNetworks:
 
     def _resident(
         self, replica_id: str, address: IPv4Address, owner: str, egress: Egress | None, nameservers: tuple[str, ...]
-    ) -> Resident:
+    ) -> AttachedReplica:
         upstream = tuple(each for each in nameservers if each != DOCKER_RESOLVER)
         servers = NameServers(upstream, self.namespace_path(replica_id)) if upstream else None
-        return Resident(self._link_name(replica_id), address, owner.partition("/")[0], egress, servers)
+        return AttachedReplica(self._link_name(replica_id), address, owner.partition("/")[0], egress, servers)
 
     def _link_name(self, replica_id: str) -> str:
         return "cl" + hashlib.sha256(f"{self.bridge}/{self._directory}/{replica_id}".encode()).hexdigest()[:12]

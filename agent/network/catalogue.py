@@ -34,7 +34,7 @@ _SETTLE_S: Final = 5.0  # batches a rollout's hundreds of changes into one disk 
 _RETRY_DELAY_S: Final = 60.0
 
 
-class CatalogueCopy:
+class CatalogueCache:
     """Event loop only. `changed` is set on every change; its consumer clears it."""
 
     def __init__(self, path: Path, *, fabric: str) -> None:
@@ -109,12 +109,12 @@ class CatalogueCopy:
                 self.policies[policy.namespace, policy.name] = NetworkPolicy(metadata, spec)
             for message in part.services:
                 service = from_proto(message, CatalogueService)
-                self.services[service.key] = _reachable(service)
-            for said in part.nodes:
-                if said.subnets:
-                    self.nodes[said.node_id] = _inhabited(from_proto(said, CatalogueNode))
+                self.services[service.key] = _sanitized_service(service)
+            for entry in part.nodes:
+                if entry.subnets:
+                    self.nodes[entry.node_id] = _sanitized_node(from_proto(entry, CatalogueNode))
                 else:
-                    self.nodes.pop(said.node_id, None)
+                    self.nodes.pop(entry.node_id, None)
         self.announce()
 
     async def keep(self) -> None:
@@ -124,13 +124,13 @@ class CatalogueCopy:
                 await self._unsaved.wait()
                 self._unsaved.clear()
                 self._urgent.clear()
-                if not await asyncio.to_thread(self._save, self._written()):
+                if not await asyncio.to_thread(self._save, self._serialized()):
                     self._unsaved.set()
                     await asyncio.sleep(_RETRY_DELAY_S)
                 await wait_for_event(self._urgent, _SETTLE_S)
         finally:
             if self._unsaved.is_set():
-                self._save(self._written())
+                self._save(self._serialized())
 
     def _save(self, data: bytes) -> bool:
         try:
@@ -140,7 +140,7 @@ class CatalogueCopy:
             return False
         return True
 
-    def _written(self) -> bytes:
+    def _serialized(self) -> bytes:
         message = session_pb2.Catalogue(revision=self.revision, full=True, network=self.network, isolated=self.isolated)
         message.services.extend(to_proto(each, service_pb2.CatalogueService) for each in self.services.values())
         message.nodes.extend(to_proto(each, service_pb2.CatalogueNode) for each in self.nodes.values())
@@ -151,7 +151,7 @@ class CatalogueCopy:
         return frame(message.SerializeToString(), fabric=self._fabric)
 
 
-def _reachable(service: CatalogueService) -> CatalogueService:
+def _sanitized_service(service: CatalogueService) -> CatalogueService:
     """The service without invalid addresses and namespaces. The coordinators validate them too, but here they become
     firewall rules."""
     if any(port.node_address and parse_address(port.node_address) is None for port in service.ports):
@@ -165,8 +165,8 @@ def _reachable(service: CatalogueService) -> CatalogueService:
     )
 
 
-def _inhabited(node: CatalogueNode) -> CatalogueNode:
-    """Like `_reachable`, for a node."""
+def _sanitized_node(node: CatalogueNode) -> CatalogueNode:
+    """Like `_sanitized_service`, for a node."""
     replicas = {
         address: namespace
         for address, namespace in node.replicas.items()

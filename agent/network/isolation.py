@@ -33,7 +33,7 @@ from cloudless.agent.network import egress, nft, policies, ports
 from cloudless.agent.network.addresses import gateway, hardware_address
 from cloudless.agent.network.families import IPV4, Family, families
 from cloudless.agent.network.families import remove_tables as remove_named
-from cloudless.agent.network.policies import Policies, Surroundings
+from cloudless.agent.network.policies import Policies, Topology
 from cloudless.agent.network.tables import Table, script
 from cloudless.aio.waiting import run_to_completion
 from cloudless.core.overlay.embedded import Embedding
@@ -54,7 +54,7 @@ class NameServers:
 
 
 @dataclass(frozen=True, slots=True)
-class Resident:
+class AttachedReplica:
     """A replica of this node, and the name of its link on the bridge."""
 
     link: str
@@ -65,7 +65,7 @@ class Resident:
 
 
 @dataclass(frozen=True, slots=True)
-class Elsewhere:
+class RemoteFabric:
     """The rest of the fabric, according to the coordinators.
 
     `replicas`: the namespace of each address on other nodes; None if the coordinators do not send it. `nodes`: the
@@ -82,7 +82,7 @@ class Elsewhere:
 
 def elsewhere(
     node_id: str, nodes: Iterable[CatalogueNode], services: Iterable[CatalogueService], *, network: str, told: bool
-) -> Elsewhere:
+) -> RemoteFabric:
     """The part of the catalog that node `node_id` needs for isolation."""
     nodes = tuple(nodes)
     inside = merged(IPv4Network(each) for each in (network, *(s for node in nodes for s in node.subnets)) if each)
@@ -96,7 +96,7 @@ def elsewhere(
                 for port, target in zip(service.ports, endpoint.ports, strict=False)
                 if target and not port.node_only
             )
-    return Elsewhere(
+    return RemoteFabric(
         replicas={address: name for node in others for address, name in node.replicas.items()} if told else None,
         nodes=frozenset(str(gateway(IPv4Network(subnet)).ip) for node in others for subnet in node.subnets),
         opened={key: frozenset(found) for key, found in opened.items() if found},
@@ -105,7 +105,7 @@ def elsewhere(
     )
 
 
-def frames(bridge: str, residents: Iterable[Resident], ipv6: Embedding | None = None) -> Table:
+def frames(bridge: str, residents: Iterable[AttachedReplica], ipv6: Embedding | None = None) -> Table:
     """The bridge table, which filters frames between the bridge's links. `ipv6` is None if this node has no IPv6."""
     residents = tuple(residents)
     unicast = "ether daddr & 1:0:0:0:0:0 == 0:0:0:0:0:0"
@@ -136,34 +136,34 @@ def frames(bridge: str, residents: Iterable[Resident], ipv6: Embedding | None = 
     )
 
 
-def packets(bridge: str, residents: Iterable[Resident], beyond: Elsewhere, family: Family = IPV4) -> Table:
+def packets(bridge: str, residents: Iterable[AttachedReplica], remote: RemoteFabric, family: Family = IPV4) -> Table:
     """The forward table, which filters the packets from and to this host's replicas."""
-    homes = {**(beyond.replicas or {}), **{str(each.address): each.namespace for each in residents}}
+    homes = {**(remote.replicas or {}), **{str(each.address): each.namespace for each in residents}}
     members: defaultdict[str, set[str]] = defaultdict(set)
     for address, home in homes.items():
         members[home].add(address)
     here, ip, kind, written = f'"{bridge}"', family.name, family.address_type, family.address
     sets = {
-        "nodes": (kind, frozenset(map(written, beyond.nodes))),
+        "nodes": (kind, frozenset(map(written, remote.nodes))),
         "replicas": (f"{kind} : verdict", frozenset(f"{written(a)} : goto {_to(home)}" for a, home in homes.items())),
         **{_from(home): (kind, frozenset(map(written, found))) for home, found in members.items()},
     }
-    doors = {home: [f"{ip} saddr @{_from(home)} accept"] for home in members}
-    for (home, source), endpoints in sorted(beyond.opened.items()):
+    accepts = {home: [f"{ip} saddr @{_from(home)} accept"] for home in members}
+    for (home, source), endpoints in sorted(remote.opened.items()):
         if home in members and (source in members or source == EVERYBODY):
             # Namespace names contain no `_`, so each pair gets a distinct set name.
             name = f"opened_to_{home}_from_{'' if source == EVERYBODY else source}"
             elements = frozenset(family.element(each) for each in endpoints)
             sets[name] = (f"{kind} . inet_proto . inet_service", elements)
             sender = "" if source == EVERYBODY else f"{ip} saddr @{_from(source)} "
-            doors[home].append(f"{sender}{ip} daddr . meta l4proto . th dport @{name} accept")
+            accepts[home].append(f"{sender}{ip} daddr . meta l4proto . th dport @{name} accept")
     chains = {
         "across": (
             f"iifname != {here} oifname != {here} accept",
             "ct state established,related accept",
             # Host ports are open to all namespaces.
-            f"ct status dnat ct original {ip} daddr != {written(beyond.services or '0.0.0.0/32')} accept",
-            *((f"iifname != {here} accept",) if beyond.replicas is None else ()),
+            f"ct status dnat ct original {ip} daddr != {written(remote.services or '0.0.0.0/32')} accept",
+            *((f"iifname != {here} accept",) if remote.replicas is None else ()),
             f"iifname != {here} {ip} saddr @nodes accept",
             f"{ip} daddr vmap @replicas",
             f"oifname {here} drop",
@@ -173,7 +173,7 @@ def packets(bridge: str, residents: Iterable[Resident], beyond: Elsewhere, famil
             "meta l4proto tcp reject with tcp reset",
             f"reject with {family.icmp} admin-prohibited",
         ),
-        **{_to(home): (*rules, "goto refuse") for home, rules in doors.items()},
+        **{_to(home): (*rules, "goto refuse") for home, rules in accepts.items()},
     }
     return Table(f"{ip} {_name(bridge)}", "across", "type filter hook forward priority filter", chains, sets)
 
@@ -203,23 +203,23 @@ class Isolation:
         self.families = families(ipv6)
         self.s3: frozenset[tuple[str, int]] = frozenset()  # the node's S3 gateway; takes effect with the next `write`
         self._ipv6 = ipv6
-        self._residents: dict[str, Resident] = {}  # by replica
-        self._by_address: dict[str, Resident] = {}
-        self._beyond = Elsewhere()
+        self._residents: dict[str, AttachedReplica] = {}  # by replica
+        self._by_address: dict[str, AttachedReplica] = {}
+        self._remote = RemoteFabric()
         self._by_name: dict[str, Egress] = {}  # the rules of replicas that have `host` rules, by address
         self._named = NamedAddresses(time.monotonic)
         self._opening = 0  # DNS responses that wait for a kernel update
         self._written: tuple[Table, ...] | None = None  # None: the kernel's state is unknown
         self._writing = asyncio.Lock()
 
-    def restore(self, residents: Mapping[str, Resident]) -> None:
+    def restore(self, residents: Mapping[str, AttachedReplica]) -> None:
         """Replaces all residents, and treats the kernel's state as unknown."""
         self._residents, self._by_address, self._by_name = {}, {}, {}
         for replica_id, resident in residents.items():
             self.put(replica_id, resident)
         self._written = None
 
-    def put(self, replica_id: str, resident: Resident) -> None:
+    def put(self, replica_id: str, resident: AttachedReplica) -> None:
         self.drop(replica_id)
         self._residents[replica_id] = self._by_address[str(resident.address)] = resident
         if resident.egress is not None and egress.hosts([resident.egress]):
@@ -231,7 +231,7 @@ class Isolation:
             self._by_address.pop(str(resident.address), None)
             self._by_name.pop(str(resident.address), None)
 
-    def resident_at(self, address: str) -> Resident | None:
+    def resident_at(self, address: str) -> AttachedReplica | None:
         return self._by_address.get(address)
 
     def held(self) -> Mapping[str, str]:
@@ -264,13 +264,13 @@ class Isolation:
         finally:
             self._opening -= 1
 
-    def learn(self, beyond: Elsewhere) -> None:
-        self._beyond = beyond
+    def learn(self, remote: RemoteFabric) -> None:
+        self._remote = remote
 
-    def is_lost(self, there: Container[str]) -> bool:
-        """Whether a written table is missing from `there`, the result of `netfilter.tables`. If so, the next `write`
+    def is_lost(self, existing: Container[str]) -> bool:
+        """Whether a written table is missing from `existing`, the result of `netfilter.tables`. If so, the next `write`
         rewrites everything."""
-        lost = any(table.name not in there for table in self._written or ())
+        lost = any(table.name not in existing for table in self._written or ())
         if lost:
             self._written = None
         return lost
@@ -286,28 +286,28 @@ class Isolation:
                 ).items():
                     self._named.learn(host, addresses)
             known = self._named.current(hosts)
-            work = asyncio.to_thread(self._write, dict(self._residents), self._beyond, known, self._restrictions())
+            work = asyncio.to_thread(self._write, dict(self._residents), self._remote, known, self._restrictions())
             await run_to_completion(work)
 
     def _write(
         self,
-        by_id: Mapping[str, Resident],
-        beyond: Elsewhere,
+        by_id: Mapping[str, AttachedReplica],
+        remote: RemoteFabric,
         known_hosts: Mapping[str, frozenset[str]],
         restrictions: Policies,
     ) -> None:
         residents = tuple(by_id.values())
         before, self._written = self._written, None
         held = {each.address: each.egress for each in residents if each.egress is not None}
-        wanted = [packets(self.bridge, residents, beyond, family) for family in self.families]
+        wanted = [packets(self.bridge, residents, remote, family) for family in self.families]
         if not egress.why_not():  # otherwise no replica with egress rules is placed here
             wanted += [
-                egress.leaving(self.bridge, held, beyond.inside, known_hosts, family, self.s3)
+                egress.leaving(self.bridge, held, remote.inside, known_hosts, family, self.s3)
                 for family in self.families
             ]
         local = {id_: (each.namespace, str(each.address)) for id_, each in by_id.items()}
-        around = Surroundings(local, beyond.inside, beyond.services, beyond.nodes)
-        wanted += [policies.table(self.bridge, restrictions, around, family) for family in self.families]
+        topology = Topology(local, remote.inside, remote.services, remote.nodes)
+        wanted += [policies.table(self.bridge, restrictions, topology, family) for family in self.families]
         if not (cause := why_not()):
             wanted.append(frames(self.bridge, residents, self._ipv6))
         elif before is None:
@@ -327,5 +327,5 @@ def remove_tables(bridge: str) -> None:
 def why_not() -> str:
     """Why this kernel cannot isolate the replicas of one node; empty if it can. Blocks for about 10 ms the first
     time."""
-    table = frames(nft.probe_name(), [Resident("none", IPv4Address("127.0.0.1"), "")])
+    table = frames(nft.probe_name(), [AttachedReplica("none", IPv4Address("127.0.0.1"), "")])
     return nft.probe(f"{script(None, table)}delete table {table.name}\n")

@@ -33,7 +33,7 @@ def of_datagrams(backends: Mapping[Key, Backends]) -> dict[Key, Backends]:
     return {key: each for key, each in backends.items() if key[1] in ("udp", ANY)}
 
 
-def misled(
+def stale_flows(
     network: IPv4Network,
     backends: Mapping[Key, Backends],
     before: Mapping[Key, Backends] = MappingProxyType({}),
@@ -52,7 +52,7 @@ def misled(
         if each.node_port:
             entered.setdefault(each.node_port, set()).update(IPv4Address(target) for target, _ in each.targets)
 
-    def is_misled(flow: Flow) -> bool:
+    def is_stale(flow: Flow) -> bool:
         address, port = flow.sent_to
         if address in network:
             return flow.answered_from not in leads.get(flow.sent_to, leads.get((address, 0), ()))
@@ -62,7 +62,7 @@ def misled(
             return bool(entered[port]) and is_own(address)
         return True
 
-    return is_misled
+    return is_stale
 
 
 def table_name(bridge: str) -> str:

@@ -25,7 +25,7 @@ log = structlog.get_logger(__name__)
 _WARNINGS_MAX = 10  # at a time; a range may have hundreds of ports
 
 
-class Entrances:
+class NodePorts:
     """Event loop only. `name_servers`: the addresses at which port 53 must not be forwarded."""
 
     def __init__(self) -> None:

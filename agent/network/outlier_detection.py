@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Callable, Container, Mapping
+from dataclasses import dataclass
 from ipaddress import IPv4Network
 from typing import Final, TypeAlias
 
@@ -26,37 +27,33 @@ log = structlog.get_logger(__name__)
 SILENT = Gauge("cloudless_services_silent_endpoints", "Service endpoints that do not respond to this node.")
 
 # A conntrack dump takes milliseconds even with few connections, so poll rarely until one is unanswered.
-_EVERY_S: Final = 5.0
-_RESTS: Final = 1000.0  # the pause, as a multiple of a dump's duration
-_CLOSELY_S: Final = 1.0
-_CLOSELY_RESTS: Final = 50.0
+_POLL_S: Final = 5.0
+_PAUSE_FACTOR: Final = 1000.0  # the pause, as a multiple of a dump's duration
+_FAST_POLL_S: Final = 1.0
+_FAST_PAUSE_FACTOR: Final = 50.0
 _RETRY_S: Final = 300.0  # so that a device without connection tracking does not flood its log
-_ANSWER_S: Final = 1.0
-_ASKED_MAX: Final = 32  # at a time
-_AGAIN_S, _AGAIN_S_MAX = 2.0, 60.0
+_PROBE_TIMEOUT_S: Final = 1.0
+_PROBES_MAX: Final = 32  # at a time
+_REPROBE_S, _REPROBE_S_MAX = 2.0, 60.0
 
 
-class Silent:
+@dataclass(eq=False, repr=False)
+class OutlierDetector:
     """Tracks unresponsive endpoints. Event loop only.
 
     `network` returns the virtual IP range, or "". `endpoints` returns the addresses of all service endpoints,
     responsive or not. `changed` is called when `addresses` changes; after rerouting new connections, the owner calls
-    `lead_anew`. `ipv6` is None if this node has no IPv6.
+    `reroute_pending`. `ipv6` is None if this node has no IPv6.
     """
 
-    def __init__(
-        self,
-        network: Callable[[], str],
-        endpoints: Callable[[], Container[str]],
-        changed: Callable[[], None],
-        ipv6: Embedding | None = None,
-    ) -> None:
+    network: Callable[[], str]
+    endpoints: Callable[[], Container[str]]
+    changed: Callable[[], None]
+    ipv6: Embedding | None = None
+
+    def __post_init__(self) -> None:
         self.addresses: frozenset[str] = frozenset()
-        self._network = network
-        self._endpoints = endpoints
-        self._changed = changed
-        self._ipv6 = ipv6
-        self._away: dict[Target, tuple[float, int]] = {}  # the time of the next probe, and the failed probes
+        self._ejected: dict[Target, tuple[float, int]] = {}  # the time of the next probe, and the failed probes
         self._waiting: Mapping[bytes, Target] = {}
         self._suspects: set[Target] = set()  # targets with a connection unanswered since the last poll
 
@@ -64,48 +61,51 @@ class Silent:
         """Runs until cancelled."""
         while True:
             began_s, took_s = time.monotonic(), 0.0
-            if known := self._network():
+            if known := self.network():
                 try:
-                    self._take(await asyncio.to_thread(conntrack.unanswered, IPv4Network(known), self._ipv6))
+                    self._take(await asyncio.to_thread(conntrack.unanswered, IPv4Network(known), self.ipv6))
                 except OSError as error:
                     log.warning("services.silence_unknown", cause=error.strerror, retry_in_s=_RETRY_S)
                     await asyncio.sleep(_RETRY_S)
                     continue
                 took_s = time.monotonic() - began_s
                 await self._ask(time.monotonic())
-            closely = bool(self._waiting)
-            least_s, rests = (_CLOSELY_S, _CLOSELY_RESTS) if closely else (_EVERY_S, _RESTS)
-            await asyncio.sleep(max(least_s, took_s * rests))
+            fast = bool(self._waiting)
+            least_s, factor = (_FAST_POLL_S, _FAST_PAUSE_FACTOR) if fast else (_POLL_S, _PAUSE_FACTOR)
+            await asyncio.sleep(max(least_s, took_s * factor))
 
     def _take(self, found: Mapping[bytes, Target]) -> None:
-        self._suspects = {found[flow] for flow in found.keys() & self._waiting.keys()} - self._away.keys()
+        self._suspects = {found[flow] for flow in found.keys() & self._waiting.keys()} - self._ejected.keys()
         self._waiting = found
 
     async def _ask(self, now_s: float) -> None:
-        if self._away:
-            known = self._endpoints()
-            self._away = {target: when for target, when in self._away.items() if target[0] in known}
-        due = [*self._suspects, *(target for target, (at_s, _) in self._away.items() if at_s <= now_s)][:_ASKED_MAX]
+        if self._ejected:
+            known = self.endpoints()
+            self._ejected = {target: when for target, when in self._ejected.items() if target[0] in known}
+        due = [*self._suspects, *(target for target, (at_s, _) in self._ejected.items() if at_s <= now_s)][:_PROBES_MAX]
         for target, answers in zip(due, await asyncio.gather(*map(_answers, due)), strict=True):
             if answers:
-                if self._away.pop(target, None):
+                if self._ejected.pop(target, None):
                     log.info("services.endpoint_answers_again", endpoint=_written(target))
                 continue
-            if target not in self._away:
+            if target not in self._ejected:
                 log.warning("services.endpoint_silent", endpoint=_written(target))
-            _, failures = self._away.get(target, (0.0, 0))
-            self._away[target] = now_s + exponential_delay(failures, first=_AGAIN_S, limit=_AGAIN_S_MAX), failures + 1
-        addresses = frozenset(address for address, _ in self._away)
+            _, failures = self._ejected.get(target, (0.0, 0))
+            self._ejected[target] = (
+                now_s + exponential_delay(failures, first=_REPROBE_S, limit=_REPROBE_S_MAX),
+                failures + 1,
+            )
+        addresses = frozenset(address for address, _ in self._ejected)
         SILENT.set(len(addresses))
         if addresses != self.addresses:
             self.addresses = addresses
-            self._changed()
+            self.changed()
 
-    async def lead_anew(self) -> None:
+    async def reroute_pending(self) -> None:
         """Deletes the pending connections to unresponsive endpoints, so that their next packets go to other ones."""
-        if self.addresses and (known := self._network()):
+        if self.addresses and (known := self.network()):
             try:
-                await asyncio.to_thread(_forget, IPv4Network(known), self.addresses, self._ipv6)
+                await asyncio.to_thread(_forget, IPv4Network(known), self.addresses, self.ipv6)
             except OSError as error:
                 log.warning("services.flows_kept", cause=error.strerror)
 
@@ -123,7 +123,7 @@ def _written(target: Target) -> str:
 async def _answers(target: Target) -> bool:
     """Whether the target responds to a TCP connect. A refusal counts as a response."""
     try:
-        async with asyncio.timeout(_ANSWER_S):
+        async with asyncio.timeout(_PROBE_TIMEOUT_S):
             _, writer = await asyncio.open_connection(*target)
         writer.transport.abort()
     except (ConnectionRefusedError, ConnectionResetError):

@@ -45,7 +45,7 @@ class Policies:
 
 
 @dataclass(frozen=True, slots=True)
-class Surroundings:
+class Topology:
     """`local`: the namespace and address of this node's replicas, by id. `inside`: the fabric's networks. `services`:
     the network of virtual IPs. `nodes`: the addresses that other nodes send from."""
 
@@ -76,20 +76,20 @@ def table_name(bridge: str) -> str:
     return f"{ports.table_name(bridge)}_policies"
 
 
-def table(bridge: str, known: Policies, around: Surroundings, family: Family = IPV4) -> Table:
+def table(bridge: str, known: Policies, topology: Topology, family: Family = IPV4) -> Table:
     """Without rules while no replica of this node is selected."""
-    compiler = _Compiler(known, around, family)
+    compiler = _Compiler(known, topology, family)
     for direction in (_EGRESS, _INGRESS):
         compiler.restrict(direction)
     name = f"{family.name} {table_name(bridge)}"
     if not compiler.chains:
         return Table(name, "begun", _HOOK, {"begun": ()}, {})
     here, ip, kind = f'"{bridge}"', family.name, family.address_type
-    own = [family.address(address) for _, address in around.local.values()]
-    senders = {*(each.address for each in compiler.replicas), *around.nodes}
+    own = [family.address(address) for _, address in topology.local.values()]
+    senders = {*(each.address for each in compiler.replicas), *topology.nodes}
     sets = {
         "itself": (f"{kind} . {kind}", frozenset(f"{each} . {each}" for each in own)),
-        "nodes": (kind, frozenset(map(family.address, around.nodes))),
+        "nodes": (kind, frozenset(map(family.address, topology.nodes))),
         "known": (kind, frozenset({*map(family.address, senders), *own})),
     }
     chains = {
@@ -116,21 +116,21 @@ def table(bridge: str, known: Policies, around: Surroundings, family: Family = I
 class _Compiler:
     """Builds a chain for each policy and direction, and one for each combination of policies that a replica has."""
 
-    def __init__(self, known: Policies, around: Surroundings, family: Family) -> None:
+    def __init__(self, known: Policies, topology: Topology, family: Family) -> None:
         self.chains: dict[str, tuple[str, ...]] = {}
         self.sets: dict[str, tuple[str, frozenset[str]]] = {}
-        self._around, self._family = around, family
+        self._topology, self._family = topology, family
         self._policies: defaultdict[str, list[NetworkPolicy]] = defaultdict(list)
         for policy in sorted(known.policies, key=lambda policy: policy.metadata.name):
             self._policies[policy.metadata.namespace].append(policy)
         self._own = {
-            each.id: replace(each, address=around.local[each.id][1])
+            each.id: replace(each, address=topology.local[each.id][1])
             for each in known.replicas
-            if each.id in around.local
+            if each.id in topology.local
         }
         # An address may have been reused. Local replicas take precedence; otherwise the later entry wins.
         by_address = {each.address: each for each in known.replicas if each.address}
-        for _, address in around.local.values():
+        for _, address in topology.local.values():
             by_address.pop(address, None)
         self.replicas = [*(each for each in by_address.values() if each.id not in self._own), *self._own.values()]
         self._by_namespace: defaultdict[str, list[CatalogueReplica]] = defaultdict(list)
@@ -139,7 +139,7 @@ class _Compiler:
 
     def restrict(self, direction: _Direction) -> None:
         verdicts = set()
-        for replica_id, (namespace, address) in self._around.local.items():
+        for replica_id, (namespace, address) in self._topology.local.items():
             found = [each for each in self._policies.get(namespace, ()) if direction.rules_of(each) is not None]
             replica = self._own.get(replica_id)
             selecting = [each for each in found if replica is not None and applies_to(each, replica)]
@@ -178,7 +178,7 @@ class _Compiler:
             yield from self._network(peer, direction)
 
     def _network(self, peer: NetworkPolicyPeer, direction: _Direction) -> Iterator[str]:
-        network, family, around = parse_network(peer.cidr), self._family, self._around
+        network, family, topology = parse_network(peer.cidr), self._family, self._topology
         if network is None or not family.own([str(network)]):
             return
         field = f"{family.name} {direction.peer}"
@@ -187,11 +187,13 @@ class _Compiler:
         outside = f" {field} != {{ {listed} }}" if (listed := ", ".join(map(str, excepted))) else ""
         if network.prefixlen:
             yield f"{field} {network}{outside}"
-        elif around.inside:  # "anywhere" means outside the fabric, which includes all that enters through a node's port
-            yield f"{field} != {{ {', '.join(map(family.address, around.inside))} }}{outside}"
+        elif (
+            topology.inside
+        ):  # "anywhere" means outside the fabric, which includes all that enters through a node's port
+            yield f"{field} != {{ {', '.join(map(family.address, topology.inside))} }}{outside}"
             yield f"{field} @nodes{outside}"
-            if direction is _INGRESS and around.services:
-                yield f"ct status dnat ct original {family.name} daddr != {family.address(around.services)}{outside}"
+            if direction is _INGRESS and topology.services:
+                yield f"ct status dnat ct original {family.name} daddr != {family.address(topology.services)}{outside}"
 
     def _ports(self, rule: NetworkPolicyRule, direction: _Direction, name: str) -> Iterator[str]:
         if not rule.ports:
@@ -233,6 +235,6 @@ def why_not() -> str:
     rule = NetworkPolicyRule((NetworkPolicyPeer(cidr="0.0.0.0/0"),), (NetworkPolicyPort(port="1", end_port=2),))
     policy = NetworkPolicy(Metadata("p", "n"), NetworkPolicySpec(ingress=NetworkPolicyRules((rule,))))
     network = "192.0.2.0/24"
-    around = Surroundings({"r": ("n", "192.0.2.1")}, (network,), network)
-    tried = table(nft.probe_name(), Policies((policy,), (CatalogueReplica("r", "n"),)), around)
+    topology = Topology({"r": ("n", "192.0.2.1")}, (network,), network)
+    tried = table(nft.probe_name(), Policies((policy,), (CatalogueReplica("r", "n"),)), topology)
     return nft.probe(f"{script(None, tried)}delete table {tried.name}\n")

@@ -95,19 +95,19 @@ def ruleset(
     here = f" {ip} daddr != {family.loopback}" if family.embedding else ""
     # Traffic between nodes may use only the overlay, even while the agent and its overlay device are down. Over the
     # node's other routes it would be unencrypted, and a spoofed replica address would be accepted.
-    strangers, line = [], []
+    spoofing, leaks = [], []
     if fabric and networks:
-        everybody = f"{{ {', '.join(map(family.address, fabric))} }}"
+        fabric_set = f"{{ {', '.join(map(family.address, fabric))} }}"
         elsewhere = f'iifname != "lo" iifgroup != {LINK_GROUP}'
-        strangers = [f"    {elsewhere} {ip} saddr {everybody} {ip} daddr {own} drop"]
-        line = [
+        spoofing = [f"    {elsewhere} {ip} saddr {fabric_set} {ip} daddr {own} drop"]
+        leaks = [
             "  chain line {",
             "    type filter hook postrouting priority filter;",
-            f"    {elsewhere.replace('iif', 'oif')} {ip} saddr {own} {ip} daddr {everybody} drop",
+            f"    {elsewhere.replace('iif', 'oif')} {ip} saddr {own} {ip} daddr {fabric_set} drop",
             "  }",
         ]
     # Drop ICMP redirects: a replica that sent to its neighbour directly would be blocked (`isolation`).
-    advice = [
+    redirects = [
         "  chain advice {",
         "    type filter hook output priority filter;",
         f'    oifname "{bridge}" icmpv6 type nd-redirect drop',
@@ -128,9 +128,9 @@ def ruleset(
             "    type filter hook prerouting priority raw;",
             f'    iifname "{bridge}" {ip} daddr {family.loopback} drop',
             f'    iifname "{mesh_link(bridge)}" {ip} daddr {family.loopback} drop',
-            *strangers,
+            *spoofing,
             "  }",
-            *line,
+            *leaks,
             "  chain from_nodes {",  # remote replicas may reach local replicas, but not this host
             "    type filter hook input priority filter;",
             *([f"    tcp dport {chunk_port} accept"] if chunk_port else []),
@@ -149,7 +149,7 @@ def ruleset(
             f'    oifname "{bridge}" {ip} saddr {family.loopback} masquerade',
             *(leaving if networks else ()),
             "  }",
-            *(advice if family.embedding else ()),
+            *(redirects if family.embedding else ()),
             "}",
             "",
         ]

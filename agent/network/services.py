@@ -24,14 +24,14 @@ from cloudless.agent.core.locality import distance_from
 from cloudless.agent.core.service_dns import Names
 from cloudless.agent.network import conntrack, denials, load_balancer, netfilter, nft
 from cloudless.agent.network.addresses import gateway
-from cloudless.agent.network.catalogue import CatalogueCopy
+from cloudless.agent.network.catalogue import CatalogueCache
 from cloudless.agent.network.dns.resolver import Resolver
 from cloudless.agent.network.dns.upstream import HostServers, Upstream
 from cloudless.agent.network.families import families
 from cloudless.agent.network.isolation import Isolation, elsewhere
 from cloudless.agent.network.netlink import Netlink
-from cloudless.agent.network.node_ports import Entrances
-from cloudless.agent.network.outlier_detection import Silent
+from cloudless.agent.network.node_ports import NodePorts
+from cloudless.agent.network.outlier_detection import OutlierDetector
 from cloudless.agent.state.status import ReportBook
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.waiting import run_to_completion
@@ -64,7 +64,7 @@ class ServiceNetwork:
 
     def __init__(self, *, bridge: str, node_id: str, path: Path, fabric: str, ipv6: Embedding | None = None) -> None:
         """`path` is where the catalogue is kept. `ipv6`: None where this node has none."""
-        self.catalogue = CatalogueCopy(path, fabric=fabric)
+        self.catalogue = CatalogueCache(path, fabric=fabric)
         self.isolation = Isolation(bridge, ipv6, restrictions=self.catalogue.restrictions)
         self._ipv6 = ipv6
         self._families = families(ipv6)
@@ -82,20 +82,22 @@ class ServiceNetwork:
         self._written: Sequence[Mapping[Key, Backends]] = ()  # by family
         # Network of virtual IPs, own address, and name servers; None: unknown, so everything is written.
         self._written_as: tuple[IPv4Network, IPv4Address | None, frozenset[str]] | None = None
-        self.entrances = Entrances()
+        self.entrances = NodePorts()
         self._programming = False  # a port that was taken meanwhile would be reported before it is forwarded
-        self._silent = Silent(lambda: self.catalogue.network, self._endpoints, self.catalogue.changed.set, ipv6)
-        self._leads_here: frozenset[str] = frozenset()  # local replicas that are endpoints in the catalog
+        self._outliers = OutlierDetector(
+            lambda: self.catalogue.network, self._endpoints, self.catalogue.changed.set, ipv6
+        )
+        self._local_endpoints: frozenset[str] = frozenset()  # local replicas that are endpoints in the catalog
         self._left_s: dict[str, float] = {}  # when each recently left the catalog
-        self._looked = asyncio.Condition()
+        self._synced = asyncio.Condition()
         self._reports: ReportBook | None = None  # once all of the node's replicas are known
 
     def open(self, networks: Collection[IPv4Network]) -> None:
         """Loads the saved catalog, and starts answering DNS queries from these networks."""
         self.catalogue.load()
-        seen = self._look(None)
+        seen = self._local_view(None)
         self._isolate(seen)
-        self._answer(seen)
+        self._update_dns(seen)
         self.listen(networks)
 
     def listen(self, networks: Collection[IPv4Network]) -> None:
@@ -121,7 +123,7 @@ class ServiceNetwork:
         async with asyncio.TaskGroup() as group:
             group.create_task(self.catalogue.keep())
             group.create_task(denials.watch(self.isolation, denied))
-            group.create_task(self._silent.watch())
+            group.create_task(self._outliers.watch())
             group.create_task(self._follow(reports, all_known))
             group.create_task(self._keep_tables())
             group.create_task(self._watch_ports())
@@ -129,15 +131,15 @@ class ServiceNetwork:
 
     def current(self) -> Mapping[tuple[str, str], CatalogueService]:
         """The services as this node sees them now; `seen` has them once the kernel is updated."""
-        return self._look(self._reports)
+        return self._local_view(self._reports)
 
     async def withdrawn(self, replica_id: str) -> None:
         """Waits, with a timeout, until no node routes new connections to this local replica. Returns immediately if it
         is not an endpoint of any service."""
-        if replica_id in self._leads_here:
+        if replica_id in self._local_endpoints:
             try:
-                async with asyncio.timeout(_WITHDRAWAL_S), self._looked:
-                    await self._looked.wait_for(lambda: replica_id not in self._leads_here)
+                async with asyncio.timeout(_WITHDRAWAL_S), self._synced:
+                    await self._synced.wait_for(lambda: replica_id not in self._local_endpoints)
             except TimeoutError:
                 log.warning("services.not_withdrawn", replica=replica_id)
                 return
@@ -153,10 +155,10 @@ class ServiceNetwork:
             if endpoint.node_id == self._node_id
         )
         self._left_s = {each: at_s for each, at_s in self._left_s.items() if at_s + _SPREAD_S > now_s}
-        self._left_s |= dict.fromkeys(self._leads_here - named, now_s)
-        async with self._looked:
-            self._leads_here = named
-            self._looked.notify_all()
+        self._left_s |= dict.fromkeys(self._local_endpoints - named, now_s)
+        async with self._synced:
+            self._local_endpoints = named
+            self._synced.notify_all()
 
     async def _follow(self, reports: ReportBook, all_known: asyncio.Event) -> None:
         await all_known.wait()
@@ -169,14 +171,14 @@ class ServiceNetwork:
     async def _keep_tables(self) -> None:
         """Restores the tables when another program removes them, as `nft flush ruleset` does."""
         own = {f"{family.name} {load_balancer.table_name(self._bridge)}" for family in self._families}
-        async with contextlib.aclosing(netfilter.changes()) as turns:
-            async for _ in turns:
+        async with contextlib.aclosing(netfilter.changes()) as events:
+            async for _ in events:
                 try:
-                    there = netfilter.tables()
+                    existing = netfilter.tables()
                 except OSError:  # there is no nftables, which the node's features say
                     continue
-                lost = self._written_as is not None and not own <= there
-                if self.isolation.is_lost(there) or lost:
+                lost = self._written_as is not None and not own <= existing
+                if self.isolation.is_lost(existing) or lost:
                     log.warning("services.tables_lost")
                     self._written_as = None
                     self.catalogue.changed.set()
@@ -200,7 +202,7 @@ class ServiceNetwork:
             changed.clear()
             self._programming = True
             try:
-                seen = self._look(reports())
+                seen = self._local_view(reports())
                 await self._note_leaving()
                 self._isolate(seen)
                 await self.isolation.write()
@@ -208,9 +210,9 @@ class ServiceNetwork:
                     if self.catalogue.network and await self._write(self._backends(seen.values())):
                         PROGRAMMED_SECONDS.observe(time.monotonic() - began_s)
                     self.entrances.report()
-                    await self._silent.lead_anew()
+                    await self._outliers.reroute_pending()
                 finally:
-                    self._answer(seen)  # last, so that DNS returns only addresses that are already routed
+                    self._update_dns(seen)  # last, so that DNS returns only addresses that are already routed
                 backoff.reset()
             except (CloudlessError, OSError, ValueError) as error:  # ValueError: possibly data from a newer coordinator
                 self._written_as = None
@@ -221,7 +223,7 @@ class ServiceNetwork:
             finally:
                 self._programming = False
 
-    def _look(self, reports: ReportBook | None) -> dict[tuple[str, str], CatalogueService]:
+    def _local_view(self, reports: ReportBook | None) -> dict[tuple[str, str], CatalogueService]:
         return {key: self._as_seen(each, reports) for key, each in self.catalogue.services.items()}
 
     def _isolate(self, seen: Mapping[tuple[str, str], CatalogueService]) -> None:
@@ -230,7 +232,7 @@ class ServiceNetwork:
             elsewhere(self._node_id, known.nodes.values(), seen.values(), network=known.network, told=known.isolated)
         )
 
-    def _answer(self, seen: Mapping[tuple[str, str], CatalogueService]) -> None:
+    def _update_dns(self, seen: Mapping[tuple[str, str], CatalogueService]) -> None:
         self.seen.clear()
         self.seen.update(seen)
         network = IPv4Network(self.catalogue.network) if self.catalogue.network else None
@@ -248,7 +250,7 @@ class ServiceNetwork:
     def _backends(self, services: Collection[CatalogueService]) -> list[Mapping[Key, Backends]]:
         """By family."""
         held = self.entrances.hold(entrances_on(self._node_id, services))
-        if silent := self._silent.addresses:
+        if silent := self._outliers.addresses:
             services = [without(service, silent) for service in services]
         distance = distance_from(self._node_id, self.catalogue.nodes)
         found: list[Mapping[Key, Backends]] = [backends_of(services, distance, held)]
@@ -291,8 +293,10 @@ class ServiceNetwork:
         if whole or load_balancer.of_datagrams(before[0]) != load_balancer.of_datagrams(wanted[0]):
             # After the table is written, so that new flows go to a serving replica.
             try:
-                misled = load_balancer.misled(network, wanted[0], before[0] if before else {}, is_own=conntrack.is_own)
-                await asyncio.to_thread(conntrack.forget_datagrams, misled, self._ipv6)
+                stale_flows = load_balancer.stale_flows(
+                    network, wanted[0], before[0] if before else {}, is_own=conntrack.is_own
+                )
+                await asyncio.to_thread(conntrack.forget_datagrams, stale_flows, self._ipv6)
             except OSError as error:
                 log.warning("services.flows_kept", cause=error.strerror)
         self._written, self._written_as = wanted, (network, sender, servers)
@@ -313,10 +317,10 @@ class ServiceNetwork:
 
 def _present(endpoint: ServiceEndpoint, reports: ReportBook, *, not_ready: bool) -> ServiceEndpoint | None:
     """An endpoint on this node as the node knows it; None: it does not serve. `not_ready`: it need not be ready."""
-    said = reports.get(endpoint.replica_id)
-    if said is None or said.gone or not is_reachable(said.status.address):
+    local = reports.get(endpoint.replica_id)
+    if local is None or local.gone or not is_reachable(local.status.address):
         return None
-    ready = said.status.phase is ReplicaPhase.READY
-    if not ready and not (not_ready and said.status.phase in UNREADY_PHASES):
+    ready = local.status.phase is ReplicaPhase.READY
+    if not ready and not (not_ready and local.status.phase in UNREADY_PHASES):
         return None
-    return dataclasses.replace(endpoint, address=said.status.address, not_ready=not ready)
+    return dataclasses.replace(endpoint, address=local.status.address, not_ready=not ready)

@@ -23,17 +23,17 @@ from cloudless.agent.overlay.membership import Membership
 from cloudless.config import MeshConfig
 from cloudless.core.overlay.diagnosis import Facts, FirewallBlock, PathProbe, Server
 from cloudless.core.overlay.paths import Endpoint
-from cloudless.core.overlay.subnets import endpoint as in_words
+from cloudless.core.overlay.subnets import endpoint as format_endpoint
 from cloudless.core.replacing import replace
 from cloudless.errors import CloudlessError
 
 if TYPE_CHECKING:
     from cloudless.agent.overlay.mesh import Mesh
-    from cloudless.agent.overlay.peer_state import Neighbour
+    from cloudless.agent.overlay.peer_state import PeerState
 
 log = structlog.get_logger(__name__)
 _SMALL: Final = 16  # nodes
-_WAYS_MAX: Final = 64  # the most paths tested, failed ones first
+_PATHS_MAX: Final = 64  # the most paths tested, failed ones first
 _AT_ONCE: Final = 16
 _TRIES: Final = 3  # for a full-size packet, as any link may lose a single one
 _IPV4: Final = (socket.AF_INET, socket.IPPROTO_IP, 14)  # IP_MTU
@@ -72,7 +72,7 @@ async def of_mesh(facts: Facts, mesh: Mesh) -> Facts:
     return replace(
         facts,
         nat=mesh.outside.nat,
-        outside=tuple(in_words(*each) for each in mesh.outside.addresses or ()),
+        outside=tuple(format_endpoint(*each) for each in mesh.outside.addresses or ()),
         servers=tuple(Server(*each) for each in mesh.outside.servers()),
         ways=found,
     )
@@ -87,31 +87,31 @@ async def ways(mesh: Mesh, *, mtu: int, away: Collection[str]) -> tuple[PathProb
         for name, found in mesh.neighbours.items()
         if found.unreachable or found.current is not None or (small and name not in away)
     ]
-    turns = asyncio.Semaphore(_AT_ONCE)
+    slots = asyncio.Semaphore(_AT_ONCE)
 
     async def tried(node_id: str) -> PathProbe:
-        async with turns:
-            return await _way(mesh, node_id, mtu=mtu)
+        async with slots:
+            return await _probe_path(mesh, node_id, mtu=mtu)
 
-    return tuple(await asyncio.gather(*(tried(name) for _, name in sorted(known)[:_WAYS_MAX])))
+    return tuple(await asyncio.gather(*(tried(name) for _, name in sorted(known)[:_PATHS_MAX])))
 
 
-async def _way(mesh: Mesh, node_id: str, *, mtu: int) -> PathProbe:
+async def _probe_path(mesh: Mesh, node_id: str, *, mtu: int) -> PathProbe:
     try:
         neighbour = await mesh.reach(node_id)
     except CloudlessError as error:  # it was removed meanwhile
         return PathProbe(node_id, None, error.message)
-    if neighbour.current is None or not await _returns(mesh, neighbour, tries=_TRIES):
+    if neighbour.current is None or not await _echo_returns(mesh, neighbour, tries=_TRIES):
         return PathProbe(node_id, None, neighbour.unreachable or "it no longer responds")
     return PathProbe(
         node_id,
         neighbour.kind,
-        whole=await _returns(mesh, neighbour, tries=_TRIES, size_bytes=mtu),
+        whole=await _echo_returns(mesh, neighbour, tries=_TRIES, size_bytes=mtu),
         line_bytes=line_bytes(neighbour.current.path.endpoint) if neighbour.current is not None else 0,
     )
 
 
-async def _returns(mesh: Mesh, neighbour: Neighbour, *, tries: int, size_bytes: int = 0) -> bool:
+async def _echo_returns(mesh: Mesh, neighbour: PeerState, *, tries: int, size_bytes: int = 0) -> bool:
     for _ in range(tries):
         if await mesh.round_trip_s(neighbour, size_bytes=size_bytes) is not None:
             return True

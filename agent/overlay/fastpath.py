@@ -82,7 +82,7 @@ def _library() -> Any:
     return functions
 
 
-def why_slow() -> str:
+def why_unavailable() -> str:
     """Why the fast path is unavailable on this device; empty if it is available."""
     try:
         _library()

@@ -58,7 +58,7 @@ class Membership:
         self._map: dict[str, NetworkPeer] = {}
         self._replicas, self._digest = "", b""
         self._needed: Callable[[], Sequence[IPv4Network]] = tuple
-        self._in_the_way: dict[str, list[str]] = {}
+        self._conflicts: dict[str, list[str]] = {}
         self._watchers: list[Callable[[], None]] = []
         self._tell_endpoints: Callable[[], None] = lambda: None
         self._dirty = asyncio.Event()
@@ -67,7 +67,7 @@ class Membership:
         """Calls `watcher` after each change of the members or their endpoints."""
         self._watchers.append(watcher)
 
-    def keep_clear(self, needed: Callable[[], Sequence[IPv4Network]]) -> None:
+    def reserve_routes(self, needed: Callable[[], Sequence[IPv4Network]]) -> None:
         """Never routes the networks that `needed` returns to a peer, as this device needs its own routes to them. The
         fabric's replica network is chosen by the administrators, and is exempt."""
         self._needed = needed
@@ -78,7 +78,7 @@ class Membership:
         if self._map:
             self._take()
 
-    def tell_with(self, tell: Callable[[], None]) -> None:
+    def on_endpoints_changed(self, tell: Callable[[], None]) -> None:
         """Calls `tell` whenever `endpoints` changes."""
         self._tell_endpoints = tell
         self.subnets.watch(tell)
@@ -93,7 +93,7 @@ class Membership:
             self.port = port
             self._tell_endpoints()
 
-    def learn_outside(self, endpoints: Sequence[Endpoint]) -> None:
+    def set_public_endpoints(self, endpoints: Sequence[Endpoint]) -> None:
         """Sets the mesh's external endpoints behind a NAT."""
         self._outside = tuple(endpoint(*each) for each in endpoints)
         self._tell_endpoints()
@@ -162,9 +162,9 @@ class Membership:
         return any(address in network for network in (*self.subnets.own, *self.subnets.fabric))
 
     def _take(self) -> None:
-        peers = {node_id: _peer(said) for node_id, said in self._map.items()}
+        peers = {node_id: _peer(entry) for node_id, entry in self._map.items()}
         own = peers.pop(self.node_id, Peer(self.node_id))
-        self._leave_out(peers)
+        self._drop_conflicts(peers)
         changed, self.peers = peers != self.peers, peers
         every = {IPv4Network(subnet) for peer in (own, *peers.values()) for subnet in peer.subnets}
         fabric = merged({*every, *([IPv4Network(self._replicas)] if self._replicas else [])})
@@ -182,14 +182,14 @@ class Membership:
             for watcher in self._watchers:
                 watcher()
 
-    def _leave_out(self, peers: dict[str, Peer]) -> None:
+    def _drop_conflicts(self, peers: dict[str, Peer]) -> None:
         """Removes the peers' subnets that conflict with networks that this device needs."""
         beyond = beside(peers.values(), self._replicas)
         needed = self._needed() if beyond else ()
-        before, self._in_the_way = self._in_the_way, {}
+        before, self._conflicts = self._conflicts, {}
         for node_id, found in beyond.items():
             if taken := [each for each in found if any(IPv4Network(each).overlaps(own) for own in needed)]:
-                self._in_the_way[node_id] = taken
+                self._conflicts[node_id] = taken
                 kept = tuple(each for each in peers[node_id].subnets if each not in taken)
                 peers[node_id] = replace(peers[node_id], subnets=kept)
                 if before.get(node_id) != taken:
@@ -202,12 +202,12 @@ class Membership:
                     )
 
 
-def _peer(said: NetworkPeer) -> Peer:
+def _peer(entry: NetworkPeer) -> Peer:
     return Peer(
-        said.node_id,
-        said.public_key_sha256,
-        tuple(said.subnets),
-        tuple(map(parse_endpoint, said.endpoints)),
-        tuple(said.nat_addresses),
-        said.relays,
+        entry.node_id,
+        entry.public_key_sha256,
+        tuple(entry.subnets),
+        tuple(map(parse_endpoint, entry.endpoints)),
+        tuple(entry.nat_addresses),
+        entry.relays,
     )

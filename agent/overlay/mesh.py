@@ -27,15 +27,15 @@ from aioquic.quic.events import (
 from aioquic.quic.packet import QuicErrorCode
 
 from cloudless.agent.overlay import metrics, quic
-from cloudless.agent.overlay.dialer import Dialler
-from cloudless.agent.overlay.fastpath import FastPath, why_slow
-from cloudless.agent.overlay.nat_discovery import Outside
-from cloudless.agent.overlay.peer_metrics import Figures
-from cloudless.agent.overlay.peer_state import Neighbour, Session
-from cloudless.agent.overlay.peers import Roster
-from cloudless.agent.overlay.ping import BYTES_MIN, Echoes
+from cloudless.agent.overlay.dialer import Dialer
+from cloudless.agent.overlay.fastpath import FastPath, why_unavailable
+from cloudless.agent.overlay.nat_discovery import NatTraversal
+from cloudless.agent.overlay.peer_metrics import PeerMetrics
+from cloudless.agent.overlay.peer_state import PeerState, Session
+from cloudless.agent.overlay.peers import PeerTable
+from cloudless.agent.overlay.ping import BYTES_MIN, Pinger
 from cloudless.agent.overlay.relaying import NodeRelay
-from cloudless.agent.overlay.wire import Wire
+from cloudless.agent.overlay.wire import SessionMux
 from cloudless.aio.datagrams import UdpSocket
 from cloudless.api.v1.session_pb2 import NetworkPath
 from cloudless.core.overlay import packets, paths
@@ -43,18 +43,18 @@ from cloudless.core.overlay.diagnosis import OPEN_PORT
 from cloudless.core.overlay.embedded import Embedding
 from cloudless.core.overlay.paths import Path, SessionAction
 from cloudless.core.overlay.routing import Peer
-from cloudless.core.overlay.subnets import endpoint as in_words
+from cloudless.core.overlay.subnets import endpoint as format_endpoint
 from cloudless.errors import NotFound, Unavailable
 from cloudless.identity.credentials import Credentials
 
-__all__ = ["BATCH", "FastPath", "Mesh", "NodeRelay", "Outside", "why_slow"]
+__all__ = ["BATCH", "FastPath", "Mesh", "NatTraversal", "NodeRelay", "why_unavailable"]
 
 log = structlog.get_logger(__name__)
 
 BATCH: Final = 64  # packets per wake-up
 QUEUE_PACKETS: Final = 1024  # the send queue of each session
 _ARRIVING_MAX: Final = 256  # pending inbound handshakes
-_LOOK_S: Final = 1.0
+_MAINTENANCE_S: Final = 1.0
 _ECHOES: Final = 5
 _GREETING: Final = b"mesh1"  # followed by 8 random bytes that identify this run of the agent
 
@@ -79,15 +79,15 @@ class Mesh:
         own: Callable[[], Sequence[str]] = tuple,
         changed: Callable[[], None] = lambda: None,
         call: Callable[[str], None] = lambda node_id: None,
-        outside: Outside | None = None,
+        outside: NatTraversal | None = None,
         fast: FastPath | None = None,
         ipv6: Embedding | None = None,
         relay: NodeRelay | None = None,
     ) -> None:
-        self._roster = Roster(credentials.spiffe_id)
-        self._wire = Wire(socket, self._handle_events)
-        self.outside = outside or Outside(credentials, socket)
-        self._dialler = Dialler(
+        self._roster = PeerTable(credentials.spiffe_id)
+        self._wire = SessionMux(socket, self._handle_events)
+        self.outside = outside or NatTraversal(credentials, socket)
+        self._dialler = Dialer(
             credentials.spiffe_id.name, self._wire, self.outside, refuse=refuse, own=own, changed=changed, call=call
         )
         self.mtu = mtu
@@ -98,8 +98,8 @@ class Mesh:
         self._refuse = refuse
         self._changed = changed
         self._arriving: set[Session] = set()
-        self._echoes = Echoes()
-        self._figures = Figures()
+        self._pinger = Pinger()
+        self._peer_metrics = PeerMetrics()
         self._received = 0  # bytes delivered to local replicas in the current batch
         self._greeting = _GREETING + os.urandom(8)
         self.renew(credentials)
@@ -119,7 +119,7 @@ class Mesh:
             self._fast.route(self._roster.owners, here=self._roster.who.name)
 
     @property
-    def neighbours(self) -> Mapping[str, Neighbour]:
+    def neighbours(self) -> Mapping[str, PeerState]:
         """The peers, whether there is a session with them or not."""
         return self._roster.neighbours
 
@@ -130,7 +130,7 @@ class Mesh:
         for session in set(self._wire.sessions.values()):
             self._end(session, "the agent is shutting down")
             self._remove(session)
-        self._figures.note((), now=time.monotonic())
+        self._peer_metrics.note((), now=time.monotonic())
 
     def meet(self, node_id: str) -> None:
         """A peer has asked this node to begin a session with it."""
@@ -151,7 +151,7 @@ class Mesh:
     async def run(self) -> None:
         """Maintains the sessions until cancelled."""
         while True:
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_MAINTENANCE_S)
             self.look()
 
     # Packets of this node's replicas
@@ -204,14 +204,14 @@ class Mesh:
         for datagram, endpoint in source:
             path = Path(*endpoint)
             if not packets.is_quic(datagram):
-                handed_on = self.outside.take(datagram, endpoint)
-                if handed_on is None and self._relay is not None:
+                relayed = self.outside.take(datagram, endpoint)
+                if relayed is None and self._relay is not None:
                     self._relay.take(datagram, endpoint)
-                if handed_on is None or (self._fast is not None and not self._fast.admits(handed_on[0])):
+                if relayed is None or (self._fast is not None and not self._fast.admits(relayed[0])):
                     continue
-                datagram, path = handed_on
+                datagram, path = relayed
             name = packets.connection_id(datagram)
-            session = self._wire.sessions.get(name) or self._arrive(datagram, name, path, now)
+            session = self._wire.sessions.get(name) or self._accept(datagram, name, path, now)
             if session is None:
                 continue
             if session.channel is not None:
@@ -246,7 +246,7 @@ class Mesh:
             else:
                 self._wire.arm(session)
 
-    def _arrive(self, datagram: bytes, name: bytes, path: Path, now: float) -> Session | None:
+    def _accept(self, datagram: bytes, name: bytes, path: Path, now: float) -> Session | None:
         """Accepts an inbound session; None if the datagram does not start one."""
         if not name:
             return None
@@ -285,7 +285,9 @@ class Mesh:
 
     def _take(self, session: Session, packet: bytes, now: float) -> None:
         addresses = packets.addresses(packet, self._ipv6)
-        if not session.peer_id or (addresses is None and not self._echoes.take(packet, partial(self._say, session))):
+        if not session.peer_id or (
+            addresses is None and not self._pinger.take(packet, partial(self._send_message, session))
+        ):
             metrics.DROPPED.labels("malformed").inc()
         elif addresses is None:
             return
@@ -298,12 +300,12 @@ class Mesh:
             self._received += len(packet)
             self._deliver(packet)
 
-    def _say(self, session: Session, message: bytes) -> None:
+    def _send_message(self, session: Session, message: bytes) -> None:
         if len(message) <= self.mtu:  # a larger one would block the queue
             self._put(session, message)
             self._wire.transmit(session)
 
-    async def reach(self, node_id: str, *, anew: bool = True) -> Neighbour:
+    async def reach(self, node_id: str, *, anew: bool = True) -> PeerState:
         """Returns a peer once it has a session or dialling has failed. Without a session, dials immediately if `anew`,
         else only if its backoff has elapsed. Raises NotFound."""
         neighbour = self._roster.neighbours.get(node_id)
@@ -318,12 +320,12 @@ class Mesh:
                 await neighbour.decided.wait()
         return neighbour
 
-    async def round_trip_s(self, neighbour: Neighbour, *, size_bytes: int = BYTES_MIN) -> float | None:
+    async def round_trip_s(self, neighbour: PeerState, *, size_bytes: int = BYTES_MIN) -> float | None:
         """The round-trip time to the peer; None if there is no reply. `size_bytes`, at most the mesh's MTU, is the
         payload size; the overhead is the same as for a packet."""
         if (session := neighbour.current) is None:
             return None
-        return await self._echoes.round_trip_s(partial(self._say, session), size_bytes=size_bytes)
+        return await self._pinger.round_trip_s(partial(self._send_message, session), size_bytes=size_bytes)
 
     async def path(self, node_id: str) -> NetworkPath:
         """The path to a peer and its round-trip time. Opens a session if there is none. Raises NotFound,
@@ -382,7 +384,7 @@ class Mesh:
         tried = session in neighbour.attempts
         neighbour.drop(session, now=time.monotonic())
         if tried and (reason := quic.why_closed(session.connection)):
-            neighbour.refusal = f"refused at {in_words(*session.path.endpoint)}: {reason}"
+            neighbour.refusal = f"refused at {format_endpoint(*session.path.endpoint)}: {reason}"
         if tried:
             self._dialler.failed(neighbour)
 
@@ -409,7 +411,7 @@ class Mesh:
     def look(self) -> None:
         """Pings, replaces and ends sessions as their condition requires."""
         now = time.monotonic()
-        self._figures.note(self._roster.neighbours.values(), now=now)
+        self._peer_metrics.note(self._roster.neighbours.values(), now=now)
         for neighbour in list(self._roster.neighbours.values()):
             self._dialler.look(neighbour, now)
             for session in list(neighbour.sessions):
@@ -463,7 +465,7 @@ class Mesh:
         if neighbour is not None:
             neighbour.drop(session, now=time.monotonic())
 
-    def _forget(self, neighbour: Neighbour, why: str) -> None:
+    def _forget(self, neighbour: PeerState, why: str) -> None:
         peer_id = neighbour.peer.node_id
         # Includes handshakes in progress: the earlier check of their certificate no longer holds.
         for session in [*neighbour.sessions, *(each for each in self._arriving if each.peer_id == peer_id)]:

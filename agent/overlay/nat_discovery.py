@@ -13,6 +13,7 @@ import os
 import socket
 import time
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import KW_ONLY, InitVar, dataclass
 from functools import partial
 from ipaddress import ip_address
 from typing import Final
@@ -24,7 +25,7 @@ from cloudless.aio.datagrams import UdpSocket
 from cloudless.aio.waiting import wait_for_event
 from cloudless.core.overlay import paths, relay, stun
 from cloudless.core.overlay.paths import Endpoint, Nat, Path
-from cloudless.core.overlay.subnets import endpoint as in_words
+from cloudless.core.overlay.subnets import endpoint as format_endpoint
 from cloudless.identity import proof
 from cloudless.identity.credentials import Credentials
 from cloudless.identity.keys import load_key_pem
@@ -32,46 +33,39 @@ from cloudless.identity.keys import load_key_pem
 log = structlog.get_logger(__name__)
 
 _TRIES_S: Final = (0.25, 0.5, 1.0)  # as in RFC 8489, 6.2.1, but with fewer retries, as discovery is periodic
-_RARELY_S: Final = 300.0
+_IDLE_INTERVAL_S: Final = 300.0
 
 
 class _Server:
-    def __init__(self, *, relays: bool, tells: bool) -> None:
+    def __init__(self, *, relays: bool, is_stun: bool) -> None:
         self.relays = relays
-        self.tells = tells  # used for STUN; other servers are used only as relays
+        self.is_stun = is_stun  # used for STUN; other servers are used only as relays
         self.cookie = bytes(relay.COOKIE_BYTES)
         self.rtt_s = math.inf
         self.admitted_at = -math.inf
         self.seen: Endpoint | None = None  # this node's address in the last response; None: there was no response
 
 
-class Outside:
+@dataclass(eq=False, repr=False)
+class NatTraversal:
     """Event loop only. `coordinators` and `more` return STUN servers as host:port; of these, only the coordinators
     relay. `relays` returns additional relays. `opened` returns the router's port mapping, and `own` the device's
     addresses. `learnt` is called when the node's external addresses change."""
 
-    def __init__(
-        self,
-        credentials: Credentials,
-        udp: UdpSocket,
-        *,
-        coordinators: Callable[[], Iterable[str]] = tuple,
-        more: Iterable[str] = (),
-        relays: Callable[[], Iterable[str]] = tuple,
-        opened: Callable[[], Endpoint | None] = lambda: None,
-        own: Callable[[], Sequence[str]] = tuple,
-        learnt: Callable[[Sequence[Endpoint]], None] = lambda endpoints: None,
-    ) -> None:
+    credentials: InitVar[Credentials]
+    udp: UdpSocket
+    _: KW_ONLY
+    coordinators: Callable[[], Iterable[str]] = tuple
+    more: Iterable[str] = ()
+    relays: Callable[[], Iterable[str]] = tuple
+    opened: Callable[[], Endpoint | None] = lambda: None
+    own: Callable[[], Sequence[str]] = tuple
+    learnt: Callable[[Sequence[Endpoint]], None] = lambda endpoints: None
+
+    def __post_init__(self, credentials: Credentials) -> None:
         self.addresses: tuple[Endpoint, ...] | None = None  # None: not known yet
         self.nat = Nat.UNSEEN
         self._node_id = credentials.spiffe_id.name
-        self._udp = udp
-        self._coordinators = coordinators
-        self._more = more
-        self._relays = relays
-        self._opened = opened
-        self._own = own
-        self._learnt = learnt
         self._servers: dict[Endpoint, _Server] = {}
         self._found_from: tuple[tuple[str, ...], ...] = ((), ())  # the addresses that `_servers` was resolved from
         self._must_join = False
@@ -97,7 +91,7 @@ class Outside:
                 self._moved.clear()
                 await self.ask()
                 nothing_to_keep = self.nat is not Nat.UNSEEN and not self.addresses
-                await wait_for_event(self._moved, _RARELY_S if nothing_to_keep else paths.KEEPALIVE_S)
+                await wait_for_event(self._moved, _IDLE_INTERVAL_S if nothing_to_keep else paths.KEEPALIVE_S)
         finally:
             for task in self._joining.values():
                 task.cancel()
@@ -108,15 +102,15 @@ class Outside:
         if self._must_join:
             self._must_join = False
             self.join()
-        servers = [(endpoint, server) for endpoint, server in self._servers.items() if server.tells]
+        servers = [(endpoint, server) for endpoint, server in self._servers.items() if server.is_stun]
         answers = await asyncio.gather(*(self._ask(*server) for server in servers))
         for (_, server), answer in zip(servers, answers, strict=True):
             server.seen = answer
-        seen, own, port = [each for each in answers if each is not None], self._own(), self._udp.port
+        seen, own, port = [each for each in answers if each is not None], self.own(), self.udp.port
         self.nat = paths.nat(seen, own=own, port=port)
         metrics.note_nat(self.nat)
         if seen:  # without any response, keep the previous addresses
-            outside, opened = paths.outside(seen, own=own, port=port), self._opened()
+            outside, opened = paths.outside(seen, own=own, port=port), self.opened()
             # Behind a second NAT, such as the provider's, the router's mapping is not reachable from outside.
             if opened is not None and opened not in outside and opened[0] in {host for host, _ in seen}:
                 outside = (opened, *outside)
@@ -124,14 +118,14 @@ class Outside:
 
     def servers(self) -> list[tuple[str, bool, bool]]:
         """For each STUN server: its address, whether it is a coordinator, and whether it answered the last request."""
-        told = ((at, server) for at, server in self._servers.items() if server.tells)
-        return [(in_words(*at), server.relays, server.seen is not None) for at, server in told]
+        stun_servers = ((at, server) for at, server in self._servers.items() if server.is_stun)
+        return [(format_endpoint(*at), server.relays, server.seen is not None) for at, server in stun_servers]
 
     def _learn(self, addresses: tuple[Endpoint, ...]) -> None:
         if addresses != self.addresses:
             self.addresses = addresses
-            log.info("mesh.outside", addresses=[in_words(*each) for each in addresses])
-            self._learnt(addresses)
+            log.info("mesh.outside", addresses=[format_endpoint(*each) for each in addresses])
+            self.learnt(addresses)
 
     # Relays
 
@@ -176,17 +170,17 @@ class Outside:
         return None
 
     def _addresses_of_servers(self) -> tuple[tuple[str, ...], ...]:
-        return tuple(self._coordinators()), tuple(self._relays())
+        return tuple(self.coordinators()), tuple(self.relays())
 
     async def _find_servers(self) -> None:
         found: dict[Endpoint, _Server] = {}
         coordinators, nodes = given = self._addresses_of_servers()
-        kinds = ((True, True, coordinators), (False, True, self._more), (True, False, nodes))
-        for relays, tells, addresses in kinds:
+        kinds = ((True, True, coordinators), (False, True, self.more), (True, False, nodes))
+        for relays, is_stun, addresses in kinds:
             for address in addresses:
                 for endpoint in await _resolved(address):
                     known = self._servers.get(endpoint)
-                    found.setdefault(endpoint, known or _Server(relays=relays, tells=tells))
+                    found.setdefault(endpoint, known or _Server(relays=relays, is_stun=is_stun))
         self._servers, self._found_from = found, given
 
     async def _ask(self, endpoint: Endpoint, server: _Server, *, prove: bool = False) -> Endpoint | None:
@@ -216,7 +210,7 @@ class Outside:
         self._asked[transaction] = asked
         try:
             for timeout_s in _TRIES_S:
-                self._udp.send([request], endpoint)
+                self.udp.send([request], endpoint)
                 await asyncio.wait([asked], timeout=timeout_s)
                 if asked.done():
                     return asked.result()

@@ -8,17 +8,17 @@ from collections.abc import Collection
 from typing import Final
 
 from cloudless.agent.overlay import metrics, quic
-from cloudless.agent.overlay.peer_state import Neighbour
+from cloudless.agent.overlay.peer_state import PeerState
 from cloudless.core.overlay.paths import Kind
 
 _RTT_S: Final = 10.0  # the interval of round-trip samples
 
 
-class Figures:
+class PeerMetrics:
     def __init__(self) -> None:
         self._measured_at = -math.inf
 
-    def note(self, neighbours: Collection[Neighbour], *, now: float) -> None:
+    def note(self, neighbours: Collection[PeerState], *, now: float) -> None:
         """`now`: monotonic seconds."""
         found = Counter(neighbour.kind for neighbour in neighbours)
         for kind in Kind:

@@ -12,7 +12,7 @@ from cloudless.api.v1.session_pb2 import NetworkPath
 from cloudless.core.overlay import paths
 from cloudless.core.overlay.paths import Condition, Endpoint, Kind, Path
 from cloudless.core.overlay.routing import Peer
-from cloudless.core.overlay.subnets import endpoint as in_words
+from cloudless.core.overlay.subnets import endpoint as format_endpoint
 
 if TYPE_CHECKING:
     from cloudless.agent.overlay.fastpath import Channel
@@ -56,7 +56,7 @@ class Session:
         return Condition(self.begun_by, self.since, self.carried_at, self.sent_at, self.asked_at, relayed)
 
 
-class Neighbour:
+class PeerState:
     """A peer, and the paths to it."""
 
     def __init__(self, peer: Peer) -> None:
@@ -95,7 +95,7 @@ class Neighbour:
         if (session := self.current) is None:
             return None
         found = NetworkPath(begun_by=session.begun_by, kind=self.kind_of(session).value)
-        where = in_words(*session.path.endpoint)
+        where = format_endpoint(*session.path.endpoint)
         if session.path.alias:
             found.relay = where
         else:

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from cloudless.agent.overlay.peer_state import Neighbour, Session
+from cloudless.agent.overlay.peer_state import PeerState, Session
 from cloudless.core.overlay import relay
 from cloudless.core.overlay.paths import Path
 from cloudless.core.overlay.routing import Peer, owner, owners
@@ -16,16 +16,16 @@ from cloudless.identity.csr import read_certificate
 from cloudless.identity.spiffe import NODE, SpiffeId
 
 
-class Roster:
+class PeerTable:
     """The overlay's members, as the node `who` knows them."""
 
     def __init__(self, who: SpiffeId) -> None:
         self.who = who
-        self.neighbours: dict[str, Neighbour] = {}
+        self.neighbours: dict[str, PeerState] = {}
         self.owners: Mapping[int, str] = {}
         self._by_address: dict[str | bytes, list[str]] = {}  # by address, and by relay alias
 
-    def update(self, peers: Iterable[Peer]) -> list[tuple[Neighbour, str]]:
+    def update(self, peers: Iterable[Peer]) -> list[tuple[PeerState, str]]:
         """Sets the member list, including this node. Returns the peers that left or changed their key, each with the
         reason."""
         peers = list(peers)
@@ -39,10 +39,10 @@ class Roster:
                 self._by_address.setdefault(name, []).append(node_id)
             neighbour = self.neighbours.get(node_id)
             if neighbour is None:
-                self.neighbours[node_id] = Neighbour(peer)
+                self.neighbours[node_id] = PeerState(peer)
             elif neighbour.peer.key_sha256 != peer.key_sha256:
                 gone.append((neighbour, "its key changed"))
-                self.neighbours[node_id] = Neighbour(peer)
+                self.neighbours[node_id] = PeerState(peer)
             else:
                 if neighbour.peer.endpoints != peer.endpoints:
                     neighbour.retry_at = neighbour.direct_at = 0.0  # it may be reached now
@@ -55,7 +55,7 @@ class Roster:
         """The node that owns this IPv4 address (4 bytes); empty if none does."""
         return owner(self.owners, address)
 
-    def of(self, session: Session) -> Neighbour | None:
+    def of(self, session: Session) -> PeerState | None:
         """The session's actual or expected peer."""
         return self.neighbours.get(session.peer_id or session.expected)
 
@@ -64,7 +64,7 @@ class Roster:
         neighbour = self.neighbours.get(session.peer_id)
         return neighbour is not None and neighbour.peer.key_sha256 == session.key_sha256
 
-    def at(self, path: Path) -> Iterator[Neighbour]:
+    def at(self, path: Path) -> Iterator[PeerState]:
         """The peers that advertise this path."""
         for node_id in self._by_address.get(path.alias or path.host, ()):
             if path.alias or path.endpoint in self.neighbours[node_id].peer.endpoints:

@@ -15,7 +15,7 @@ _TOKEN_BYTES: Final = BYTES_MIN - 1
 _TIMEOUT_S: Final = 1.0
 
 
-class Echoes:
+class Pinger:
     """Event loop only."""
 
     def __init__(self) -> None:

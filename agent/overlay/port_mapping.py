@@ -24,13 +24,13 @@ log = structlog.get_logger(__name__)
 
 _TRIES_S: Final = (0.25, 0.5, 1.0, 2.0)
 _LIFETIME_S: Final = 7200
-_AGAIN_S: Final = 600.0  # a restarted router loses the mapping, and one that refused may accept now
-_UPNP_AGAIN_S: Final = 3600.0  # after a failure, as each attempt takes half a second of CPU
+_REFRESH_S: Final = 600.0  # a restarted router loses the mapping, and one that refused may accept now
+_UPNP_RETRY_S: Final = 3600.0  # after a failure, as each attempt takes half a second of CPU
 _UPNP_TIMEOUT_S: Final = 20.0
-_GIVING_BACK_S: Final = 5.0  # the limit for releasing the mapping at shutdown; it expires anyway
+_RELEASE_TIMEOUT_S: Final = 5.0  # the limit for releasing the mapping at shutdown; it expires anyway
 
 
-class Opening:
+class PortMapper:
     """Maintains a port mapping for `port`. Event loop only. `router` returns the default router's address, or an empty
     string. `changed` is called when `endpoint` changes."""
 
@@ -58,7 +58,7 @@ class Opening:
                     self.endpoint = found
                     log.info("mesh.opened", at=f"{found[0]}:{found[1]}" if found else "")
                     self._changed()
-                await wait_for_event(self._moved, _AGAIN_S)
+                await wait_for_event(self._moved, _REFRESH_S)
         finally:
             if self.endpoint is not None:
                 await self._close(self._router())
@@ -70,16 +70,16 @@ class Opening:
         if found is None and time.monotonic() >= self._upnp_after_s:
             found = await self._open_by_upnp(router)
             self._by_upnp = found is not None
-            self._upnp_after_s = 0.0 if found else time.monotonic() + _UPNP_AGAIN_S
+            self._upnp_after_s = 0.0 if found else time.monotonic() + _UPNP_RETRY_S
         return found
 
     async def _close(self, router: str) -> None:
         with contextlib.suppress(OSError):
             if self._by_upnp:
-                await _upnp(router, self._port, 0, patience_s=_GIVING_BACK_S)
+                await _upnp(router, self._port, 0, timeout_s=_RELEASE_TIMEOUT_S)
                 return
-            with _talking(router) as asking:
-                asking.send(natpmp.asks_port(self._port, lifetime_s=0))
+            with _connect(router) as client:
+                client.send(natpmp.asks_port(self._port, lifetime_s=0))
 
     async def _open_by_upnp(self, router: str) -> Endpoint | None:
         try:
@@ -91,34 +91,34 @@ class Opening:
 
     async def _open_by_natpmp(self, router: str) -> Endpoint | None:
         try:
-            with _talking(router) as asking:
-                address = natpmp.read_address(await _answer(asking, natpmp.ASKS_ADDRESS))
+            with _connect(router) as client:
+                address = natpmp.read_address(await _answer(client, natpmp.ASKS_ADDRESS))
                 wanted = natpmp.asks_port(self._port, lifetime_s=_LIFETIME_S)
-                return address, natpmp.read_port(await _answer(asking, wanted), self._port).port
+                return address, natpmp.read_port(await _answer(client, wanted), self._port).port
         except (OSError, TimeoutError, ValueError) as error:  # most routers have NAT-PMP disabled, or lack it
             log.debug("mesh.not_opened", router=router, cause=str(error) or "no answer")
             return None
 
 
-async def _upnp(router: str, port: int, lifetime_s: int, *, patience_s: float = _UPNP_TIMEOUT_S) -> str:
+async def _upnp(router: str, port: int, lifetime_s: int, *, timeout_s: float = _UPNP_TIMEOUT_S) -> str:
     """Runs `cloudless.agent.overlay.upnp`, and returns its output. Raises OSError with its error message."""
     words = ("-m", "cloudless.agent.overlay.upnp", router, str(port), str(lifetime_s))
     pipe = asyncio.subprocess.PIPE
-    asking = await asyncio.create_subprocess_exec(sys.executable, *words, stdout=pipe, stderr=pipe)
+    client = await asyncio.create_subprocess_exec(sys.executable, *words, stdout=pipe, stderr=pipe)
     try:
-        async with asyncio.timeout(patience_s):
-            told, why_not = await asking.communicate()
+        async with asyncio.timeout(timeout_s):
+            output, why_not = await client.communicate()
     except TimeoutError:
         raise OSError("no answer") from None
     finally:
-        if asking.returncode is None:
-            asking.kill()
-    if asking.returncode:
+        if client.returncode is None:
+            client.kill()
+    if client.returncode:
         raise OSError(why_not.decode(errors="replace").strip()[-200:])
-    return told.decode(errors="replace").strip()
+    return output.decode(errors="replace").strip()
 
 
-def _talking(router: str) -> socket.socket:
+def _connect(router: str) -> socket.socket:
     made = socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
     try:
         made.connect((router, natpmp.PORT))  # accept responses only from the router
@@ -128,11 +128,11 @@ def _talking(router: str) -> socket.socket:
     return made
 
 
-async def _answer(asking: socket.socket, question: bytes) -> bytes:
+async def _answer(client: socket.socket, question: bytes) -> bytes:
     loop = asyncio.get_running_loop()
-    for patience_s in _TRIES_S:
-        asking.send(question)
+    for timeout_s in _TRIES_S:
+        client.send(question)
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(patience_s):
-                return await loop.sock_recv(asking, 64)
+            async with asyncio.timeout(timeout_s):
+                return await loop.sock_recv(client, 64)
     raise TimeoutError

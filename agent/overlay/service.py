@@ -21,7 +21,7 @@ from cloudless.agent.network.addresses import gateway, mesh_link
 from cloudless.agent.overlay import device
 from cloudless.agent.overlay.device import Tun
 from cloudless.agent.overlay.membership import Membership
-from cloudless.agent.overlay.port_mapping import Opening
+from cloudless.agent.overlay.port_mapping import PortMapper
 from cloudless.aio.datagrams import UdpSocket
 from cloudless.api.v1.session_pb2 import NetworkPath
 from cloudless.config import MeshConfig
@@ -35,7 +35,7 @@ from cloudless.identity.credentials import Credentials
 if TYPE_CHECKING:
     from cloudless.agent.overlay.fastpath import FastPath
     from cloudless.agent.overlay.mesh import Mesh
-    from cloudless.agent.overlay.nat_discovery import Outside
+    from cloudless.agent.overlay.nat_discovery import NatTraversal
     from cloudless.agent.overlay.relaying import NodeRelay
 
 log = structlog.get_logger(__name__)
@@ -43,7 +43,7 @@ log = structlog.get_logger(__name__)
 REACH, FAST_PATH = FEATURES = "overlay", "overlay.fast-path"
 _RETRY_DELAY_S: Final = 30.0
 _ROUTES_S: Final = 30.0  # how often to check that the routes still exist
-_TELL_DELAY_S: Final = 10.0  # a briefly unreachable peer is not reported
+_REPORT_DELAY_S: Final = 10.0  # a briefly unreachable peer is not reported
 _NAMED_MAX: Final = 5
 
 
@@ -73,7 +73,7 @@ class Overlay:
         self._call = call
         self._coordinators = coordinators
         self._mesh: Mesh | None = None
-        self._opening: Opening | None = None
+        self._mapper: PortMapper | None = None
         self._fast: list[Feature] = []  # the fast path feature; empty until the mesh has started
         self._why_not = device.why_not() if config.listen else "disabled: mesh.listen is empty"
         self._members_changed = asyncio.Event()
@@ -143,8 +143,8 @@ class Overlay:
         self._membership.moved()
         if self._mesh is not None:
             self._mesh.moved()
-        if self._opening is not None:
-            self._opening.moved()
+        if self._mapper is not None:
+            self._mapper.moved()
 
     async def run(self) -> None:
         """Runs the overlay while this device supports it, until cancelled."""
@@ -156,7 +156,7 @@ class Overlay:
         try:
             while True:
                 try:
-                    await self._take_part()
+                    await self._serve()
                 except (CloudlessError, OSError, ImportError) as error:
                     self._why_not = str(error)
                     log.warning("mesh.unavailable", cause=str(error), retry_in_ms=int(_RETRY_DELAY_S * 1000))
@@ -167,7 +167,7 @@ class Overlay:
         finally:
             unwatch()
 
-    async def _take_part(self) -> None:
+    async def _serve(self) -> None:
         socket = self._bind()
         self._membership.listen(socket.port)
         try:
@@ -195,7 +195,7 @@ class Overlay:
     async def _carry(self, socket: UdpSocket, mesh_module: ModuleType) -> None:
         loop = asyncio.get_running_loop()
         ipv6 = self._membership.subnets.ipv6
-        slow = mesh_module.why_slow() if self._config.fast_path else "disabled: mesh.fast_path"
+        slow = mesh_module.why_unavailable() if self._config.fast_path else "disabled: mesh.fast_path"
         tun = Tun(self._name, mtu=self._config.mtu, offload=not slow)
         fast: FastPath | None = None if slow else mesh_module.FastPath(tun.fileno(), socket, ipv6)
         if slow:
@@ -207,19 +207,19 @@ class Overlay:
             if answer := packets.unreachable(packet, ipv6):
                 tun.write(answer)
 
-        opening = self._opening = Opening(socket.port, lambda: router(System.here()), lambda: outside.moved())
+        mapper = self._mapper = PortMapper(socket.port, lambda: router(System.here()), lambda: outside.moved())
         relay: NodeRelay | None = None
         if self._config.relay_bytes:
             relay = mesh_module.NodeRelay(socket, lambda: self._membership.peers, bytes_per_s=self._config.relay_bytes)
-        outside: Outside = mesh_module.Outside(
+        outside: NatTraversal = mesh_module.NatTraversal(
             self._credentials(),
             socket,
             coordinators=self._coordinators,
             more=self._config.stun,
             relays=self._membership.relays,
-            opened=lambda: opening.endpoint,
+            opened=lambda: mapper.endpoint,
             own=self._own,
-            learnt=self._membership.learn_outside,
+            learnt=self._membership.set_public_endpoints,
         )
         mesh: Mesh = mesh_module.Mesh(
             self._credentials(),
@@ -260,8 +260,8 @@ class Overlay:
                 group.create_task(mesh.run())
                 group.create_task(outside.run())
                 if self._config.open_port:
-                    group.create_task(opening.run())
-                group.create_task(self._tell())
+                    group.create_task(mapper.run())
+                group.create_task(self._report_reachability())
                 group.create_task(watch_device())
                 group.create_task(self._follow(mesh, tun))
         except* (CloudlessError, OSError) as failed:
@@ -298,14 +298,14 @@ class Overlay:
                         routed = ()
                         break
 
-    async def _tell(self) -> None:
-        told = self._reach
+    async def _report_reachability(self) -> None:
+        reported = self._reach
         while True:
             await self._reach_changed.wait()
-            await asyncio.sleep(_TELL_DELAY_S)
+            await asyncio.sleep(_REPORT_DELAY_S)
             self._reach_changed.clear()
-            if self._reach != told:
-                told = self._reach
+            if self._reach != reported:
+                reported = self._reach
                 self._changed()
 
 

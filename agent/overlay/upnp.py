@@ -22,7 +22,7 @@ _SERVICES: Final = (
 )
 _SEARCH_S: Final = 2
 _REQUEST_S: Final = 4
-_ONLY_FOR_EVER: Final = 725  # the router supports only permanent leases
+_ONLY_PERMANENT: Final = 725  # the router supports only permanent leases
 
 
 async def ask(router: str, port: int, lifetime_s: int) -> str:
@@ -51,11 +51,11 @@ async def ask(router: str, port: int, lifetime_s: int) -> str:
         try:
             await opening.async_call(**mapping, NewLeaseDuration=lifetime_s)
         except UpnpActionError as error:
-            if error.error_code != _ONLY_FOR_EVER:
+            if error.error_code != _ONLY_PERMANENT:
                 raise
             await opening.async_call(**mapping, NewLeaseDuration=0)
-        told = await service.action("GetExternalIPAddress").async_call()
-        return f"{told['NewExternalIPAddress']}:{port}"
+        response = await service.action("GetExternalIPAddress").async_call()
+        return f"{response['NewExternalIPAddress']}:{port}"
     except UpnpError as error:
         raise OSError(f"the router refused the request: {error}") from None
 

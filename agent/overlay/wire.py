@@ -17,7 +17,7 @@ from cloudless.core.overlay import relay
 _SENDS_MAX: Final = 64
 
 
-class Wire:
+class SessionMux:
     """Event loop only. `on_events` handles a connection's events after its timer fires."""
 
     def __init__(self, socket: UdpSocket, on_events: Callable[[Session, float], object]) -> None:

@@ -21,7 +21,7 @@ _KEY_BYTES: Final = 32
 _PASSWORD_LENGTH: Final = 32  # 128 bits
 
 
-class Passes:
+class ProxyCredentials:
     """`port`: the proxy's last port; 0 if it never had one."""
 
     def __init__(self, path: Path) -> None:

@@ -11,6 +11,7 @@ import contextlib
 import socket
 import threading
 from collections.abc import Callable, Sequence
+from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final, Protocol, TypeAlias
@@ -34,7 +35,7 @@ _REFUSED: Final = "PortRefused"
 _CHUNK: Final = 64 * 1024
 
 
-class Road(Protocol):
+class Connection(Protocol):
     """An open connection."""
 
     async def join(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, first: bytes) -> None:
@@ -46,20 +47,21 @@ class Road(Protocol):
         ...
 
 
-class Roads:
+@dataclass(eq=False, repr=False)
+class Dialer:
     """`meshed`: whether this node reaches the addresses of other nodes' replicas. `is_inside`: whether an address is
     one of the fabric's. `relay` opens a stream to a coordinator; raises Unavailable."""
 
-    def __init__(
-        self, node_id: str, *, meshed: Callable[[], bool], is_inside: Callable[[Address], bool], relay: Relay
-    ) -> None:
-        self._node_id = node_id
-        self._meshed = meshed
-        self._is_inside = is_inside
-        self._relay = relay
+    node_id: str
+    _: KW_ONLY
+    meshed: Callable[[], bool]
+    is_inside: Callable[[Address], bool]
+    relay: Relay
+
+    def __post_init__(self) -> None:
         self._lookups = threading.Semaphore(_LOOKUPS_AT_ONCE)
 
-    async def to_service(self, namespace: str, ways: Sequence[Way]) -> Road:
+    async def to_service(self, namespace: str, ways: Sequence[Way]) -> Connection:
         """Connects to the first of these endpoints that answers. Raises the last one's error."""
         *others, last = ways[:_TRIED_MAX]
         for way in others:
@@ -67,17 +69,17 @@ class Roads:
                 return await self._to(namespace, way)
         return await self._to(namespace, last)
 
-    async def _to(self, namespace: str, way: Way) -> Road:
-        near = way.node_id in ("", self._node_id)
-        if near or self._meshed():
+    async def _to(self, namespace: str, way: Way) -> Connection:
+        near = way.node_id in ("", self.node_id)
+        if near or self.meshed():
             try:
                 return await _direct(way.address, way.port)
             except Unavailable as error:
                 if near or error.reason == _REFUSED:
                     raise
-        return await _Relayed.open(self._relay(), namespace, way)
+        return await _Relayed.open(self.relay(), namespace, way)
 
-    async def outside(self, host: str, port: int) -> Road:
+    async def outside(self, host: str, port: int) -> Connection:
         """Connects to an external host, resolved as the device resolves it. Raises PermissionDenied (`NotOutside`) for
         the device's own addresses and the fabric's, and Unavailable."""
         try:
@@ -105,7 +107,7 @@ class Roads:
         address: Address = ip_address(text.partition("%")[0])
         address = getattr(address, "ipv4_mapped", None) or address
         special = address.is_loopback or address.is_link_local or address.is_multicast or address.is_unspecified
-        return special or self._is_inside(address)
+        return special or self.is_inside(address)
 
     async def _look_up(self, host: str, port: int) -> list[str]:
         """Resolves a host in a daemon thread, so that an unresponsive name server blocks neither other work nor the
@@ -130,7 +132,7 @@ class Roads:
         return await answer
 
 
-async def _direct(address: str, port: int) -> Road:
+async def _direct(address: str, port: int) -> Connection:
     try:
         async with asyncio.timeout(_CONNECT_S):
             reader, writer = await asyncio.open_connection(address, port)

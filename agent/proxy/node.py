@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Final
 
 from cloudless.agent.core.locality import distance_from
 from cloudless.agent.core.proxy_routing import Reach
-from cloudless.agent.network.catalogue import CatalogueCopy
-from cloudless.agent.proxy.dialer import Address, Relay, Roads
+from cloudless.agent.network.catalogue import CatalogueCache
+from cloudless.agent.proxy.dialer import Address, Dialer, Relay
 from cloudless.agent.proxy.server import ServiceProxy
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ class NodeProxy:
     def __init__(self, data_dir: Path, *, node_id: str, fabric: str, services: ServiceNetwork | None) -> None:
         """`services` is set if containers have their own networks. Otherwise this object keeps the node's catalog."""
         self.catalogue = (
-            services.catalogue if services is not None else CatalogueCopy(data_dir / "catalogue", fabric=fabric)
+            services.catalogue if services is not None else CatalogueCache(data_dir / "catalogue", fabric=fabric)
         )
         self._server = ServiceProxy(data_dir / "proxy")
         self._keeps = services is None
@@ -51,12 +51,12 @@ class NodeProxy:
         return self._server.environment(replica_id)
 
     async def run(self, *, home: Callable[[str], str], meshed: Callable[[], bool], relay: Relay) -> None:
-        """For `home`, see `ServiceProxy.serve`; for the others, `Roads`. Runs until cancelled."""
-        roads = Roads(self._node_id, meshed=meshed, is_inside=self._is_inside, relay=relay)
+        """For `home`, see `ServiceProxy.serve`; for the others, `Dialer`. Runs until cancelled."""
+        dialer = Dialer(self._node_id, meshed=meshed, is_inside=self._is_inside, relay=relay)
         async with asyncio.TaskGroup() as group:
             if self._keeps:
                 group.create_task(self.catalogue.keep())
-            group.create_task(self._server.serve(home=home, reach=self._reach, roads=roads))
+            group.create_task(self._server.serve(home=home, reach=self._reach, dialer=dialer))
 
     def _distance(self, node_id: str) -> int:
         return distance_from(self._node_id, self.catalogue.nodes)(node_id)

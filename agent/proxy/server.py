@@ -15,8 +15,8 @@ from prometheus_client import Counter, Gauge
 
 from cloudless.agent.core.proxy_routing import Reach
 from cloudless.agent.proxy import protocol
-from cloudless.agent.proxy.credentials import Passes
-from cloudless.agent.proxy.dialer import Road, Roads
+from cloudless.agent.proxy.credentials import ProxyCredentials
+from cloudless.agent.proxy.dialer import Connection, Dialer
 from cloudless.agent.runtime.variables import HTTP_PROXY, SOCKS_PROXY
 from cloudless.aio.tasks import cancel_all
 from cloudless.errors import CloudlessError, FailedPrecondition, ResourceExhausted
@@ -27,9 +27,9 @@ ASKED = Counter("cloudless_proxy_requests_total", "Replica requests to this node
 
 ADDRESS: Final = "127.0.0.1"
 PER_REPLICA_MAX: Final = 256
-_STRANGERS_MAX: Final = 128  # connections that have not authenticated yet
-_ASKING_S: Final = 10.0
-_LEAVING_S: Final = 2.0
+_UNAUTHENTICATED_MAX: Final = 128  # connections that have not authenticated yet
+_REQUEST_TIMEOUT_S: Final = 10.0
+_DRAIN_TIMEOUT_S: Final = 2.0
 _BACKLOG: Final = 256
 
 
@@ -38,36 +38,36 @@ class ServiceProxy:
 
     def __init__(self, path: Path) -> None:
         """`path` is the file that stores the key and the port."""
-        self._passes = Passes(path)
+        self._credentials = ProxyCredentials(path)
         self._listening: socket.socket | None = None
         self._tasks: set[asyncio.Task[None]] = set()
-        self._strangers = 0
+        self._unauthenticated = 0
         self._open: Count[str] = Count()  # connections by replica
         self._turns: Count[tuple[tuple[str, str], int]] = Count()  # by service and port
 
     def open(self) -> None:
         """If the port that replicas were given is in use, another is chosen, and running replicas lose access to the
         proxy. Raises FailedPrecondition (`NoLoopback`)."""
-        self._passes.load()
+        self._credentials.load()
         try:
-            self._listening = socket.create_server((ADDRESS, self._passes.port), backlog=_BACKLOG)
+            self._listening = socket.create_server((ADDRESS, self._credentials.port), backlog=_BACKLOG)
         except OSError as error:
-            log.warning("proxy.port_taken", port=self._passes.port, cause=error.strerror)
+            log.warning("proxy.port_taken", port=self._credentials.port, cause=error.strerror)
             try:
                 self._listening = socket.create_server((ADDRESS, 0), backlog=_BACKLOG)
             except OSError as without:
                 raise FailedPrecondition(f"cannot listen on {ADDRESS}: {without}", reason="NoLoopback") from None
-        self._passes.keep(self._listening.getsockname()[1])
+        self._credentials.keep(self._listening.getsockname()[1])
 
     def environment(self, replica_id: str) -> Mapping[str, str]:
         """The proxy variables for a replica."""
-        place = f"{replica_id}:{self._passes.password(replica_id)}@{ADDRESS}:{self._passes.port}"
+        place = f"{replica_id}:{self._credentials.password(replica_id)}@{ADDRESS}:{self._credentials.port}"
         return {HTTP_PROXY: f"http://{place}", SOCKS_PROXY: f"socks5h://{place}"}
 
-    async def serve(self, *, home: Callable[[str], str], reach: Reach, roads: Roads) -> None:
+    async def serve(self, *, home: Callable[[str], str], reach: Reach, dialer: Dialer) -> None:
         """`home`: the namespace of a replica of this node; empty for others. Runs until cancelled."""
         assert self._listening is not None
-        self._home, self._reach, self._roads = home, reach, roads
+        self._home, self._reach, self._dialer = home, reach, dialer
         server = await asyncio.start_server(self._connection, sock=self._listening, limit=protocol.HEAD_BYTES_MAX)
         try:
             await asyncio.Event().wait()
@@ -84,7 +84,7 @@ class ServiceProxy:
         assert task is not None
         self._tasks.add(task)
         try:
-            await self._converse(reader, writer)
+            await self._handle(reader, writer)
             writer.close()
         except (OSError, EOFError, TimeoutError, CloudlessError):
             return  # the client disconnected, or was cut off
@@ -93,7 +93,7 @@ class ServiceProxy:
             if not writer.is_closing():
                 writer.transport.abort()
 
-    async def _converse(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _handle(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         request = await self._request(reader, writer)
         if request is None:
             return
@@ -101,7 +101,7 @@ class ServiceProxy:
         try:
             with OPEN.track_inprogress():
                 try:
-                    road = await self._road(request)
+                    upstream = await self._dial(request)
                 except CloudlessError as error:
                     ASKED.labels(error.reason).inc()
                     await _refuse(reader, writer, request.refused(error))
@@ -109,9 +109,9 @@ class ServiceProxy:
                 ASKED.labels("connected").inc()
                 try:
                     writer.write(request.accepted)
-                    await road.join(reader, writer, request.first)
+                    await upstream.join(reader, writer, request.first)
                 finally:
-                    await road.close()
+                    await upstream.close()
         finally:
             self._open[request.caller] -= 1
             if not self._open[request.caller]:
@@ -119,24 +119,24 @@ class ServiceProxy:
 
     async def _request(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> protocol.Request | None:
         """None if the request was refused."""
-        if self._strangers >= _STRANGERS_MAX:
+        if self._unauthenticated >= _UNAUTHENTICATED_MAX:
             writer.transport.abort()
             return None
-        self._strangers += 1
+        self._unauthenticated += 1
         try:
-            async with asyncio.timeout(_ASKING_S):
+            async with asyncio.timeout(_REQUEST_TIMEOUT_S):
                 return await protocol.listen(reader, writer, self._admits)
         except protocol.Refused as refused:
             ASKED.labels("refused").inc()
             await _refuse(reader, writer, refused.answer)
             return None
         finally:
-            self._strangers -= 1
+            self._unauthenticated -= 1
 
     def _admits(self, replica_id: str, password: str) -> bool:
-        return self._passes.fits(replica_id, password) and bool(self._home(replica_id))
+        return self._credentials.fits(replica_id, password) and bool(self._home(replica_id))
 
-    async def _road(self, request: protocol.Request) -> Road:
+    async def _dial(self, request: protocol.Request) -> Connection:
         if self._open[request.caller] > PER_REPLICA_MAX:
             raise ResourceExhausted(
                 f"{request.caller} is at its limit of {PER_REPLICA_MAX} connections through the proxy",
@@ -145,12 +145,12 @@ class ServiceProxy:
         namespace = self._home(request.caller)
         ways = self._reach.find(namespace, request.host, request.port)
         if ways is None:
-            return await self._roads.outside(self._reach.outside(namespace, request.host), request.port)
+            return await self._dialer.outside(self._reach.outside(namespace, request.host), request.port)
         if ways.sticky:
-            return await self._roads.to_service(namespace, ways.for_client(request.caller))
+            return await self._dialer.to_service(namespace, ways.for_client(request.caller))
         turn = (ways.service, request.port)
         self._turns[turn] += 1
-        return await self._roads.to_service(namespace, ways.beginning_with(self._turns[turn] - 1))
+        return await self._dialer.to_service(namespace, ways.beginning_with(self._turns[turn] - 1))
 
 
 async def _refuse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, answer: bytes) -> None:
@@ -159,6 +159,6 @@ async def _refuse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, an
     writer.write(answer)
     writer.write_eof()
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(_LEAVING_S):
+        async with asyncio.timeout(_DRAIN_TIMEOUT_S):
             while await reader.read(protocol.HEAD_BYTES_MAX):
                 pass

@@ -69,8 +69,8 @@ def capture(
         taking = _Capture(tree, freezer, writer, cache, progress)
         try:
             if ahead:
-                return taking.copy_roughly()
-            busy = taking.upload_still_files(stopped=stopped)
+                return taking.copy_live()
+            busy = taking.upload_idle_files(stopped=stopped)
             clones = stack.enter_context(contextlib.closing(reflinks.Clones(top)))
             stage = stack.enter_context(contextlib.closing(staging.Stage(work)))
             return taking.finish(busy, clones, stage)
@@ -78,24 +78,26 @@ def capture(
             progress.pause_ms = freezer.longest_pause_ms
 
 
+@dataclass(eq=False, repr=False)
 class _Capture:
-    def __init__(self, tree: Tree, freezer: Freezer, writer: SnapshotWriter, cache: FileCache, progress: Progress):
-        self._tree = tree
-        self._freezer = freezer
-        self._writer = writer
-        self._cache = cache
-        self._progress = progress
+    tree: Tree
+    freezer: Freezer
+    writer: SnapshotWriter
+    cache: FileCache
+    progress: Progress
+
+    def __post_init__(self) -> None:
         self._entries: list[Entry] = []
         self._inodes: dict[int, int] = {}  # the index of the first entry of each
 
-    def upload_still_files(self, *, stopped: bool) -> list[Found]:
+    def upload_idle_files(self, *, stopped: bool) -> list[Found]:
         """Uploads the files that are not changing, and returns those known to remain."""
         before_bytes, left = None, self._changed()
         for _ in range(ROUNDS_MAX):
             cost_bytes = sum(_allocated(status) + _FILE_COST_BYTES for _, _, status in left)
             if cost_bytes <= SMALL_BYTES or (before_bytes is not None and cost_bytes > 0.75 * before_bytes):
                 break
-            self._progress.begin("copying", sum(_allocated(status) for _, _, status in left))
+            self.progress.begin("copying", sum(_allocated(status) for _, _, status in left))
             barrier_ns = self._barrier()
             for parents, name, _status in left:
                 with self._opened(parents, name) as file:
@@ -106,13 +108,13 @@ class _Capture:
             before_bytes, left = cost_bytes, self._changed()
         return left
 
-    def copy_roughly(self) -> Reference:
-        self._progress.begin("copying", sum(_allocated(status) for _, _, status in self._changed()))
+    def copy_live(self) -> Reference:
+        self.progress.begin("copying", sum(_allocated(status) for _, _, status in self._changed()))
         try:
             barrier_ns = self._barrier()
         except FailedPrecondition:
             barrier_ns = 0  # nothing is remembered, so the next snapshot reads these files again
-        for parents, name, status in self._tree.walk(live=True):
+        for parents, name, status in self.tree.walk(live=True):
             # The last step of the move adds everything else, which takes no time to send.
             entry = Entry(parents, name, status.st_mode, status.st_uid, status.st_gid, status.st_mtime_ns)
             if stat.S_ISDIR(status.st_mode):
@@ -129,49 +131,49 @@ class _Capture:
         return self._write({INCOMPLETE: b""})
 
     def finish(self, busy: Sequence[Found], clones: reflinks.Clones, stage: staging.Stage) -> Reference:
-        self._progress.begin("pausing")
-        self._freezer.sync()
+        self.progress.begin("pausing")
+        self.freezer.sync()
         for parents, name, status in sorted(busy, key=lambda found: -_allocated(found[2])):
             if _allocated(status) < reflinks.FILE_BYTES_MIN:
                 break
             with self._opened(parents, name) as file:
                 if file is not None and not clones.add(file):
                     break
-        with self._freezer.frozen() as check:
+        with self.freezer.frozen() as check:
             barrier_ns = file_clock_ns()
             staged = list(self._list(clones, stage, check))
-            own_files = notes.read(self._tree)
-        self._progress.pause_ms = self._freezer.longest_pause_ms
-        self._progress.begin("uploading", sum(part.end - part.start for one in staged for part in one.segments))
+            own_files = notes.read(self.tree)
+        self.progress.pause_ms = self.freezer.longest_pause_ms
+        self.progress.begin("uploading", sum(part.end - part.start for one in staged for part in one.segments))
         for one in staged:
             try:
                 one.entry.pieces = self._upload(one.segments)
             finally:
                 clones.check()
             clones.release(one.status.st_ino)
-            self._cache.put(one.status, one.entry.pieces, barrier_ns=barrier_ns)
+            self.cache.put(one.status, one.entry.pieces, barrier_ns=barrier_ns)
         return self._write(own_files)
 
     def _barrier(self) -> int:
-        self._freezer.sync()
-        with self._freezer.frozen():
+        self.freezer.sync()
+        with self.freezer.frozen():
             return file_clock_ns()
 
     def _upload_live(self, file: int, status: os.stat_result, barrier_ns: int) -> list[Piece]:
         pieces = self._upload([Segment(*each, file, each[0]) for each in data_ranges(file, status.st_size)])
-        self._cache.put(status, pieces, barrier_ns=barrier_ns)
+        self.cache.put(status, pieces, barrier_ns=barrier_ns)
         return pieces
 
     def _write(self, own_files: Mapping[str, bytes]) -> Reference:
-        self._progress.files = len(self._entries) - 1
-        self._progress.size_bytes = sum(piece.size for entry in self._entries for piece in entry.pieces)
-        snapshot = self._writer.finish(self._entries, own_files)
-        self._cache.save(self._inodes)
+        self.progress.files = len(self._entries) - 1
+        self.progress.size_bytes = sum(piece.size for entry in self._entries for piece in entry.pieces)
+        snapshot = self.writer.finish(self._entries, own_files)
+        self.cache.save(self._inodes)
         return snapshot
 
     def _list(self, clones: reflinks.Clones, stage: staging.Stage, check: Callable[[], None]) -> Iterator[_Staged]:
         """While the file system is frozen."""
-        for parents, name, status in self._tree.walk(live=False):
+        for parents, name, status in self.tree.walk(live=False):
             index, mode = len(self._entries), status.st_mode
             if index % 64 == 0:
                 check()
@@ -182,15 +184,15 @@ class _Capture:
             if (first := self._inodes.setdefault(status.st_ino, index)) != index:
                 entry.link = first
                 continue
-            entry.xattrs = self._tree.xattrs(parents, name)
+            entry.xattrs = self.tree.xattrs(parents, name)
             if stat.S_ISLNK(mode):
-                entry.target = os.readlink(name, dir_fd=self._tree.directory(parents))
+                entry.target = os.readlink(name, dir_fd=self.tree.directory(parents))
             elif stat.S_ISREG(mode):
                 entry.size = status.st_size
                 if (pieces := self._uploaded(status)) is not None:
                     entry.pieces = pieces
                     continue
-                file = self._tree.open(parents, name)
+                file = self.tree.open(parents, name)
                 try:
                     segments = stage.add(file, status.st_size, clone=clones.get(status.st_ino), check=check)
                 finally:
@@ -198,20 +200,20 @@ class _Capture:
                 yield _Staged(entry, status, segments)
 
     def _changed(self) -> list[Found]:
-        files = (found for found in self._tree.walk(live=True) if stat.S_ISREG(found[2].st_mode))
+        files = (found for found in self.tree.walk(live=True) if stat.S_ISREG(found[2].st_mode))
         return list({found[2].st_ino: found for found in files if self._uploaded(found[2]) is None}.values())
 
     def _uploaded(self, status: os.stat_result) -> Sequence[Piece] | None:
-        pieces = self._cache.get(status) if status.st_size else ()
-        return pieces if pieces is not None and all(piece.id in self._writer.locations for piece in pieces) else None
+        pieces = self.cache.get(status) if status.st_size else ()
+        return pieces if pieces is not None and all(piece.id in self.writer.locations for piece in pieces) else None
 
     def _upload(self, segments: Sequence[Segment]) -> list[Piece]:
         def counted(run: Sequence[Segment]) -> Iterator[bytes]:
             for block in staging.read(run):
-                self._progress.done_bytes += len(block)
+                self.progress.done_bytes += len(block)
                 yield block
 
-        return [piece for run in staging.runs(segments) for piece in self._writer.add(counted(run), run[0].start)]
+        return [piece for run in staging.runs(segments) for piece in self.writer.add(counted(run), run[0].start)]
 
     @contextlib.contextmanager
     def _opened(self, parents: Parents, name: bytes) -> Iterator[int | None]:
@@ -219,7 +221,7 @@ class _Capture:
         file = None
         try:
             try:
-                file = self._tree.open(parents, name)
+                file = self.tree.open(parents, name)
             except OSError as error:
                 if error.errno not in CHANGED:
                     raise

@@ -59,8 +59,8 @@ class Freezer:
     def frozen(self) -> Iterator[Callable[[], None]]:
         """Gives a function to call often, which ends the block once the volume is no longer frozen. Raises
         FailedPrecondition (PauseExceeded) unless it was frozen throughout, and OSError."""
-        word, value = self._ask(b"%f\n" % (self._pause_ms_max / 1000))
-        if word == "failed":
+        status, value = self._ask(b"%f\n" % (self._pause_ms_max / 1000))
+        if status == "failed":
             raise OSError(int(value), f"cannot freeze its file system: {os.strerror(int(value))}")
 
         answered = select.poll()
@@ -74,11 +74,11 @@ class Freezer:
             with contextlib.suppress(_Thawed):
                 yield check
         finally:
-            word, value = self._ask(b"\n")
+            status, value = self._ask(b"\n")
             self.longest_pause_ms = max(self.longest_pause_ms, 1, round(float(value) * 1000))
-            if word != "held":  # also explains any error of the block, which then saw files change
+            if status != "held":  # also explains any error of the block, which then saw files change
                 raise FailedPrecondition(
-                    f"the changes could not be set aside within the longest allowed pause of {self._pause_ms_max} ms; "
+                    f"the changes could not be staged within the longest allowed pause of {self._pause_ms_max} ms; "
                     "writes have resumed",
                     reason="PauseExceeded",
                     remedy="raise maxPause, or take the snapshot when the workload writes less",
@@ -87,13 +87,13 @@ class Freezer:
     def _ask(self, request: bytes) -> tuple[str, str]:
         with contextlib.suppress(BrokenPipeError):
             self._requests.write(request)
-        word, _, value = self._answers.readline().decode().strip().partition(" ")
-        if not word:
+        status, _, value = self._answers.readline().decode().strip().partition(" ")
+        if not status:
             self._guard.wait()
             if freeze_guard.is_mount_root(self._top):
                 freeze_guard.thaw(self._top)
             raise FailedPrecondition("the process that froze the volume was killed", reason="SnapshotInterrupted")
-        return word, value
+        return status, value
 
 
 class _Thawed(Exception):

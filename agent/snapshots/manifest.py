@@ -109,11 +109,11 @@ def decode(lines: Iterable[bytes], locations: dict[str, Location]) -> list[Entry
     above: list[tuple[Parents, set[bytes]]] = [((), set())]  # the open directories, and the names in each
     for line in lines:
         try:
-            said = json.loads(line)
-            depth = number(said["d"], min(len(above) - 1, DEPTH_MAX), least=1 if entries else 0)
+            fields = json.loads(line)
+            depth = number(fields["d"], min(len(above) - 1, DEPTH_MAX), least=1 if entries else 0)
             del above[depth + 1 :]
             parents, names = above[depth]
-            entry = _entry(said, parents, entries, locations)
+            entry = _entry(fields, parents, entries, locations)
             if entry.name in names or len(entries) >= ENTRIES_MAX:
                 raise ValueError
             if not entries and (entry.name != ROOT or not stat.S_ISDIR(entry.mode)):
@@ -129,10 +129,10 @@ def decode(lines: Iterable[bytes], locations: dict[str, Location]) -> list[Entry
     return entries
 
 
-def decode_pieces(said: Any, size: int, locations: dict[str, Location]) -> list[Piece]:
+def decode_pieces(fields: Any, size: int, locations: dict[str, Location]) -> list[Piece]:
     """In order, and within `size`. Raises ValueError, TypeError."""
     pieces, end = [], 0
-    for offset, length, chunk_id, pack, pack_offset, stored in said:
+    for offset, length, chunk_id, pack, pack_offset, stored in fields:
         end = number(offset, size, least=end) + number(length, CHUNK_BYTES, least=1)
         if end > size or not DIGEST.fullmatch(chunk_id) or not PACK.fullmatch(pack):
             raise ValueError
@@ -147,27 +147,27 @@ def number(value: Any, most: int, *, least: int = 0) -> int:
     return value
 
 
-def _entry(said: Any, parents: Parents, earlier: Sequence[Entry], locations: dict[str, Location]) -> Entry:
-    name = _string(said["n"], 255)
+def _entry(fields: Any, parents: Parents, earlier: Sequence[Entry], locations: dict[str, Location]) -> Entry:
+    name = _string(fields["n"], 255)
     if b"/" in name or name in (b".", b".."):
         raise ValueError
-    if "h" in said:
-        first = earlier[number(said["h"], len(earlier) - 1)]
+    if "h" in fields:
+        first = earlier[number(fields["h"], len(earlier) - 1)]
         if stat.S_ISDIR(first.mode) or first.link is not None:
             raise ValueError
-        return Entry(parents, name, first.mode, link=said["h"])
+        return Entry(parents, name, first.mode, link=fields["h"])
     entry = Entry(
-        parents, name, number(said["m"], 0o177777), number(said["u"], 2**32 - 2), number(said["g"], 2**32 - 2)
+        parents, name, number(fields["m"], 0o177777), number(fields["u"], 2**32 - 2), number(fields["g"], 2**32 - 2)
     )
-    entry.mtime_ns, entry.atime_ns = (number(said[key], _TIME_NS_MAX, least=-_TIME_NS_MAX) for key in "ta")
-    entry.xattrs = {_string(key, 255): value.encode("latin-1") for key, value in said.get("x", {}).items()}
+    entry.mtime_ns, entry.atime_ns = (number(fields[key], _TIME_NS_MAX, least=-_TIME_NS_MAX) for key in "ta")
+    entry.xattrs = {_string(key, 255): value.encode("latin-1") for key, value in fields.get("x", {}).items()}
     if stat.S_IFMT(entry.mode) not in _TYPES or not all(map(is_kept, entry.xattrs)):
         raise ValueError
     if stat.S_ISLNK(entry.mode):
-        entry.target = _string(said["l"], 4095)
+        entry.target = _string(fields["l"], 4095)
     elif stat.S_ISREG(entry.mode):
-        entry.size = number(said.get("s", 0), _OFFSET_MAX)
-        entry.pieces = decode_pieces(said.get("c", ()), entry.size, locations)
+        entry.size = number(fields.get("s", 0), _OFFSET_MAX)
+        entry.pieces = decode_pieces(fields.get("c", ()), entry.size, locations)
     return entry
 
 

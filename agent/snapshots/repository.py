@@ -110,11 +110,11 @@ class Repository:
                 remedy="upgrade the node",
             )
         try:
-            said = json.loads(self._unframe(stored))
+            document = json.loads(self._unframe(stored))
             locations: dict[str, Location] = {}
-            pieces = manifest.decode_pieces(said["manifest"], manifest.BYTES_MAX, locations)
-            packs = {name: manifest.number(size, 2**32) for name, size in said["packs"].items()}
-            notes = {name: text.encode("latin-1") for name, text in said["notes"].items()}
+            pieces = manifest.decode_pieces(document["manifest"], manifest.BYTES_MAX, locations)
+            packs = {name: manifest.number(size, 2**32) for name, size in document["packs"].items()}
+            notes = {name: text.encode("latin-1") for name, text in document["notes"].items()}
         except (ValueError, LookupError, TypeError, AttributeError, RecursionError, struct.error):
             raise damaged(f"{snapshot.object_name} is invalid") from None
         return Root(pieces, locations, packs, notes)
@@ -139,7 +139,7 @@ class Repository:
                 start = offset - locations[ids[0]].offset
                 plain = self._decrypt(data[start : start + size], sizes[chunk_id], PACKS + pack)
                 if self.chunk_id(plain) != chunk_id:
-                    raise damaged(f"{PACKS}{pack} has another chunk than the file list names")
+                    raise damaged(f"{PACKS}{pack} contains a chunk that does not match the file list")
                 yield chunk_id, plain
 
         with ThreadPoolExecutor(TRANSFERS) as threads:
@@ -243,12 +243,12 @@ class SnapshotWriter:
         self._flush(running_max=0)
         packs = {self.locations[piece.id].pack for entry in entries for piece in entry.pieces}
         packs |= {self.locations[piece.id].pack for piece in listed}
-        said = {
+        document = {
             "manifest": manifest.encode_pieces(listed, self.locations),
             "packs": {pack: self._pack_sizes[pack] for pack in sorted(packs)},
             "notes": {name: data.decode("latin-1") for name, data in sorted(notes.items())},
         }
-        plain, stored = json.dumps(said, separators=(",", ":")).encode(), bytearray(_MAGIC + _FORMAT)
+        plain, stored = json.dumps(document, separators=(",", ":")).encode(), bytearray(_MAGIC + _FORMAT)
         for start in range(0, len(plain), CHUNK_BYTES):
             chunk = self._repository.cipher.encrypt(data := plain[start : start + CHUNK_BYTES])
             stored += _FRAME.pack(len(data), len(chunk)) + chunk

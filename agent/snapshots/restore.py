@@ -13,6 +13,7 @@ import stat
 import time
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -72,50 +73,52 @@ def restore(repository: Repository, top: int, work: Path, *, snapshot: Reference
         cache.save(inodes)
 
 
+@dataclass(eq=False, repr=False)
 class _Restore:
-    def __init__(self, repository: Repository, tree: Tree, second: Tree, cache: FileCache, entries: Sequence[Entry]):
-        self._repository = repository
-        self._tree = tree
-        self._second = second  # for calls that need two directories
-        self._cache = cache
-        self._entries = entries
-        self._wanted = {entry.path: entry for entry in entries}
-        self._contents = {tuple(entry.pieces) for entry in entries if entry.pieces}
+    repository: Repository
+    tree: Tree
+    second: Tree  # for calls that need two directories
+    cache: FileCache
+    entries: Sequence[Entry]
+
+    def __post_init__(self) -> None:
+        self._wanted = {entry.path: entry for entry in self.entries}
+        self._contents = {tuple(entry.pieces) for entry in self.entries if entry.pieces}
         self._spares: dict[tuple[Piece, ...], bytes] = {}
         self._taken: set[int] = set()  # inodes that an entry has
 
     def remove_extras(self) -> None:
         """Before anything is written, because the volume may have no space for both."""
         self.remove((), _SPARE)
-        os.mkdir(_SPARE, 0o700, dir_fd=self._tree.top)
+        os.mkdir(_SPARE, 0o700, dir_fd=self.tree.top)
         extras = []
-        for parents, name, status in self._tree.walk(live=False):
+        for parents, name, status in self.tree.walk(live=False):
             entry = self._wanted.get((*parents, name))
             if entry is None or stat.S_IFMT(entry.mode) != stat.S_IFMT(status.st_mode):
                 extras.append((parents, name, status))
         for parents, name, status in reversed(extras):
-            content = tuple(self._cache.get(status) or ())
-            directory = self._tree.directory(parents)
+            content = tuple(self.cache.get(status) or ())
+            directory = self.tree.directory(parents)
             if stat.S_ISDIR(status.st_mode):
                 os.rmdir(name, dir_fd=directory)
             elif content in self._contents and content not in self._spares and status.st_nlink == 1:
                 spare = self._spares[content] = b"%d" % len(self._spares)
-                os.rename(name, spare, src_dir_fd=directory, dst_dir_fd=self._second.directory((_SPARE,)))
+                os.rename(name, spare, src_dir_fd=directory, dst_dir_fd=self.second.directory((_SPARE,)))
             else:
                 os.unlink(name, dir_fd=directory)
 
     def remove(self, parents: Parents, name: bytes) -> None:
         """A directory that has only files, if it exists."""
         with contextlib.suppress(FileNotFoundError):
-            for child in self._tree.names((*parents, name)):
-                os.unlink(child, dir_fd=self._tree.directory((*parents, name)))
-            os.rmdir(name, dir_fd=self._tree.directory(parents))
+            for child in self.tree.names((*parents, name)):
+                os.unlink(child, dir_fd=self.tree.directory((*parents, name)))
+            os.rmdir(name, dir_fd=self.tree.directory(parents))
 
     def create(self, entry: Entry) -> Sequence[Piece]:
         """Returns the pieces that are still to be written."""
-        directory, name = self._tree.directory(entry.parents), entry.name
+        directory, name = self.tree.directory(entry.parents), entry.name
         try:
-            status = self._tree.status(entry.parents, name)
+            status = self.tree.status(entry.parents, name)
         except FileNotFoundError:
             status = None
         if status is not None and not self._can_stay(entry, status):
@@ -124,7 +127,7 @@ class _Restore:
         missing: Sequence[Piece] = ()
         if status is None:
             missing = self._make(entry, directory)
-            status = self._tree.status(entry.parents, name)
+            status = self.tree.status(entry.parents, name)
         elif stat.S_ISREG(entry.mode) and entry.link is None:
             missing = self._compare(entry, status)
         self._taken.add(status.st_ino)
@@ -132,16 +135,16 @@ class _Restore:
 
     def _can_stay(self, entry: Entry, status: os.stat_result) -> bool:
         if entry.link is not None:
-            first = self._entries[entry.link]
-            return status.st_ino == self._second.status(first.parents, first.name).st_ino
-        if stat.S_ISLNK(entry.mode) and os.readlink(self._tree.link_path(entry.parents, entry.name)) != entry.target:
+            first = self.entries[entry.link]
+            return status.st_ino == self.second.status(first.parents, first.name).st_ino
+        if stat.S_ISLNK(entry.mode) and os.readlink(self.tree.link_path(entry.parents, entry.name)) != entry.target:
             return False
         return status.st_ino not in self._taken  # two names that were hard links may be separate files by now
 
     def _make(self, entry: Entry, directory: int) -> Sequence[Piece]:
         if entry.link is not None:
-            first = self._entries[entry.link]
-            source = self._second.directory(first.parents)
+            first = self.entries[entry.link]
+            source = self.second.directory(first.parents)
             os.link(first.name, entry.name, src_dir_fd=source, dst_dir_fd=directory, follow_symlinks=False)
         elif stat.S_ISDIR(entry.mode):
             os.mkdir(entry.name, 0o700, dir_fd=directory)
@@ -151,17 +154,17 @@ class _Restore:
             os.mknod(entry.name, stat.S_IFMT(entry.mode) | 0o600, 0, dir_fd=directory)
         else:
             if (spare := self._spares.pop(tuple(entry.pieces), None)) is not None:
-                os.rename(spare, entry.name, src_dir_fd=self._second.directory((_SPARE,)), dst_dir_fd=directory)
-            with _opened(self._tree, entry, os.O_CREAT) as file:
+                os.rename(spare, entry.name, src_dir_fd=self.second.directory((_SPARE,)), dst_dir_fd=directory)
+            with _opened(self.tree, entry, os.O_CREAT) as file:
                 os.ftruncate(file, entry.size)
             return entry.pieces if spare is None else ()
         return ()
 
     def _compare(self, entry: Entry, status: os.stat_result) -> Sequence[Piece]:
-        known = self._cache.get(status)
+        known = self.cache.get(status)
         if known == entry.pieces and status.st_size == entry.size:
             return ()
-        with _opened(self._tree, entry) as file:
+        with _opened(self.tree, entry) as file:
             os.ftruncate(file, entry.size)
             covered = [(piece.offset, piece.offset + piece.size) for piece in entry.pieces]
             for start, end in without(data_ranges(file, entry.size), covered):
@@ -171,7 +174,7 @@ class _Restore:
                 piece
                 for piece in entry.pieces
                 if piece not in present
-                if self._repository.chunk_id(os.pread(file, piece.size, piece.offset)) != piece.id
+                if self.repository.chunk_id(os.pread(file, piece.size, piece.offset)) != piece.id
             ]
 
 

@@ -44,7 +44,7 @@ class Stage:
         for start, end in changed:
             if self.size_bytes + end - start > self._bytes_max:
                 raise FailedPrecondition(
-                    "the node's disk has no space to set the changed files aside",
+                    "the node's disk has no space to stage the changed files",
                     reason="NodeDiskFull",
                     remedy="free space in the agent's data directory",
                 )

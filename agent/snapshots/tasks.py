@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import dataclasses
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from dataclasses import KW_ONLY, dataclass
 from typing import Any, Final, Protocol
 
 import structlog
@@ -62,23 +63,18 @@ class NodeVolumes(Protocol):
     def replicas(self) -> Iterable[ReplicaState]: ...
 
 
+@dataclass(eq=False, repr=False)
 class VolumeTasks:
     """The snapshot tasks of one agent. Event loop only. `gateway` returns the URL of this node's own S3 gateway."""
 
-    def __init__(
-        self,
-        volumes: NodeVolumes,
-        store: VolumeStore,
-        runtime: Runtime,
-        *,
-        call: Call,
-        gateway: Callable[[], Awaitable[str]],
-    ) -> None:
-        self._volumes = volumes
-        self._store = store
-        self._runtime = runtime
-        self._call = call
-        self._gateway = gateway
+    volumes: NodeVolumes
+    store: VolumeStore
+    runtime: Runtime
+    _: KW_ONLY
+    call: Call
+    gateway: Callable[[], Awaitable[str]]
+
+    def __post_init__(self) -> None:
         self._workers = asyncio.Semaphore(WORKERS_MAX)
         self._busy: dict[str, asyncio.Event] = {}  # by volume uid: set when its task has ended
 
@@ -88,16 +84,16 @@ class VolumeTasks:
         running: dict[str, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as group:
             while True:
-                for task_id in sorted(running.keys() - self._volumes.tasks.keys()):
+                for task_id in sorted(running.keys() - self.volumes.tasks.keys()):
                     running.pop(task_id).cancel()
-                for task in self._volumes.tasks.values():
+                for task in self.volumes.tasks.values():
                     if task.id not in running:
                         running[task.id] = group.create_task(self._serve(task))
-                await self._volumes.changed()
+                await self.volumes.changed()
 
     def _thaw_all(self) -> None:
         """An earlier agent may have been killed together with its worker and the guard."""
-        for mount in self._store.mounts():
+        for mount in self.store.mounts():
             with contextlib.suppress(OSError):
                 if freezer.thaw(mount):
                     log.warning("volume.thawed", uid=mount.parent.name)
@@ -120,8 +116,8 @@ class VolumeTasks:
         TRANSFERRED.labels(kind).inc(progress.transferred_bytes)
         if progress.pause_ms:
             PAUSE_SECONDS.observe(progress.pause_ms / 1000)
-        say = log.warning if progress.reason else log.info
-        say("volume_task.ended", task=task.id, kind=kind, uid=task.volume_uid, **dataclasses.asdict(progress))
+        log_result = log.warning if progress.reason else log.info
+        log_result("volume_task.ended", task=task.id, kind=kind, uid=task.volume_uid, **dataclasses.asdict(progress))
         while True:  # for as long as it is listed: even a recorded result is lost if the coordinators are restored
             recorded = await self._report(task, state, progress)
             await asyncio.sleep(10 * REPORT_INTERVAL_S if recorded else _RETRY_S)
@@ -144,13 +140,13 @@ class VolumeTasks:
     async def _work(self, task: VolumeTask, progress: Progress) -> None:
         progress.begin("opening the repository")
         location, key = await self._open(task, progress)
-        while obstacle := self._volumes.task_obstacle(task):
+        while obstacle := self.volumes.task_obstacle(task):
             progress.begin(obstacle)
-            await self._volumes.changed()
+            await self.volumes.changed()
         progress.begin("starting")
-        uid, store = task.volume_uid, self._store
+        uid, store = task.volume_uid, self.store
         if task.prune is not None:
-            await launcher.run_worker(self._volumes.tasks.get(task.id, task), location, key, None, progress)
+            await launcher.run_worker(self.volumes.tasks.get(task.id, task), location, key, None, progress)
         elif task.restore is not None:
             root = task.restore.snapshot.root
             if (mount := await run_to_completion(asyncio.to_thread(store.begin_restore, uid, root))) is not None:
@@ -159,9 +155,9 @@ class VolumeTasks:
         elif task.capture is not None:
             async with store.pinned(uid, name=store.describe(uid)) as data:
                 command = task.capture.hook
-                if command is not None and (found := hook.place(command, uid, self._volumes.replicas())) is not None:
+                if command is not None and (found := hook.place(command, uid, self.volumes.replicas())) is not None:
                     progress.begin("running the hook")
-                    await hook.run(command, self._runtime, replica_id=found[0], container=found[1])
+                    await hook.run(command, self.runtime, replica_id=found[0], container=found[1])
                 await launcher.run_worker(task, location, key, data.parent, progress)
         else:
             raise FailedPrecondition("this agent does not know the task", reason="FeatureMissing", remedy="upgrade it")
@@ -169,7 +165,7 @@ class VolumeTasks:
     async def _open(self, task: VolumeTask, progress: Progress) -> tuple[S3Location, bytes]:
         while True:
             try:
-                said = await self._call("OpenVolumeTask", pb.OpenVolumeTaskRequest(task_id=task.id))
+                response = await self.call("OpenVolumeTask", pb.OpenVolumeTaskRequest(task_id=task.id))
                 break
             except CloudlessError as error:
                 if not error.retryable and error.reason != "TaskNotAssigned":
@@ -177,9 +173,11 @@ class VolumeTasks:
                 progress.message = error.message
                 await asyncio.sleep(_RETRY_S)
         progress.message = ""
-        endpoint = said.endpoint or await self._gateway()
+        endpoint = response.endpoint or await self.gateway()
         named = ("bucket", "access_key_id", "secret_access_key", "prefix", "region", "ca_pem")
-        return S3Location(endpoint=endpoint, **{name: getattr(said, name) for name in named}), said.repository_key
+        return S3Location(
+            endpoint=endpoint, **{name: getattr(response, name) for name in named}
+        ), response.repository_key
 
     async def _keep_reporting(self, task: VolumeTask, progress: Progress) -> None:
         while True:
@@ -187,11 +185,11 @@ class VolumeTasks:
             await self._report(task, VolumeTaskState.RUNNING, progress)
 
     async def _report(self, task: VolumeTask, state: VolumeTaskState, progress: Progress) -> bool:
-        capture = self._volumes.tasks.get(task.id, task).capture
+        capture = self.volumes.tasks.get(task.id, task).capture
         status = VolumeTaskStatus(task.id, state, epoch=capture.epoch if capture else 0, **dataclasses.asdict(progress))
         request = pb.ReportVolumeTaskRequest(status=to_proto(status, pb.VolumeTaskStatus))
         try:
-            return bool((await self._call("ReportVolumeTask", request)).recorded)
+            return bool((await self.call("ReportVolumeTask", request)).recorded)
         except CloudlessError as error:
             log.debug("volume_task.not_reported", task=task.id, cause=error.message)
             return False

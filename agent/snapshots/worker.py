@@ -17,6 +17,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable
+from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -39,39 +40,40 @@ _REPORT_INTERVAL_S: Final = 1.0
 _DESCRIPTORS: Final = 16384
 
 
-class PatientObjects:
+@dataclass(eq=False, repr=False)
+class RetryingObjects:
     """Retries each request while the endpoint is unavailable, and counts the bytes that it writes, or with
     `reading` those that it reads."""
 
-    def __init__(
-        self, objects: Objects, progress: Progress, *, reading: bool = False, patience_s: float = PATIENCE_S
-    ) -> None:
-        self._reading = reading
-        self._objects = objects
-        self._progress = progress
-        self._patience_s = patience_s
+    objects: Objects
+    progress: Progress
+    _: KW_ONLY
+    reading: bool = False
+    patience_s: float = PATIENCE_S
+
+    def __post_init__(self) -> None:
         self._lock = threading.Lock()
 
     def put(self, name: str, data: bytes) -> None:
-        self._retried(lambda: self._objects.put(name, data))
-        if not self._reading:
+        self._retried(lambda: self.objects.put(name, data))
+        if not self.reading:
             self._count(data)
 
     def get(self, name: str, *, bytes_max: int, offset: int | None = None) -> bytes:
-        data = self._retried(lambda: self._objects.get(name, bytes_max=bytes_max, offset=offset))
-        if self._reading:
+        data = self._retried(lambda: self.objects.get(name, bytes_max=bytes_max, offset=offset))
+        if self.reading:
             self._count(data)
         return data
 
     def delete(self, name: str) -> None:
-        self._retried(lambda: self._objects.delete(name))
+        self._retried(lambda: self.objects.delete(name))
 
     def sizes(self, prefix: str = "") -> dict[str, int]:
-        return self._retried(lambda: self._objects.sizes(prefix))
+        return self._retried(lambda: self.objects.sizes(prefix))
 
     def _count(self, data: bytes) -> None:
         with self._lock:
-            self._progress.transferred_bytes += len(data)
+            self.progress.transferred_bytes += len(data)
 
     def _retried(self, request: Callable[[], T]) -> T:
         started_s, backoff = time.monotonic(), Backoff(first_s=0.25, max_s=5.0)
@@ -79,18 +81,18 @@ class PatientObjects:
             try:
                 result = request()
             except (Unavailable, PermissionDenied) as error:
-                if time.monotonic() - started_s >= (self._patience_s if error.retryable else _DENIED_S):
+                if time.monotonic() - started_s >= (self.patience_s if error.retryable else _DENIED_S):
                     raise
-                self._progress.message = error.message
+                self.progress.message = error.message
                 time.sleep(backoff.fail())
             else:
-                self._progress.message = ""
+                self.progress.message = ""
                 return result
 
 
 def run(job: dict[str, Any], progress: Progress) -> None:
     """Raises CloudlessError, OSError."""
-    objects = PatientObjects(
+    objects = RetryingObjects(
         S3Directory(S3Location(**job["location"])), progress, reading=job["task"]["restore"] is not None
     )
     repository, task = Repository(objects, bytes.fromhex(job["key"])), job["task"]

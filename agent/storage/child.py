@@ -30,7 +30,7 @@ class Child:
         self.metrics = ""  # its latest, in Prometheus' text format
         self.failure = ""  # its last error message
         self._process, self._input, self._output = process, process.stdin, process.stdout
-        self._told: Orders | None = None
+        self._sent: Orders | None = None
         self._answered = asyncio.Event()
         self.ended = asyncio.create_task(self._read())  # its result is the exit status
 
@@ -49,8 +49,8 @@ class Child:
         return child
 
     def tell(self, latest: Orders) -> None:
-        if latest != self._told and self._write(orders.line(latest)):
-            self._told = latest
+        if latest != self._sent and self._write(orders.line(latest)):
+            self._sent = latest
 
     def memory_bytes(self) -> int:
         """Resident or swapped out, without mapped files, which the kernel can drop; 0 if the process has ended."""
@@ -84,7 +84,7 @@ class Child:
     async def _read(self) -> int:
         async for line in self._output:
             with contextlib.suppress(msgspec.DecodeError):
-                said = msgspec.json.decode(line, type=dict[str, str])
-                self.metrics, self.failure = said.get("metrics", self.metrics), said.get("failure", "")
+                message = msgspec.json.decode(line, type=dict[str, str])
+                self.metrics, self.failure = message.get("metrics", self.metrics), message.get("failure", "")
                 self._answered.set()
         return await self._process.wait()

@@ -31,8 +31,8 @@ class StorageFirewall:
         """Cheap to repeat. `s3` are addresses on the bridge; `chunk_port` is 0 if there is none."""
         async with self._writing:
             now_s, isolation = asyncio.get_running_loop().time(), self._isolation
-            anew = (s3, chunk_port) != self._allowed
-            if not anew and now_s < self._due_s:
+            replace = (s3, chunk_port) != self._allowed
+            if not replace and now_s < self._due_s:
                 return
             self._allowed, self._due_s = (s3, chunk_port), now_s + _CHECK_INTERVAL_S
             ports = sorted({(isolation.bridge, port) for _, port in s3})
@@ -43,7 +43,7 @@ class StorageFirewall:
                     if isolation.held():
                         await isolation.write()
                 await run_to_completion(
-                    asyncio.to_thread(host_firewall.open_storage, isolation.bridge, ports, anew=anew)
+                    asyncio.to_thread(host_firewall.allow_storage_ports, isolation.bridge, ports, replace=replace)
                 )
             except (CloudlessError, OSError) as error:
                 if str(error) != self._failure:

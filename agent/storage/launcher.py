@@ -71,7 +71,7 @@ class StorageLauncher:
         self._config = config
         self._machine = hashlib.sha256(boot_id.encode()).hexdigest()[:16] if boot_id else ""
         self._wanted = self._gateway = False
-        self._told = asyncio.Event()
+        self._role_assigned = asyncio.Event()
         self._local: dict[str, socket.socket] = {}  # by host
         self._opening = asyncio.Lock()
         self._bound: dict[str, tuple[str, int]] = {}  # of the running process, by role
@@ -83,7 +83,7 @@ class StorageLauncher:
         """Sets the storage role that a coordinator assigned."""
         self._wanted, self._gateway = wanted, is_gateway
         if wanted:
-            self._told.set()
+            self._role_assigned.set()
 
     def features(self, capacity_bytes: int) -> tuple[Feature, ...]:
         if problem := support.missing() or self._problem:
@@ -130,8 +130,8 @@ class StorageLauncher:
                     self._bound = {}
                     await self._open_firewall()  # closes the chunk server's port
                 while not self._wanted or support.missing():
-                    self._told.clear()
-                    await self._told.wait()
+                    self._role_assigned.clear()
+                    await self._role_assigned.wait()
                 began_s = loop.time()
                 try:
                     cause = await self._run_once(facts)

@@ -163,7 +163,12 @@ class StorageNode:
             usable = self._tls.usable(self._orders.s3_endpoints)
             if refused := [url for url in self._orders.s3_endpoints if url not in usable]:
                 remedy = "use other names in storage.s3_advertise, or set storage.s3_certificate_file"
-                log.error("storage.names_refused", endpoints=refused, cause="they are a coordinator's", remedy=remedy)
+                log.error(
+                    "storage.names_refused",
+                    endpoints=refused,
+                    cause="these names belong to a coordinator",
+                    remedy=remedy,
+                )
             self._view.report_due.set()
 
 

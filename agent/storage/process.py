@@ -38,7 +38,7 @@ class _OwnMetrics:
         return (each for each in REGISTRY.collect() if each.name.startswith(("cloudless_storage_", "cloudless_s3_")))
 
 
-def _say(**message: str) -> None:
+def _send(**message: str) -> None:
     with contextlib.suppress(OSError):
         sys.stdout.buffer.write(orders.line(message))
         sys.stdout.buffer.flush()
@@ -91,7 +91,7 @@ async def _run() -> None:
     async def listen() -> None:
         async for line in lines:
             if line == orders.METRICS:
-                _say(metrics=generate_latest(_OwnMetrics()).decode())
+                _send(metrics=generate_latest(_OwnMetrics()).decode())
             else:
                 node.obey(msgspec.json.decode(line, type=Orders))
 
@@ -110,10 +110,10 @@ def main() -> int:
     try:
         uvloop.run(_run())
     except (CloudlessError, OSError) as error:
-        _say(failure=str(error))
+        _send(failure=str(error))
         return 1
     except MemoryError:
-        _say(failure="it ran out of memory; see storage.memory_limit")
+        _send(failure="it ran out of memory; see storage.memory_limit")
         return 1
     return 0
 

@@ -329,11 +329,11 @@ class VolumeStore:
         if uid not in self._records:
             path = self._directory(uid) / _RECORD
             try:
-                said = json.loads(path.read_bytes())
-                namespace, name, kind = (str(said[key]) for key in ("namespace", "name", "filesystem"))
+                fields = json.loads(path.read_bytes())
+                namespace, name, kind = (str(fields[key]) for key in ("namespace", "name", "filesystem"))
                 if kind not in (filesystems.XFS, filesystems.EXT4):
                     raise ValueError(kind)
-                self._records[uid] = _Record(namespace, name, kind, int(said["size_bytes"]), int(said["epoch"]))
+                self._records[uid] = _Record(namespace, name, kind, int(fields["size_bytes"]), int(fields["epoch"]))
             except (ValueError, LookupError, TypeError):
                 raise OSError(errno.EINVAL, f"{path} is damaged") from None
         return self._records[uid]

@@ -261,34 +261,34 @@ class Decoder:
             self._meta, self._meta_size = kind, size
             self._wanted = size + len(padding(size))
             return None
-        said, self._next = self._next, {}
-        entry = self._entry(block, kind, size, said)
-        if kind != _SPARSE and not any(key.startswith(_GNU_SPARSE) for key in said):
-            return self._begun(entry)
+        pax, self._next = self._next, {}
+        entry = self._entry(block, kind, size, pax)
+        if kind != _SPARSE and not any(key.startswith(_GNU_SPARSE) for key in pax):
+            return self._start_content(entry)
         if not self._takes_sparse or entry.kind is not Kind.FILE:
             raise BadArchive("sparse files are not supported")
-        return self._mapped(_Map(entry, block, said))
+        return self._mapped(_Map(entry, block, pax))
 
     def _mapped(self, found: _Map) -> Entry | None:
         self._map = None if found.is_complete else found
-        return self._begun(found.entry()) if found.is_complete else None
+        return self._start_content(found.entry()) if found.is_complete else None
 
-    def _begun(self, entry: Entry) -> Entry:
+    def _start_content(self, entry: Entry) -> Entry:
         self._content, self._skip = entry.size, len(padding(entry.size))
         self._in_file = entry.kind is Kind.FILE
         return entry if self._in_file else replace(entry, size=0)
 
-    def _entry(self, block: bytes, kind: bytes, size: int, said: dict[str, str]) -> Entry:
-        if "size" in said:
-            size = _decimal(said["size"])
-        before_1970 = said.get("mtime", "").startswith("-")
+    def _entry(self, block: bytes, kind: bytes, size: int, pax: dict[str, str]) -> Entry:
+        if "size" in pax:
+            size = _decimal(pax["size"])
+        before_1970 = pax.get("mtime", "").startswith("-")
         mtime_s = _number(block[136:148], "time")
-        if "mtime" in said:
-            mtime_s = 0 if before_1970 else _decimal(said["mtime"].partition(".")[0])
+        if "mtime" in pax:
+            mtime_s = 0 if before_1970 else _decimal(pax["mtime"].partition(".")[0])
         if size > _SIZE_MAX:
             raise BadArchive(f"a file is too large: {size} bytes")
-        path = said.get("GNU.sparse.name") or said.get("path") or _ustar_name(block)
-        target = said.get("linkpath") or _text(block[157:257])
+        path = pax.get("GNU.sparse.name") or pax.get("path") or _ustar_name(block)
+        target = pax.get("linkpath") or _text(block[157:257])
         if not path or len(_bytes(path)) > NAME_BYTES_MAX or len(_bytes(target)) > NAME_BYTES_MAX:
             raise BadArchive("a name is empty or too long")
         if "\0" in path + target:
@@ -301,12 +301,12 @@ class Decoder:
             size=size,
             mtime_s=min(mtime_s, _OCTAL_MAX),
             target=target,
-            uid=_id(said.get("uid"), block[108:116]),
-            gid=_id(said.get("gid"), block[116:124]),
+            uid=_id(pax.get("uid"), block[108:116]),
+            gid=_id(pax.get("gid"), block[116:124]),
             special=_special(kind, mode, block),
-            mtime_ns=_time_ns(said.get("mtime", "")),
-            atime_ns=_time_ns(said.get("atime", "")),
-            xattrs=tuple((_xattr_name(key), _bytes(value)) for key, value in said.items() if key.startswith(_XATTR)),
+            mtime_ns=_time_ns(pax.get("mtime", "")),
+            atime_ns=_time_ns(pax.get("atime", "")),
+            xattrs=tuple((_xattr_name(key), _bytes(value)) for key, value in pax.items() if key.startswith(_XATTR)),
         )
         return replace(entry, kind=Kind.DIRECTORY) if entry.kind is Kind.FILE and path.endswith("/") else entry
 
@@ -332,7 +332,7 @@ class _Map:
     """Collects the map of a sparse file. It is in the pax header (formats 0.0 and 0.1), in the first blocks of the
     content (1.0), or in the header and the blocks after it (old GNU)."""
 
-    def __init__(self, entry: Entry, block: bytes, said: dict[str, str]) -> None:
+    def __init__(self, entry: Entry, block: bytes, pax: dict[str, str]) -> None:
         self.is_complete = False
         self._entry, self._stored_bytes = entry, entry.size
         self._numbers: list[int] = []  # offset, length, offset, ...
@@ -343,11 +343,11 @@ class _Map:
             self._size = _number(block[483:495], "size")
             self._add_old(block[386:483])
             return
-        self._size = _decimal(said.get("GNU.sparse.realsize") or said.get("GNU.sparse.size", ""))
-        if "GNU.sparse.map" in said:
-            self._numbers, self.is_complete = [_decimal(each) for each in said["GNU.sparse.map"].split(",")], True
-        elif said.get("GNU.sparse.major") != "1":
-            raise BadArchive("the format of a sparse file is not known")
+        self._size = _decimal(pax.get("GNU.sparse.realsize") or pax.get("GNU.sparse.size", ""))
+        if "GNU.sparse.map" in pax:
+            self._numbers, self.is_complete = [_decimal(each) for each in pax["GNU.sparse.map"].split(",")], True
+        elif pax.get("GNU.sparse.major") != "1":
+            raise BadArchive("a sparse file has an unknown format")
 
     def add(self, block: bytes) -> None:
         if self._is_old:

@@ -13,6 +13,7 @@ import secrets
 import stat
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import KW_ONLY, dataclass
 from typing import Final
 
 from cloudless.archive import metadata
@@ -29,7 +30,7 @@ _PAGE_BYTES: Final = 4096
 _COPY_BYTES: Final = 1 << 20
 _CLOSED_FOLDERS_MAX: Final = 100_000
 # Errors that affect a single entry: it is skipped, and the rest is copied.
-_OF_THE_NAME: Final = frozenset(
+_ENTRY_ERRORS: Final = frozenset(
     {
         errno.EACCES, errno.EPERM, errno.EROFS, errno.EEXIST, errno.EISDIR, errno.ENOTDIR, errno.ENOTEMPTY,
         errno.ELOOP, errno.ENAMETOOLONG, errno.EINVAL, errno.ETXTBSY, errno.EBUSY, errno.ENOENT, errno.ENXIO,
@@ -46,6 +47,7 @@ class Owners(enum.Enum):
     DIRECTORY = "directory"  # the owner of the file that is replaced, or else of the directory
 
 
+@dataclass(eq=False, repr=False)
 class Unpacker:
     """Extracts an archive. Call `feed` with its data, then `finish`, or `abandon` to remove the partial file.
 
@@ -53,31 +55,24 @@ class Unpacker:
     is not empty, the first component must equal it. `mode_mask` selects the permission bits to keep. `inward` is for
     untrusted archives: it skips symbolic links that could point outside the extracted tree, and hard links, which could
     refer to any existing file. `exact`, for root on Linux, restores everything that a snapshot keeps.
+    `base` is an open directory, which the caller closes.
     """
 
-    def __init__(
-        self,
-        base: int,
-        *,
-        rename: str | None = None,
-        only: str = "",
-        mode_mask: int = 0o7777,
-        inward: bool = False,
-        owners: Owners = Owners.PROCESS,
-        exact: bool = False,
-    ) -> None:
-        """`base` is an open directory, which the caller closes."""
+    base: int
+    _: KW_ONLY
+    rename: str | None = None
+    only: str = ""
+    mode_mask: int = 0o7777
+    inward: bool = False
+    owners: Owners = Owners.PROCESS
+    exact: bool = False
+
+    def __post_init__(self) -> None:
         self.report = Report()
-        self._base = base
-        self._rename = rename
-        self._one_name = rename is not None or bool(only)  # entries share one top-level name
-        self._mode_mask = mode_mask
-        self._inward = inward
-        self._owners = owners
-        self._exact = exact
+        self._one_name = self.rename is not None or bool(self.only)  # entries share one top-level name
         self._unfinished: list[tuple[tuple[str, ...], Entry]] = []  # with `exact`: directories above the current entry
         self._decoder = Decoder(sparse=True)
-        self._first = only
+        self._first = self.only
         self._file: _File | None = None
         self._held: tuple[tuple[str, ...], int] | None = None  # the last directory opened
         self._closed: list[tuple[tuple[str, ...], int]] = []  # directories that get their final mode at the end
@@ -104,7 +99,7 @@ class Unpacker:
                 os.fchmod(own, mode)
                 os.close(own)
             except OSError as error:
-                self._left_out("/".join(path), error)
+                self._skip_entry("/".join(path), error)
         self._release()
         return self.report
 
@@ -128,24 +123,24 @@ class Unpacker:
                 self._folder(path, entry)
             elif entry.kind is Kind.FILE:
                 parent = self._open(path[:-1])
-                self._file = _File(path[-1], entry, *self._access(parent, path[-1], entry), exact=self._exact)
+                self._file = _File(path[-1], entry, *self._access(parent, path[-1], entry), exact=self.exact)
                 self._file.open(parent)  # only now, so that `abandon` can find the file
             elif entry.kind is Kind.SYMLINK:
                 self._symlink(path, entry)
             elif entry.kind is Kind.HARDLINK:
                 self._hardlink(path, entry.target)
-            elif self._exact and entry.special:
+            elif self.exact and entry.special:
                 self._special(path, entry)
             else:
                 self.report.leave_out("/".join(path), "not a file, directory or link")
         except OSError as error:
             self._file = None
-            self._left_out("/".join(path), error)
+            self._skip_entry("/".join(path), error)
 
     def _updates_folder(self, entry: Entry) -> bool:
         """Whether an existing directory gets the entry's owner and mode. Only a backup does this, and is recognised by
         its access times; a plain `tar c .` must not take the volume away from its containers' user."""
-        return self._exact and entry.kind is Kind.DIRECTORY and entry.atime_ns is not None
+        return self.exact and entry.kind is Kind.DIRECTORY and entry.atime_ns is not None
 
     def _finish_folders(self, following: tuple[str, ...] | None) -> None:
         """Sets a directory's times and default ACL once all its contents have been written."""
@@ -157,7 +152,7 @@ class Unpacker:
             try:
                 metadata.restore(self._open(path, make=False), entry)
             except OSError as error:
-                self._left_out("/".join(path) or ".", error)
+                self._skip_entry("/".join(path) or ".", error)
 
     def _special(self, path: tuple[str, ...], entry: Entry) -> None:
         parent = self._open(path[:-1])
@@ -171,9 +166,9 @@ class Unpacker:
 
     def _access(self, parent: int, name: str, entry: Entry) -> tuple[int, tuple[int, int] | None]:
         """The mode and owner of a new entry. An owner of None means this process."""
-        mode = entry.mode & self._mode_mask
-        if self._owners is not Owners.DIRECTORY:
-            return mode, (entry.uid, entry.gid) if self._owners is Owners.ARCHIVE else None
+        mode = entry.mode & self.mode_mask
+        if self.owners is not Owners.DIRECTORY:
+            return mode, (entry.uid, entry.gid) if self.owners is Owners.ARCHIVE else None
         model = os.fstat(parent)
         if model.st_mode & _SHARED == _SHARED:
             mode |= _SHARED | 0o050 if entry.kind is Kind.DIRECTORY else 0o060
@@ -187,7 +182,7 @@ class Unpacker:
         self._first = self._first or path[0]
         if path[0] != self._first:
             raise BadArchive(f"the archive has a second top-level entry, {path[0]!r}, besides {self._first!r}")
-        return path if self._rename is None else (self._rename, *path[1:])
+        return path if self.rename is None else (self.rename, *path[1:])
 
     def _write(self, data: bytes) -> None:
         if self._file is None:
@@ -207,7 +202,7 @@ class Unpacker:
             file.complete()
         except OSError as error:
             self._file = None
-            self._left_out(file.name, error)
+            self._skip_entry(file.name, error)
             return
         self._file = None
         self.report.files += 1
@@ -222,7 +217,7 @@ class Unpacker:
             os.close(os.open(path[-1], _FOLDER, dir_fd=parent))  # raises for a non-directory or a symlink
             self._unfinished += [(path, entry)] if self._updates_folder(entry) else []
             return
-        self._unfinished += [(path, entry)] if self._exact else []
+        self._unfinished += [(path, entry)] if self.exact else []
         made = os.open(path[-1], _READABLE_FOLDER, dir_fd=parent)
         try:
             if owner is not None:
@@ -235,13 +230,13 @@ class Unpacker:
 
     def _symlink(self, path: tuple[str, ...], entry: Entry) -> None:
         target = entry.target
-        if self._inward and not _leads_inward(path[1:] if self._one_name else path, target):
+        if self.inward and not _stays_inside(path[1:] if self._one_name else path, target):
             self.report.leave_out("/".join(path), f"a link to {target!r}, which is outside the directory")
             return
         parent = self._open(path[:-1])
         _, owner = self._access(parent, path[-1], entry)
         _place(parent, path[-1], lambda temporary: os.symlink(target, temporary, dir_fd=parent))
-        if self._exact:
+        if self.exact:
             _restore(parent, path[-1], entry)
         elif owner is not None:
             os.chown(path[-1], *owner, dir_fd=parent, follow_symlinks=False)
@@ -251,7 +246,7 @@ class Unpacker:
         source = self._renamed(parts(target))
         if not source:
             raise BadArchive(f"invalid link target {target!r}")
-        if self._inward:  # a hard link to a symlink at another depth could point outside
+        if self.inward:  # a hard link to a symlink at another depth could point outside
             self.report.leave_out("/".join(path), f"a hard link to {target!r}")
             return
         folder = os.dup(self._open(source[:-1], make=False))
@@ -272,7 +267,7 @@ class Unpacker:
         """Opens a directory, creating missing ones if `make` is set. The descriptor is valid until the next call."""
         if self._held is not None and self._held[0] == path:
             return self._held[1]
-        here = os.dup(self._base)
+        here = os.dup(self.base)
         try:
             for name in path:
                 try:
@@ -281,7 +276,7 @@ class Unpacker:
                     if not make:
                         raise
                     os.mkdir(name, 0o755, dir_fd=here)
-                    if self._owners is not Owners.PROCESS:
+                    if self.owners is not Owners.PROCESS:
                         above = os.fstat(here)
                         os.chown(name, above.st_uid, above.st_gid, dir_fd=here, follow_symlinks=False)
                     below = os.open(name, _FOLDER, dir_fd=here)
@@ -299,8 +294,8 @@ class Unpacker:
             os.close(self._held[1])
             self._held = None
 
-    def _left_out(self, path: str, error: OSError) -> None:
-        if error.errno not in _OF_THE_NAME:
+    def _skip_entry(self, path: str, error: OSError) -> None:
+        if error.errno not in _ENTRY_ERRORS:
             raise error
         why = "a link or a file of another type is in the way" if error.errno in (errno.ELOOP, errno.ENOTDIR) else ""
         self.report.leave_out(path, why or error.strerror or str(error))
@@ -467,7 +462,7 @@ def _temporary(name: str) -> str:
     return f".{name.encode('utf-8', 'replace').decode()[:40]}.{secrets.token_hex(8)}.cloudless"
 
 
-def _leads_inward(path: tuple[str, ...], target: str) -> bool:
+def _stays_inside(path: tuple[str, ...], target: str) -> bool:
     """Whether a symlink at `path` stays inside the target directory, given that all other links do. Its target may have
     `..` only at the start, where the parents are real directories, and never above the top. `path` is empty if the link
     would replace the target directory itself."""

@@ -122,7 +122,7 @@ class BackupS3Config:
 
 @dataclasses.dataclass(frozen=True)
 class BackupConfig:
-    """Scheduled backups, which each coordinator makes of what it has."""
+    """Scheduled backups, which each coordinator makes of its own copy of the state."""
 
     interval_ms: int = setting(
         12 * 3_600_000, "Interval between scheduled backups; 0: no scheduled backups.", kinds.DURATION_OR_NONE
@@ -205,7 +205,7 @@ class SchedulerConfig:
 
 @dataclasses.dataclass(frozen=True)
 class NetworkConfig:
-    """Address plan of the fabric: chosen to miss what homes, Docker, podman, k3s and Kubernetes use."""
+    """Address plan of the fabric: avoids the ranges of home networks, Docker, podman, k3s and Kubernetes."""
 
     replicas: str = setting(
         "10.160.0.0/11",

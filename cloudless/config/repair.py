@@ -21,13 +21,14 @@ class RepairConfig:
     delay_max_ms: int = setting(
         72 * _HOUR_MS, "The same for a device that is usually absent for longer, or if many holders vanish together."
     )
-    rate_bytes: int = setting(32 * 2**20, "Bytes per second that one holder fetches for repair at most.")
+    rate_bytes: int = setting(32 * 2**20, "Maximum bytes per second that one holder fetches for repair.")
     scrub_interval_ms: int = setting(
         30 * 24 * _HOUR_MS, "Interval at which each holder verifies its chunks; 0: on request.", kinds.DURATION_OR_NONE
     )
-    scrub_rate_bytes: int = setting(8 * 2**20, "Bytes per second that a scrub reads at most.")
+    scrub_rate_bytes: int = setting(8 * 2**20, "Maximum bytes per second that a scrub reads.")
     collection_interval_ms: int = setting(
-        _HOUR_MS, "Least interval between sweeps for garbage; an upload of one object or part may take this long."
+        _HOUR_MS,
+        "Minimum interval between garbage collection sweeps; an upload of one object or part may take this long.",
     )
     trash_retention_ms: int = setting(
         72 * _HOUR_MS, "How long holders keep discarded chunks while they have space; at least two backup intervals."

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from dataclasses import KW_ONLY, dataclass
 
 import structlog
 from prometheus_client import Gauge
@@ -25,6 +26,7 @@ RETRY_DELAY_MS_MIN = 1_000
 RETRY_DELAY_MS_MAX = 60_000
 
 
+@dataclass(eq=False, repr=False)
 class Renewer:
     """Keeps one member's certificate valid.
 
@@ -38,48 +40,41 @@ class Renewer:
     certificate must stay usable if a response is lost.
     """
 
-    def __init__(
-        self,
-        credentials: Credentials,
-        *,
-        renew: Callable[[bytes], Awaitable[tuple[bytes, int]]],
-        save: Callable[[Credentials], None],
-        on_renewed: Callable[[Credentials], None],
-        clock: Clock,
-        jitter: Callable[[], float],
-    ) -> None:
-        self.credentials = credentials
-        self._renew = renew
-        self._save = save
-        self._on_renewed = on_renewed
-        self._clock = clock
-        self._jitter = jitter
+    credentials: Credentials
+    _: KW_ONLY
+    renew: Callable[[bytes], Awaitable[tuple[bytes, int]]]
+    save: Callable[[Credentials], None]
+    on_renewed: Callable[[Credentials], None]
+    clock: Clock
+    jitter: Callable[[], float]
+
+    def __post_init__(self) -> None:
         self._obtained_at_ms: int | None = None  # monotonic; None: before this process
         self._behind = False  # whether the certificate was not yet valid by the wall clock when it arrived
-        self._spread = jitter()
-        self._asked = False
+        self._spread = self.jitter()
+        self._forced = False
         self._unsaved: Credentials | None = None  # the latest credentials, until they are saved
 
     def renew_soon(self) -> None:
         """Makes the certificate due regardless of its age. `run` renews it within a minute."""
-        self._asked = True
+        self._forced = True
 
     def delay_ms(self) -> int:
         """How long until the certificate is due, 0 when it is: by whichever clock comes first."""
-        if self._asked:
+        if self._forced:
             return 0
         life_ms = self.credentials.expires_at_ms - self.credentials.not_before_ms
         # Up to a twentieth of the life early.
         early_ms = int(life_ms * 0.05 * self._spread)
-        now_ms = self._clock.now_ms()
+        now_ms = self.clock.now_ms()
         wall_ms = self.credentials.renew_at_ms - early_ms - now_ms
-        of_future = now_ms < self.credentials.not_before_ms
-        if of_future and not self._behind:
+        not_yet_valid = now_ms < self.credentials.not_before_ms
+        if not_yet_valid and not self._behind:
             return 0  # the clock was ahead or is wrong, so the age is unknown
         if self._obtained_at_ms is None:
             return max(0, wall_ms)
-        age_ms = self._clock.monotonic_ms() - self._obtained_at_ms
-        if of_future:  # the CA's clock may have been ahead
+        age_ms = self.clock.monotonic_ms() - self._obtained_at_ms
+        if not_yet_valid:  # the CA's clock may have been ahead
             return max(0, life_ms // 10 - age_ms)
         own_ms = life_ms * 2 // 3 - early_ms - age_ms
         return max(0, life_ms // 10 - age_ms, min(wall_ms, own_ms))
@@ -98,7 +93,7 @@ class Renewer:
                 await asyncio.sleep(min(delay_ms, LOOK_INTERVAL_MS) / 1000)
                 continue
             try:
-                await self._renew_at_least_here()
+                await self._renew_even_if_unsaved()
                 attempt = 0
             except Exception as error:
                 retry_ms = exponential_delay(attempt, first=RETRY_DELAY_MS_MIN, limit=RETRY_DELAY_MS_MAX)
@@ -115,15 +110,15 @@ class Renewer:
                     retry_in_ms=retry_ms,
                     expires_at_ms=self.credentials.expires_at_ms,
                 )
-                await asyncio.sleep(retry_ms * (0.75 + 0.5 * self._jitter()) / 1000)
+                await asyncio.sleep(retry_ms * (0.75 + 0.5 * self.jitter()) / 1000)
 
     async def renew_now(self) -> Credentials:
         """One renewal: request, verify, save, notify. Raises what `renew` and `save` raise, and Unauthenticated when
         the answer is for another id or key; the current credentials then stay."""
         key = load_key_pem(self.credentials.key_pem)
-        chain_pem, _ = await self._renew(make_csr(key, self.credentials.spiffe_id))
+        chain_pem, _ = await self.renew(make_csr(key, self.credentials.spiffe_id))
         self._unsaved = fresh = self.credentials.renewed(chain_pem)
-        await asyncio.to_thread(self._save, fresh)
+        await asyncio.to_thread(self.save, fresh)
         self._unsaved = None
         self._take(fresh)
         return fresh
@@ -132,15 +127,15 @@ class Renewer:
         """Saves and uses credentials that were obtained elsewhere, after a CA rotation. Raises what `save` raises."""
         if fresh == self.credentials:
             return
-        await asyncio.to_thread(self._save, fresh)
+        await asyncio.to_thread(self.save, fresh)
         self._unsaved = None
         if fresh.chain_pem != self.credentials.chain_pem:
             self._take(fresh)
         else:
             self.credentials = fresh
-            self._on_renewed(fresh)
+            self.on_renewed(fresh)
 
-    async def _renew_at_least_here(self) -> None:
+    async def _renew_even_if_unsaved(self) -> None:
         try:
             await self.renew_now()
         except OSError as error:
@@ -152,14 +147,14 @@ class Renewer:
     async def _save_late(self) -> None:
         if self._unsaved is not None:
             with suppress(OSError):  # already logged
-                await asyncio.to_thread(self._save, self._unsaved)
+                await asyncio.to_thread(self.save, self._unsaved)
                 self._unsaved = None
 
     def _take(self, fresh: Credentials) -> None:
         self.credentials = fresh
-        self._asked = False
-        self._obtained_at_ms = self._clock.monotonic_ms()
-        self._behind = self._clock.now_ms() < fresh.not_before_ms
-        self._spread = self._jitter()
+        self._forced = False
+        self._obtained_at_ms = self.clock.monotonic_ms()
+        self._behind = self.clock.now_ms() < fresh.not_before_ms
+        self._spread = self.jitter()
         log.info("certificate.renewed", id=str(fresh.spiffe_id), expires_at_ms=fresh.expires_at_ms)
-        self._on_renewed(fresh)
+        self.on_renewed(fresh)

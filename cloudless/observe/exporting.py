@@ -70,10 +70,10 @@ def configure(
     Raises FailedPrecondition if `tracing.otlp_endpoint` is set and the SDK is not installed.
     """
     endpoint = endpoint_of(config, environment)
-    beginnings = tracing.Beginnings(config.sample_ratio, config.spans_per_s)
+    sampler = tracing.Sampler(config.sample_ratio, config.spans_per_s)
     if not endpoint:
         if not isinstance(trace.get_tracer_provider(), trace.ProxyTracerProvider):
-            tracing.switch(beginnings)  # the launcher has already configured a provider
+            tracing.switch(sampler)  # the launcher has already configured a provider
         return lambda: None
     try:
         from opentelemetry.exporter.otlp.proto.grpc.trace_exporter import OTLPSpanExporter
@@ -91,15 +91,15 @@ def configure(
     attributes = {"service.version": __version__, "service.instance.id": instance}
     if not environment.get("OTEL_SERVICE_NAME"):
         attributes["service.name"] = service
-    # Sampling happens before a span is created, in `tracing.Beginnings`.
+    # Sampling happens before a span is created, in `tracing.Sampler`.
     provider = TracerProvider(
         resource=Resource.create({name: value for name, value in attributes.items() if value}),
         shutdown_on_exit=False,
     )
     exporter = OTLPSpanExporter(endpoint=endpoint, timeout=timeout_s)
-    provider.add_span_processor(BatchSpanProcessor(_said_once(exporter, endpoint, tell)))
+    provider.add_span_processor(BatchSpanProcessor(_with_outage_reports(exporter, endpoint, tell)))
     trace.set_tracer_provider(provider)
-    tracing.switch(beginnings)
+    tracing.switch(sampler)
 
     def stop() -> None:
         tracing.switch(None)
@@ -112,41 +112,41 @@ def configure(
     return stop
 
 
-def _said_once(exporter: SpanExporter, endpoint: str, tell: Tell) -> SpanExporter:
+def _with_outage_reports(exporter: SpanExporter, endpoint: str, tell: Tell) -> SpanExporter:
     """Wraps the exporter to report only the start and the end of an outage, not each failed batch."""
     from opentelemetry.sdk.trace.export import SpanExporter, SpanExportResult
 
-    words = _Words.instead_of_the_librarys()
+    handler = _LastMessage.install()
 
-    class SaidOnce(SpanExporter):
-        away = False
+    class OutageReporter(SpanExporter):
+        failing = False
 
         def export(self, spans: Any) -> SpanExportResult:
             result = exporter.export(spans)
-            away = result is not SpanExportResult.SUCCESS
-            if away != self.away:
-                self.away = away
-                tell(endpoint, words.last if away else "")
+            failing = result is not SpanExportResult.SUCCESS
+            if failing != self.failing:
+                self.failing = failing
+                tell(endpoint, handler.last if failing else "")
             return result
 
         def shutdown(self) -> None:
             exporter.shutdown()
 
-    return SaidOnce()
+    return OutageReporter()
 
 
-class _Words(logging.Handler):
+class _LastMessage(logging.Handler):
     """Keeps only the library's last log message. Its lines would otherwise be mixed into the JSON log, one per batch
     and, with a full queue, one per span."""
 
     last = "the collector does not accept spans"
 
     @classmethod
-    def instead_of_the_librarys(cls) -> _Words:
-        words = cls(logging.WARNING)
+    def install(cls) -> _LastMessage:
+        handler = cls(logging.WARNING)
         library = logging.getLogger("opentelemetry")
-        library.handlers, library.propagate = [words], False
-        return words
+        library.handlers, library.propagate = [handler], False
+        return handler
 
     def emit(self, record: logging.LogRecord) -> None:
         if record.name.startswith("opentelemetry.exporter"):

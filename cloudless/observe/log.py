@@ -105,7 +105,7 @@ def spell_out(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> Mu
     return event
 
 
-class _Lines(structlog.PrintLogger):
+class _SafePrinter(structlog.PrintLogger):
     """Drops lines that cannot be written, as with a full disk or a closed pipe, so that logging never fails the
     caller."""
 
@@ -152,6 +152,6 @@ def configure(config: LogConfig, component: str, *, stream: TextIO | None = None
             *final,
         ],
         wrapper_class=structlog.make_filtering_bound_logger(_LEVELS[config.level]),
-        logger_factory=lambda *_: _Lines(out),
+        logger_factory=lambda *_: _SafePrinter(out),
         cache_logger_on_first_use=False,
     )

@@ -66,21 +66,21 @@ async def serve(
     Raises InvalidArgument for a bad address, FailedPrecondition when the port is taken.
     """
     BUILD_INFO.info({"version": version()})
-    disable_created_metrics()  # type: ignore[no-untyped-call]  # a series more for each counter, that nobody looks at
+    disable_created_metrics()  # type: ignore[no-untyped-call]  # they add an unused series to each counter
     if not config.listen:
         return None
     host, separator, port = config.listen.rpartition(":")
     if not separator or not port.isascii() or not port.isdigit() or int(port) > 65535:
         raise InvalidArgument(f"metrics.listen {config.listen!r} is not HOST:PORT", reason="BadSetting")
 
-    under_way = 0
+    in_flight = 0
 
     async def handle(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        nonlocal under_way
-        if under_way >= _REQUESTS_AT_ONCE:
+        nonlocal in_flight
+        if in_flight >= _REQUESTS_AT_ONCE:
             writer.transport.abort()
             return
-        under_way += 1
+        in_flight += 1
         try:
             async with asyncio.timeout(_REQUEST_TIMEOUT_S) as deadline:
                 head = await reader.readuntil(b"\r\n\r\n")
@@ -102,7 +102,7 @@ async def serve(
         except (TimeoutError, asyncio.IncompleteReadError, asyncio.LimitOverrunError, OSError):
             pass  # a peer that does not finish its request gets no answer
         finally:
-            under_way -= 1
+            in_flight -= 1
             writer.transport.abort()  # a peer that does not read its answer is not waited for
 
     try:

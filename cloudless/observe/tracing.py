@@ -30,14 +30,14 @@ Attributes = Mapping[str, str | int]
 TRACEPARENT: Final = "traceparent"
 
 _W3C = TraceContextTextMapPropagator()
-_NOTHING = nullcontext(trace.INVALID_SPAN)
+_NO_SPAN = nullcontext(trace.INVALID_SPAN)
 # Placeholder for a span in an unsampled trace, so that its children are not sampled either.
 _UNTRACED = trace.set_span_in_context(trace.NonRecordingSpan(trace.SpanContext(1, 1, is_remote=False)), Context())
 
 _on = False
 
 
-class Beginnings:
+class Sampler:
     """Samples the traces that start in this process: a `ratio` of them, and none while the span rate exceeds
     `spans_per_s` (0: no limit). Traces that started elsewhere always continue, and count towards the rate. Any thread
     may call it; the counts need not be exact."""
@@ -71,13 +71,14 @@ class Beginnings:
         self._left -= 1
 
 
-_beginnings = Beginnings()
+Beginnings = Sampler  # its released name
+_sampler = Sampler()
 
 
-def switch(beginnings: Beginnings | None) -> None:
+def switch(beginnings: Sampler | None) -> None:
     """Enables tracing with this sampler, or disables it for None."""
-    global _on, _beginnings
-    _on, _beginnings = beginnings is not None, beginnings or _beginnings
+    global _on, _sampler
+    _on, _sampler = beginnings is not None, beginnings or _sampler
 
 
 def on() -> bool:
@@ -100,34 +101,34 @@ def span(
     means that the cause is untraced, so this span is untraced too.
     """
     if not _on:
-        return _NOTHING
+        return _NO_SPAN
     context = None
     if parent is not None:
-        context = _below(parent)
+        context = _parent_context(parent)
         if context is None:
-            return _Within(_UNTRACED)
+            return _Attached(_UNTRACED)
     elif not (around := trace.get_current_span().get_span_context()).trace_flags.sampled:
         if around.is_valid:
-            return _NOTHING
-        if not _beginnings.wanted():
-            return _Within(_UNTRACED)
-    _beginnings.count()
-    return _Current(tracer.start_span(name, context, kind, attributes, start_time=_before(took_s)))
+            return _NO_SPAN
+        if not _sampler.wanted():
+            return _Attached(_UNTRACED)
+    _sampler.count()
+    return _ActiveSpan(tracer.start_span(name, context, kind, attributes, start_time=_before(took_s)))
 
 
 def begin(tracer: trace.Tracer, name: str, attributes: Attributes | None = None, *, parent: str) -> trace.Span | None:
     """Starts a span without making it current; children refer to it by `traceparent`. The caller must `end` it. Returns
     None if `parent` is untraced."""
-    context = _below(parent) if _on else None
+    context = _parent_context(parent) if _on else None
     if context is None:
         return None
-    _beginnings.count()
+    _sampler.count()
     return tracer.start_span(name, context, attributes=attributes)
 
 
 def apart() -> AbstractContextManager[object]:
     """Detaches the block from the current span, for starting tasks that outlive it."""
-    return _Within(Context()) if _on else _NOTHING
+    return _Attached(Context()) if _on else _NO_SPAN
 
 
 def traceparent(of: trace.Span | None = None) -> str:
@@ -149,7 +150,7 @@ def exemplar(of: trace.Span | None = None) -> dict[str, str] | None:
     return {"trace_id": f"{context.trace_id:032x}"} if context.trace_flags.sampled else None
 
 
-def _below(parent: str) -> Context | None:
+def _parent_context(parent: str) -> Context | None:
     """The context for a child of `parent`; None if `parent` is empty, invalid or not sampled."""
     if not parent:
         return None
@@ -161,7 +162,7 @@ def _before(took_s: float) -> int | None:
     return time.time_ns() - int(took_s * 1e9) if took_s else None
 
 
-class _Current:
+class _ActiveSpan:
     """Makes a span current, and ends it on exit."""
 
     __slots__ = ("_span", "_token")
@@ -181,7 +182,7 @@ class _Current:
         self._span.end()
 
 
-class _Within:
+class _Attached:
     __slots__ = ("_context", "_token")
 
     def __init__(self, context: Context) -> None:

@@ -68,7 +68,7 @@ async def hub(folder: Path, count: int, rest_s: float) -> dict[str, float]:
             assert others.stdout is not None
             said = json.loads(others.stdout.readline())
             device, _kernel = device_pair()
-            fast = None if fastpath.why_slow() else fastpath.FastPath(device.fileno(), udp)
+            fast = None if fastpath.why_unavailable() else fastpath.FastPath(device.fileno(), udp)
             mesh = Mesh(shown, udp, mtu=1280, deliver=lambda _: None, refuse=lambda _: None, fast=fast)
             asyncio.get_running_loop().add_reader(udp.fileno(), mesh.read)
             gc.collect()

@@ -40,10 +40,10 @@ NAMES = 200
 LOSS_MAX = 0.05
 SWITCHED = "switched"
 DEFAULT = TracingConfig()
-STATES: dict[str, Callable[[], tracing.Beginnings | None]] = {
+STATES: dict[str, Callable[[], tracing.Sampler | None]] = {
     "off": lambda: None,
-    "on": lambda: tracing.Beginnings(DEFAULT.sample_ratio, DEFAULT.spans_per_s),
-    "every trace": tracing.Beginnings,
+    "on": lambda: tracing.Sampler(DEFAULT.sample_ratio, DEFAULT.spans_per_s),
+    "every trace": tracing.Sampler,
 }
 
 

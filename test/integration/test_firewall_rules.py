@@ -113,12 +113,12 @@ def test_the_agent_opens_dns_where_input_drops_and_removes_its_rules(on_host, ip
         sh(f"{iptables} -P INPUT DROP && {ip6tables} -P INPUT DROP")
         assert not arrives()
         for _ in range(2):
-            host_firewall.open_ways("br0")
+            host_firewall.allow_forwarding("br0")
         assert arrives()
         assert sh(f"{iptables} -S INPUT").count("--dport 53") == 2
         assert sh(f"{ip6tables} -S INPUT") == "-P INPUT DROP\n"
         assert diagnostics.other_firewalls(["br0"]) == ((), ())
-        host_firewall.close_ways("br0")
+        host_firewall.remove_rules("br0")
         assert sh(f"{iptables} -S INPUT") == "-P INPUT DROP\n"
 
     on_host(body)

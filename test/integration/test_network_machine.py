@@ -206,7 +206,7 @@ def test_where_iptables_drops_what_is_forwarded_replicas_are_let_through(on_mach
         await until(lambda: not host_firewall.closed_chains([BRIDGE]))
         assert host_firewall.closed_chains(["other"]) == ("ip filter FORWARD",)
         server, client, outside = machine.socket("one", 5000), machine.socket("two"), machine.socket("")
-        client.sendto(b"from a replica", (str(machine.networks._book.of("one")), 5000))
+        client.sendto(b"from a replica", (str(machine.networks._allocator.of("one")), 5000))
         assert server.recv(100) == b"from a replica"
         outside.sendto(b"from outside", (HERE, 9000))
         data, peer = server.recvfrom(100)
@@ -231,7 +231,7 @@ def test_so_they_are_where_that_is_the_older_filter_which_nftables_does_not_show
         sh("iptables-legacy -P FORWARD DROP", "iptables-legacy -A FORWARD -d 198.51.100.1 -j DROP")
         assert host_firewall.closed_chains([BRIDGE]) == ("iptables-legacy FORWARD",)
         for _ in range(2):
-            host_firewall.open_ways(BRIDGE)
+            host_firewall.allow_forwarding(BRIDGE)
         assert host_firewall.closed_chains([BRIDGE]) == ()
         assert host_firewall.closed_chains(["other"]) == ("iptables-legacy FORWARD",)
         listed = "iptables-legacy -S FORWARD"

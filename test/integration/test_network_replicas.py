@@ -24,11 +24,11 @@ from cloudless.agent.network import outlier_detection as silence
 from cloudless.agent.network.bridge import ReplicaNetworks
 from cloudless.agent.network.egress import denied
 from cloudless.agent.network.families import families, why_no_ipv6
-from cloudless.agent.network.isolation import Elsewhere, Isolation
+from cloudless.agent.network.isolation import Isolation, RemoteFabric
 from cloudless.agent.network.netlink import Netlink
 from cloudless.agent.network.nft import run as run_nft
-from cloudless.agent.network.node_ports import Entrances
-from cloudless.agent.network.outlier_detection import Silent
+from cloudless.agent.network.node_ports import NodePorts
+from cloudless.agent.network.outlier_detection import OutlierDetector
 from cloudless.agent.network.policies import Policies
 from cloudless.agent.network.ports import table_name
 from cloudless.agent.network.subnets import Subnets
@@ -403,22 +403,22 @@ def connect_from(network, replica, port):
 
 async def test_who_does_not_answer_gets_no_connections_and_who_waits_for_it_goes_to_another(network, monkeypatch):
     """A replica that its node takes for ready, and that this node does not reach."""
-    monkeypatch.setattr(silence, "_RESTS", 0.0)  # it looks often, however long a look takes on a busy machine
-    monkeypatch.setattr(silence, "_CLOSELY_RESTS", 0.0)
-    monkeypatch.setattr(silence, "_EVERY_S", 1.0)
+    monkeypatch.setattr(silence, "_PAUSE_FACTOR", 0.0)  # it looks often, however long a look takes on a busy machine
+    monkeypatch.setattr(silence, "_FAST_PAUSE_FACTOR", 0.0)
+    monkeypatch.setattr(silence, "_POLL_S", 1.0)
     names = ("mute", "well", "client")
     mute, well, _ = [str(await network.ensure(name, [], owner="shop/web")) for name in names]
     endpoints = (ServiceEndpoint("mute", "n", "", mute, (80,)), ServiceEndpoint("well", "n", "", well, (80,)))
     service = CatalogueService("shop", "web", "10.199.0.1", (ServicePort("", 80, "80"),), None, endpoints)
     changed, programmed = asyncio.Event(), asyncio.Event()
     here = IPv4Network("10.199.0.0/24")
-    silent = Silent(lambda: str(here), lambda: {mute, well}, changed.set)
+    silent = OutlierDetector(lambda: str(here), lambda: {mute, well}, changed.set)
 
     async def program():
         while True:
             wanted = backends_of([without(service, silent.addresses)])
             await asyncio.to_thread(run_nft, load_balancer.ruleset(network.bridge, here, wanted))
-            await silent.lead_anew()
+            await silent.reroute_pending()
             programmed.set()
             await changed.wait()
             changed.clear()
@@ -501,14 +501,14 @@ async def test_other_namespaces_are_kept_out_unless_a_service_lets_them_in(netwo
         with pytest.raises(TimeoutError):
             connect_as(network, "stranger", web, 80, friend)
 
-        network.isolation.learn(Elsewhere(opened={("shop", "games"): frozenset({f"{web} . tcp . 81"})}))
+        network.isolation.learn(RemoteFabric(opened={("shop", "games"): frozenset({f"{web} . tcp . 81"})}))
         await network.isolation.write()
         with pytest.raises(ConnectionRefusedError):
             ask_from(network, "stranger", web, 80)
         open_connection = partial(socket.create_connection, (str(web), 81), timeout=20)
         with namespaces.inside(network.namespace_path("stranger"), open_connection) as connection:
             assert connection.recv(100) == b"web"
-            network.isolation.learn(Elsewhere())
+            network.isolation.learn(RemoteFabric())
             await network.isolation.write()
             connection.sendall(b"still there")
             assert connection.recv(100) == b"still there"
@@ -524,7 +524,7 @@ async def test_replicas_of_other_nodes_are_let_in_once_it_is_known_whose_they_ar
         address = str(await other.ensure("client", [], owner="shop/jobs"))
         with serving(network, "web", 80):
             for known, reached in (({}, False), ({address: "games"}, False), ({address: "shop"}, True)):
-                network.isolation.learn(Elsewhere(replicas=known))
+                network.isolation.learn(RemoteFabric(replicas=known))
                 await network.isolation.write()
                 with contextlib.nullcontext() if reached else pytest.raises(TimeoutError):
                     assert ask_from(other, "client", web, 80, timeout=20 if reached else 0.3).startswith("web")
@@ -573,7 +573,7 @@ async def test_what_is_outside_follows_from_the_fabrics_networks(network, world)
         await network.ensure(replica, [], owner="shop/web", egress=egress)
 
     async def know(*inside):
-        network.isolation.learn(Elsewhere(inside=inside))
+        network.isolation.learn(RemoteFabric(inside=inside))
         await network.isolation.write()
 
     with serving(world, "site", 80), serving(world, "site", 81), serving(world, "site", 53, kind=socket.SOCK_DGRAM):
@@ -595,7 +595,7 @@ async def test_a_name_is_open_once_a_replica_was_told_where_it_leads(network, wo
     site = await world.ensure("site", [])
     only = Egress((EgressRule(host="*.example.com", ports=(80,)),))
     held = await network.ensure("held", [], owner="shop/web", egress=only)
-    network.isolation.learn(Elsewhere(inside=("192.0.2.0/24",)))
+    network.isolation.learn(RemoteFabric(inside=("192.0.2.0/24",)))
     await network.isolation.write()
     question = dns.read_query(b"\0\7\1\0\0\1\0\0\0\0\0\0" + dns.name(("www", "example", "com")) + b"\0\1\0\1")
     with serving(world, "site", 80), serving(world, "site", 81):
@@ -608,7 +608,7 @@ async def test_a_name_is_open_once_a_replica_was_told_where_it_leads(network, wo
         # An agent that begins anew goes on with what the kernel knows.
         again = Isolation(network.bridge)
         again.restore(network.isolation._residents)
-        again.learn(Elsewhere(inside=("192.0.2.0/24",)))
+        again.learn(RemoteFabric(inside=("192.0.2.0/24",)))
         await again.write()
         assert ask_from(network, "held", site, 80).startswith("site")
 
@@ -624,7 +624,7 @@ async def test_a_service_leads_outside_and_no_further_than_the_egress_of_who_ask
     await network.ensure("free", [], owner="games/any")
     await network.ensure("held", [], owner="shop/web", egress=Egress())
     await network.ensure("allowed", [], owner="shop/web", egress=Egress((EgressRule(site, (80,)),)))
-    network.isolation.learn(Elsewhere(services=str(addresses), inside=(str(addresses),)))
+    network.isolation.learn(RemoteFabric(services=str(addresses), inside=(str(addresses),)))
     await network.isolation.write()
     with serving(world, "site", 80):
         assert ask(virtual, 5432).startswith("site")
@@ -890,7 +890,7 @@ async def test_network_policies_have_the_semantics_of_kubernetes(clean, tmp_path
         at = {name: str(await network.ensure(name, [], owner=f"{name[0]}/w")) for name in ("xa", "xb", "xc", "ya")}
         ports = (ContainerPort("http", 80),)
         members = [CatalogueReplica(name, name[0], "", {"pod": name[1]}, ports) for name in at]
-        isolation.learn(Elsewhere(opened={("x", "y"): frozenset({f"{at['xa']} . tcp . 80"})}))
+        isolation.learn(RemoteFabric(opened={("x", "y"): frozenset({f"{at['xa']} . tcp . 80"})}))
         everyone = {"xb", "xc", "ya"}
         cases = [
             ([policy(ingress=[])], set()),
@@ -931,7 +931,7 @@ async def test_network_policies_have_the_semantics_of_kubernetes(clean, tmp_path
 async def test_a_node_port_moves_between_addresses_by_changes_alone(dual, unused_tcp_port):
     web = str(await dual.ensure("web", [], owner="shop/web"))
     endpoints = (ServiceEndpoint("web", "n", "", web, (80,)),)
-    here, entrances, before = IPv4Network("10.199.1.0/24"), Entrances(), {}
+    here, entrances, before = IPv4Network("10.199.1.0/24"), NodePorts(), {}
     loopback, four, six = "127.0.0.1", str(dual.gateway), dual.ipv6(dual.gateway)
 
     def answering():

@@ -13,6 +13,7 @@ import socket
 import struct
 import time
 from collections.abc import Callable, Collection, Coroutine
+from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any, Final, TypeAlias
@@ -25,7 +26,7 @@ from cloudless.agent.core.service_dns import Client, Names, Referral
 from cloudless.agent.core.service_names import zone_of
 from cloudless.agent.network.addresses import gateway
 from cloudless.agent.network.dns.upstream import Upstream
-from cloudless.agent.network.isolation import NameServers, Resident
+from cloudless.agent.network.isolation import AttachedReplica, NameServers
 from cloudless.aio.tasks import TaskSet, cancel_all
 from cloudless.errors import FailedPrecondition
 
@@ -47,30 +48,25 @@ _OWN_UPSTREAMS_MAX: Final = 256
 _FALLBACK_S: Final = 1.0  # a node without a link to its name servers still resolves services in time
 
 
-class _Shadowing(bytes):
+class _AliasAnswer(bytes):
     """A fabric answer for a name outside the fabric's zones. An alias must not open an egress rule for that name."""
 
 
+@dataclass(eq=False, repr=False)
 class Resolver:
-    """Answers on the gateway address of each network that it is told to `listen` for. Event loop only."""
+    """Answers on the gateway address of each network that it is told to `listen` for. Event loop only. `tell` is called
+    with a replica's address and an answer before it is sent; the coroutine that it returns, if any, is awaited
+    first."""
 
-    def __init__(
-        self,
-        names: Names,
-        upstream: Upstream,
-        *,
-        port: int = PORT,
-        tell: Tell = lambda *_: None,
-        resident_at: Callable[[str], Resident | None] = lambda _: None,
-    ) -> None:
-        """`tell` is called with a replica's address and an answer before it is sent; the coroutine that it returns, if
-        any, is awaited first."""
-        self._resident_at = resident_at
+    names: Names
+    upstream: Upstream
+    _: KW_ONLY
+    port: int = PORT
+    tell: Tell = lambda *_: None
+    resident_at: Callable[[str], AttachedReplica | None] = lambda _: None
+
+    def __post_init__(self) -> None:
         self._own_upstreams: dict[NameServers, Upstream] = {}
-        self.port = port
-        self._tell = tell
-        self._names = names
-        self._upstream = upstream
         self._networks: dict[IPv4Network, str] = {}  # the served networks, with the resolver's address in each
         self._tasks = TaskSet()
         self._connections = 0
@@ -133,22 +129,22 @@ class Resolver:
         try:
             # Ignore other sources, so that the node is neither an open resolver nor a flood amplifier.
             if IPv4Address(source) not in network:
-                raise ValueError("a stranger")
+                raise ValueError("the source is outside the network")
             query = dns.read_query(message)
         except ValueError:
             _BAD.inc()
             return None
-        resident = self._resident_at(source)
+        resident = self.resident_at(source)
         client = Client(resident.namespace if resident is not None else "", self._networks.get(network, ""))
         bytes_max = dns.MESSAGE_MAX if tcp else query.udp_bytes
-        found = self._names.answer(query, bytes_max=bytes_max, client=client)
+        found = self.names.answer(query, bytes_max=bytes_max, client=client)
         if isinstance(found, bytes):
             _LOCAL.inc()
-            return found if zone_of(query.labels) else _Shadowing(found)
+            return found if zone_of(query.labels) else _AliasAnswer(found)
         upstream = self._upstream_of(resident)
         if found is not None:
             return partial(self._complete, found, upstream, source, bytes_max)
-        fallback = self._names.unqualified(query, bytes_max=bytes_max, client=client)
+        fallback = self.names.unqualified(query, bytes_max=bytes_max, client=client)
         if fallback is None and (known := upstream.remembered(message)) is not None:
             _CACHED.inc()
             # It may have been cached from a TCP response, and be too long.
@@ -156,11 +152,11 @@ class Resolver:
         _ASKED.inc()
         return partial(self._ask, upstream, message, query, source, tcp=tcp, fallback=fallback)
 
-    def _upstream_of(self, resident: Resident | None) -> Upstream:
+    def _upstream_of(self, resident: AttachedReplica | None) -> Upstream:
         """A replica's own servers are asked from its own network, so its isolation and egress rules apply."""
         servers = resident.nameservers if resident is not None else None
         if servers is None:
-            return self._upstream
+            return self.upstream
         if servers not in self._own_upstreams:
             if len(self._own_upstreams) >= _OWN_UPSTREAMS_MAX:
                 del self._own_upstreams[next(iter(self._own_upstreams))]
@@ -176,36 +172,36 @@ class Resolver:
     ) -> bytes:
         """`fallback` is the answer for a name that the upstream servers do not know."""
         if fallback is None:
-            return await self._told(source, await upstream.ask(message, query, tcp=tcp))
+            return await self._after_egress_update(source, await upstream.ask(message, query, tcp=tcp))
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_FALLBACK_S):
                 found = await upstream.ask(message, query, tcp=tcp)
             if dns.read_foreign(found).code == dns.NO_ERROR:
-                return await self._told(source, found)
+                return await self._after_egress_update(source, found)
         return fallback
 
     async def _complete(self, referral: Referral, upstream: Upstream, source: str, bytes_max: int) -> bytes:
         message = dns.question(referral.target, referral.query.type)
         found = upstream.remembered(message) or await upstream.ask(message, dns.read_query(message), tcp=False)
-        return referral.completed(await self._told(source, found), bytes_max=bytes_max)
+        return referral.completed(await self._after_egress_update(source, found), bytes_max=bytes_max)
 
-    async def _told(self, source: str, found: bytes) -> bytes:
-        if (telling := self._telling(source, found)) is not None:
-            await telling
+    async def _after_egress_update(self, source: str, found: bytes) -> bytes:
+        if (update := self._egress_update(source, found)) is not None:
+            await update
         return found
 
-    def _telling(self, source: str, found: bytes) -> Coroutine[Any, Any, None] | None:
-        return None if isinstance(found, _Shadowing) else self._tell(source, found)
+    def _egress_update(self, source: str, found: bytes) -> Coroutine[Any, Any, None] | None:
+        return None if isinstance(found, _AliasAnswer) else self.tell(source, found)
 
     def datagram(self, message: bytes, source: str, network: IPv4Network, reply: Callable[[bytes], None]) -> None:
         found = self.answer(message, source, network, tcp=False)
         if isinstance(found, bytes):
-            if (telling := self._telling(source, found)) is None:
+            if (update := self._egress_update(source, found)) is None:
                 reply(found)
             elif len(self._tasks) < _TASKS_MAX:
-                self._tasks.spawn(self._reply_after(telling, found, reply))
+                self._tasks.spawn(self._reply_after(update, found, reply))
             else:
-                telling.close()  # overloaded: drop the query, and the client retries
+                update.close()  # overloaded: drop the query, and the client retries
         elif found is not None and len(self._tasks) < _TASKS_MAX:
             self._tasks.spawn(self._forward(found, reply))
 
@@ -213,9 +209,9 @@ class Resolver:
         reply(await pending())
 
     async def _reply_after(
-        self, telling: Coroutine[Any, Any, None], found: bytes, reply: Callable[[bytes], None]
+        self, update: Coroutine[Any, Any, None], found: bytes, reply: Callable[[bytes], None]
     ) -> None:
-        await telling
+        await update
         reply(found)
 
     async def _connection(
@@ -237,7 +233,7 @@ class Resolver:
                 found = self.answer(message, source, network, tcp=True)
                 if found is None:
                     return
-                found = await (self._told(source, found) if isinstance(found, bytes) else found())
+                found = await (self._after_egress_update(source, found) if isinstance(found, bytes) else found())
                 writer.write(struct.pack("!H", len(found)) + found)
                 async with asyncio.timeout(_IDLE_S):
                     await writer.drain()

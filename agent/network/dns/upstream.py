@@ -12,6 +12,7 @@ import socket
 import struct
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
+from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -66,24 +67,20 @@ class HostServers:
         return self._known
 
 
+@dataclass(eq=False, repr=False)
 class Upstream:
-    """Event loop only. `servers` gives IP addresses, asked one after the other."""
+    """Event loop only. `servers` gives IP addresses, asked one after the other. `namespace` is the network namespace to
+    ask from; None: the node's."""
 
-    def __init__(
-        self,
-        servers: Callable[[], Sequence[str]],
-        *,
-        now_s: Callable[[], float],
-        port: int = 53,
-        namespace: Path | None = None,
-    ) -> None:
-        """`namespace` is the network namespace to ask from; None: the node's."""
-        self._namespace = namespace
+    servers: Callable[[], Sequence[str]]
+    _: KW_ONLY
+    now_s: Callable[[], float]
+    port: int = 53
+    namespace: Path | None = None
+
+    def __post_init__(self) -> None:
         # One replica's server must not exhaust the shared resolver.
-        self._pending_max = _PENDING_MAX if namespace is None else _REPLICA_PENDING_MAX
-        self._servers = servers
-        self._now_s = now_s
-        self._port = port
+        self._pending_max = _PENDING_MAX if self.namespace is None else _REPLICA_PENDING_MAX
         # cached at, expires at
         self._cache: OrderedDict[bytes, tuple[bytes, dns.Foreign, float, float]] = OrderedDict()
         self._pending = 0
@@ -94,7 +91,7 @@ class Upstream:
         if found is None:
             return None
         answer, foreign, since_s, until_s = found
-        now_s = self._now_s()
+        now_s = self.now_s()
         if now_s >= until_s:
             del self._cache[message[2:]]
             return None
@@ -109,7 +106,7 @@ class Upstream:
             return dns.answer(query, code=dns.SERVER_FAILURE, authoritative=False)
         self._pending += 1
         try:
-            for server in (*self._servers(),) * _ROUNDS:
+            for server in (*self.servers(),) * _ROUNDS:
                 try:
                     async with asyncio.timeout(_ATTEMPT_S):
                         answer = await self._exchange(server, message, query, tcp=tcp)
@@ -131,7 +128,7 @@ class Upstream:
         lasting = foreign.code in (dns.NO_ERROR, dns.NO_SUCH_NAME) and not foreign.truncated and life_s > 0
         if not lasting or len(answer) > CACHE_BYTES_MAX:
             return
-        now_s = self._now_s()
+        now_s = self.now_s()
         self._cache[message[2:]] = (answer, foreign, now_s, now_s + life_s)
         if len(self._cache) > CACHE_MAX:
             self._cache.popitem(last=False)
@@ -145,7 +142,7 @@ class Upstream:
         loop = asyncio.get_running_loop()
         with self._socket(server, socket.SOCK_DGRAM) as asking:
             # A connected socket receives only from this server, and reports ICMP errors.
-            asking.connect((server, self._port))
+            asking.connect((server, self.port))
             await loop.sock_sendall(asking, asked)
             while True:
                 answer = await loop.sock_recv(asking, dns.MESSAGE_MAX)
@@ -156,12 +153,12 @@ class Upstream:
     def _socket(self, server: str, kind: int) -> socket.socket:
         family = socket.AF_INET6 if ":" in server else socket.AF_INET
         make = partial(socket.socket, family, kind | socket.SOCK_CLOEXEC | socket.SOCK_NONBLOCK)
-        return make() if self._namespace is None else namespaces.inside(self._namespace, make)
+        return make() if self.namespace is None else namespaces.inside(self.namespace, make)
 
     async def _over_tcp(self, server: str, asked: bytes) -> bytes:
         asking = self._socket(server, socket.SOCK_STREAM)
         try:
-            await asyncio.get_running_loop().sock_connect(asking, (server, self._port))
+            await asyncio.get_running_loop().sock_connect(asking, (server, self.port))
             reader, writer = await asyncio.open_connection(sock=asking, limit=2**16)
         except BaseException:
             asking.close()

@@ -25,7 +25,7 @@ _SHARED: Final = {"FORWARD": ("ip filter", "ip6 filter"), "INPUT": ("ip filter",
 _DNS: Final = ("udp", "tcp")
 
 
-def open_ways(bridge: str) -> None:
+def allow_forwarding(bridge: str) -> None:
     """Appends the missing rules. Idempotent; takes microseconds if none is missing. Raises OSError and the errors of
     `nft.run`."""
     comment, links = table_name(bridge), (bridge, mesh_link(bridge))
@@ -34,7 +34,7 @@ def open_ways(bridge: str) -> None:
             if chain.name == "INPUT":
                 rules = [f'iifname "{bridge}" {protocol} dport 53' for protocol in _DNS]
             else:
-                rules = [f'{way} "{link}"' for link in links for way in ("iifname", "oifname")]
+                rules = [f'{direction} "{link}"' for link in links for direction in ("iifname", "oifname")]
             add = f"add rule {chain.table} {chain.name}"
             nft.run("".join(f'{add} {rule} counter accept comment "{comment}"\n' for rule in rules))
             log.info("network.forwarding_allowed", chain=f"{chain.table} {chain.name}", bridge=bridge)
@@ -44,15 +44,15 @@ def open_ways(bridge: str) -> None:
             if old.chain == "INPUT":
                 old.append(("-i", bridge, "-p", protocol, "--dport", "53", *accept) for protocol in _DNS)
             else:
-                old.append((way, link, *accept) for link in links for way in ("-i", "-o"))
+                old.append((direction, link, *accept) for link in links for direction in ("-i", "-o"))
             log.info("network.forwarding_allowed", chain=old.name, bridge=bridge)
 
 
-def open_storage(bridge: str, ports: Collection[tuple[str, int]], *, anew: bool) -> None:
+def allow_storage_ports(bridge: str, ports: Collection[tuple[str, int]], *, replace: bool) -> None:
     """Appends rules for the TCP ports of the object store where they are missing, each for one of the agent's links.
-    `anew`: earlier ones may be for other ports. Raises as `open_ways`."""
+    `replace`: earlier ones may be for other ports. Raises as `allow_forwarding`."""
     comment = _storage_comment(bridge)
-    if anew:
+    if replace:
         _remove(comment)
     for chain in _shared_chains():
         if ports and chain.name == "INPUT" and chain.drops and not netfilter.rules_with(comment, chain):
@@ -64,8 +64,8 @@ def open_storage(bridge: str, ports: Collection[tuple[str, int]], *, anew: bool)
             old.append(("-i", link, "-p", "tcp", "--dport", str(port), *accept) for link, port in ports)
 
 
-def close_ways(bridge: str) -> None:
-    """Removes all those rules. Idempotent. Raises as `open_ways`."""
+def remove_rules(bridge: str) -> None:
+    """Removes all those rules. Idempotent. Raises as `allow_forwarding`."""
     _remove(table_name(bridge))
     _remove(_storage_comment(bridge))
 

@@ -31,7 +31,7 @@ def decode(name: bytes, shards: Sequence[bytes]) -> bytes:
     except ECDriverError as error:
         raise Corrupt(f"the shards of chunk {name.hex()} cannot be decoded: {error}", reason="ChunkDamaged") from None
     if name_of(chunk) != name:
-        raise Corrupt(f"the shards of chunk {name.hex()} give other data", reason="ChunkDamaged")
+        raise Corrupt(f"the shards of chunk {name.hex()} decode to wrong data", reason="ChunkDamaged")
     return chunk
 
 

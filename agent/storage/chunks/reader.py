@@ -71,7 +71,7 @@ class ChunkReader:
             for some in combinations(await self._gather(sources, erasure.SHARDS, errors), erasure.DATA_SHARDS):
                 with suppress(Corrupt):
                     return await compute(extent.size, erasure.decode, extent.chunk, some)
-            raise Corrupt(f"no four shards of chunk {extent.chunk.hex()[:16]} fit together", reason="ChunkDamaged")
+            raise Corrupt(f"no four shards reconstruct chunk {extent.chunk.hex()[:16]}", reason="ChunkDamaged")
         causes = "; ".join(f"{node_id}: {cause}" for node_id, cause in sorted(errors.items())) or "it has no copy"
         raise Unavailable(
             f"chunk {extent.chunk.hex()[:16]} cannot be read ({causes})",

@@ -52,7 +52,7 @@ class HolderClient:
             return await self._own().get(name)
         chunk = await self._peer(node_id).request("GET", f"/v1/chunks/{name.hex()}")
         if await compute(len(chunk), name_of, chunk) != name:
-            raise Corrupt(f"it sent other data for chunk {name.hex()[:16]}", reason="ChunkDamaged")
+            raise Corrupt(f"it sent wrong data for chunk {name.hex()[:16]}", reason="ChunkDamaged")
         return chunk
 
     async def ping(self, node_id: str) -> None:

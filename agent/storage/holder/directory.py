@@ -14,6 +14,7 @@ import json
 import os
 import threading
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
 from typing import Final
 
@@ -30,25 +31,21 @@ _NAME_BYTES: Final = 32
 _FULL: Final = (errno.ENOSPC, errno.EDQUOT)
 
 
+@dataclass(eq=False, repr=False)
 class ChunkDirectory:
     """`capacity_bytes` may be changed at any time. `reserve_bytes` stay free on the file system. `on_damage` is called,
     in the reader's thread, when a copy was set aside. Methods raise OSError if the disk fails."""
 
-    def __init__(
-        self,
-        root: Path,
-        *,
-        trust_domain: str,
-        capacity_bytes: int,
-        reserve_bytes: int,
-        on_damage: Callable[[bytes], None] = lambda name: None,
-    ) -> None:
-        self.disk_id = layout.prepare(root, trust_domain)
-        self.root = root
-        self.capacity_bytes = capacity_bytes
-        self.reserve_bytes = reserve_bytes
-        self.on_damage = on_damage
-        self.trash = Trash(root / "trash")
+    root: Path
+    _: KW_ONLY
+    trust_domain: str
+    capacity_bytes: int
+    reserve_bytes: int
+    on_damage: Callable[[bytes], None] = lambda name: None
+
+    def __post_init__(self) -> None:
+        self.disk_id = layout.prepare(self.root, self.trust_domain)
+        self.trash = Trash(self.root / "trash")
         self._locks = [threading.Lock() for _ in range(256)]
         self._saved = self._load_sizes()
         self._sizes = list(self._saved)  # each under its subdirectory's lock
@@ -71,7 +68,7 @@ class ChunkDirectory:
             raise InvalidArgument("the chunk does not match its name", reason="ChunkMismatch")
         try:
             if not self._stamp(name, stamp, equal_to=chunk):
-                with self._room(occupied(HEADER_BYTES + len(chunk))):
+                with self._reserve(occupied(HEADER_BYTES + len(chunk))):
                     self._write(name, chunk, stamp)
             sync_directory(self._subdirectory(name[0]))
         except OSError as error:
@@ -191,7 +188,7 @@ class ChunkDirectory:
             os.close(descriptor)
 
     @contextlib.contextmanager
-    def _room(self, size: int) -> Iterator[None]:
+    def _reserve(self, size: int) -> Iterator[None]:
         with self._space:
             needed = self._incoming_bytes + size
             lent = self.capacity_bytes - self.used_bytes
@@ -252,7 +249,7 @@ def _opened(path: str, mode: int) -> Iterator[int | None]:
 
 
 def _readable(descriptor: int) -> bytes | None:
-    """None for a bad sector, which damages this copy and says nothing of the others."""
+    """None for a bad sector, which affects only this copy."""
     try:
         return chunk_file.read_chunk(descriptor)
     except OSError as error:

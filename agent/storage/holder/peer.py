@@ -80,7 +80,7 @@ class Peer:
             writer.writelines((head, body))
             answer = _HEAD.match(await reader.readuntil(b"\r\n\r\n"))
             if answer is None or int(answer[2]) > CHUNK_BYTES_MAX:
-                raise Unavailable("its answer is not of the chunk protocol", reason="HolderFailed")
+                raise Unavailable("its response does not follow the chunk protocol", reason="HolderFailed")
             content = await reader.readexactly(int(answer[2]))
         except BaseException:
             writer.transport.abort()
@@ -156,7 +156,7 @@ class Peer:
             )
         if protocol.peer_key(writer.transport) != self.key:
             writer.transport.abort()
-            raise ValueError("another node answers there")
+            raise ValueError("a different node responded at this address")
         return _Connection(reader, writer)
 
 
@@ -165,4 +165,4 @@ def _cause(error: BaseException) -> str:
         return "timed out"
     if isinstance(error, ConnectionRefusedError):
         return "connection refused"
-    return getattr(error, "strerror", "") or str(error) or "closed by the other side"
+    return getattr(error, "strerror", "") or str(error) or "closed by the peer"

@@ -19,7 +19,7 @@ from cloudless.agent.storage.interfaces import ChunkStore
 from cloudless.agent.storage.tls_listener import TlsListener
 from cloudless.errors import CloudlessError, InvalidArgument, PermissionDenied, ResourceExhausted, Unavailable
 
-REQUESTS = Counter("cloudless_storage_holder_requests_total", "Chunk requests of other nodes, by result.", ["result"])
+REQUESTS = Counter("cloudless_storage_holder_requests_total", "Chunk requests from other nodes, by result.", ["result"])
 
 CONNECTIONS_MAX: Final = 2048
 CONNECTIONS_PER_CLIENT_MAX: Final = 96  # of one key, which may be that of any member of the fabric
@@ -108,7 +108,7 @@ class ChunkServer:
         if not client:
             raise PermissionDenied("it does not know this node as a storage client", reason="UnknownClient")
         if self._requests[client] >= REQUESTS_PER_CLIENT_MAX:
-            raise ResourceExhausted("it has too many requests of this node", reason="TooManyRequests")
+            raise ResourceExhausted("this node has too many requests in progress there", reason="TooManyRequests")
         self._requests[client] += 1
         response = web.Response()
         try:
@@ -139,7 +139,7 @@ class ChunkServer:
         if request.method == "POST" and action == "confirm" and ticket:
             names = protocol.split_names(await _body(request, protocol.CONFIRM_NAMES_MAX * protocol.NAME_BYTES))
             return b"".join(await self._store.confirm(names, int(ticket)))
-        raise InvalidArgument("this is no request of the chunk protocol", reason="UnknownRequest")
+        raise InvalidArgument("the request is not part of the chunk protocol", reason="UnknownRequest")
 
 
 async def _body(request: web.BaseRequest, limit: int) -> bytes:

@@ -108,7 +108,7 @@ class Batch:
                 except Corrupt:
                     continue
             shards[source.position] = data
-        raise Unavailable(f"no holder has delivered chunk {chunk.hex()[:16]}", reason="ChunkUnavailable")
+        raise Unavailable(f"no holder returned chunk {chunk.hex()[:16]}", reason="ChunkUnavailable")
 
     async def _get(self, source: ChunkCopy) -> bytes:
         if source.node_id in self._unreachable:

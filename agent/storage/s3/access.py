@@ -53,7 +53,7 @@ class Cache(Generic[V]):
 
 
 @dataclass(slots=True)
-class _Allowance:
+class _TokenBucket:
     """A token bucket."""
 
     burst: int
@@ -84,8 +84,8 @@ class AccessCache:
         self._unknown_keys: Cache[S3Error] = Cache(UNKNOWN_TTL_S, clock)
         self._buckets: Cache[OpenBucket] = Cache(BUCKET_TTL_S, clock)
         self._cors: Cache[Sequence[CorsRule]] = Cache(UNKNOWN_TTL_S, clock)
-        self._clients: Cache[_Allowance] = Cache(60, clock)
-        self._all_clients = _Allowance(*MISSES_IN_ALL)
+        self._clients: Cache[_TokenBucket] = Cache(60, clock)
+        self._all_clients = _TokenBucket(*MISSES_IN_ALL)
         self._lookups: dict[tuple[str, str], asyncio.Event] = {}
 
     async def key(self, key_id: str, client: str) -> pb.ResolveAccessKeyResponse:
@@ -157,8 +157,8 @@ class AccessCache:
             del self._lookups[name]
             done.set()
 
-    def _charge(self, client: str) -> list[_Allowance]:
-        allowances = [self._clients.get(client) or _Allowance(*MISSES_PER_CLIENT), self._all_clients]
+    def _charge(self, client: str) -> list[_TokenBucket]:
+        allowances = [self._clients.get(client) or _TokenBucket(*MISSES_PER_CLIENT), self._all_clients]
         self._clients.put(client, allowances[0])
         if not all(allowance.available(self._clock()) for allowance in allowances):
             raise S3Error("SlowDown", "too many requests have named unknown access keys or buckets; retry later")

@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import Any
 
 from cloudless.agent.ingress import processes, proxy
-from cloudless.agent.ingress.node import IngressNode, Surroundings
-from cloudless.agent.network.catalogue import CatalogueCopy
+from cloudless.agent.ingress.node import IngressNode, NodeContext
+from cloudless.agent.network.catalogue import CatalogueCache
 from cloudless.api.v1.ingress_table_pb2 import IngressReport, IngressRoute, IngressTable
 from cloudless.config.agent import IngressConfig
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
@@ -51,13 +51,13 @@ class LocalIngress:
             "program": HAPROXY,
             **settings,
         }
-        self.catalogue = CatalogueCopy(directory / "catalogue", fabric="test")
+        self.catalogue = CatalogueCache(directory / "catalogue", fabric="test")
         self.report = IngressReport()
         self._revision = 0
 
     def start(self) -> None:
         """As the agent starts."""
-        around = Surroundings("here", "test", self.catalogue, self.catalogue.services.copy, meshed=True)
+        around = NodeContext("here", "test", self.catalogue, self.catalogue.services.copy, meshed=True)
         self.report = IngressReport()
         self.node = IngressNode(IngressConfig(**self.settings), self.directory, around, self._told)
         self.task = asyncio.create_task(self.node.run())

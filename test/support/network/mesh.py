@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from cloudless.agent.overlay.fastpath import FastPath
 from cloudless.agent.overlay.mesh import Mesh
-from cloudless.agent.overlay.nat_discovery import Outside
+from cloudless.agent.overlay.nat_discovery import NatTraversal
 from cloudless.agent.overlay.relaying import NodeRelay
 from cloudless.aio.datagrams import UdpSocket
 from cloudless.core.overlay.routing import Peer
@@ -59,7 +59,7 @@ class MeshNode:
         self.refused: list[bytes] = []
         self._device, self._kernel = device_pair()
         self.fast = FastPath(self._device.fileno(), self.socket, IPV6) if fast else None
-        self.outside = Outside(credentials, self.socket, coordinators=lambda: coordinators, relays=lambda: relays)
+        self.outside = NatTraversal(credentials, self.socket, coordinators=lambda: coordinators, relays=lambda: relays)
 
         def peers() -> dict[str, Peer]:
             return {name: found.peer for name, found in self.mesh.neighbours.items()}

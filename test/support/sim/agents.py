@@ -199,7 +199,7 @@ class SimAgent(Host):
             jitter=rng.random,
         )
         if network is not None:
-            network.membership.tell_with(session.endpoints_changed)
+            network.membership.on_endpoints_changed(session.endpoints_changed)
             self.spawn(network.membership.run())
             self.spawn(network.catalogue.keep())
         if isinstance(world.volumes, TransferChecks):

@@ -10,7 +10,7 @@ from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from cloudless.agent.network.catalogue import CatalogueCopy
+from cloudless.agent.network.catalogue import CatalogueCache
 from cloudless.agent.network.subnets import Subnets
 from cloudless.agent.overlay.membership import Membership
 from cloudless.agent.runtime_api import Sandbox, SandboxView
@@ -53,7 +53,7 @@ class NodeNetwork:
             addresses=lambda: (f"192.0.2.{host % 255}",),
         )
         self.membership.port = 7000
-        self.catalogue = CatalogueCopy(directory / "catalogue", fabric=TRUST_DOMAIN)
+        self.catalogue = CatalogueCache(directory / "catalogue", fabric=TRUST_DOMAIN)
 
     def load(self) -> None:
         """What was known when the agent ended."""

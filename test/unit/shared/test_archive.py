@@ -80,7 +80,7 @@ def source(tmp_path: Path) -> Path:
 
 
 @pytest.mark.parametrize("size", [17, 511, 100_000])
-def test_a_tree_comes_out_as_it_was(source: Path, tmp_path: Path, size: int) -> None:
+def test_tree_round_trips(source: Path, tmp_path: Path, size: int) -> None:
     data, report = packed(source)
     assert not report.left_out
     out = tmp_path / "out"
@@ -152,7 +152,7 @@ HOSTILE = [
 
 @pytest.mark.parametrize("inward", [False, True])
 @pytest.mark.parametrize(("what", "data", "error"), HOSTILE, ids=[case[0] for case in HOSTILE])
-def test_nothing_reaches_outside(tmp_path: Path, what: str, data: bytes, error: Any, inward: bool) -> None:
+def test_extraction_cannot_escape_the_target(tmp_path: Path, what: str, data: bytes, error: Any, inward: bool) -> None:
     base, outside = tmp_path / "base", tmp_path / "outside"
     base.mkdir()
     outside.mkdir()
@@ -216,7 +216,7 @@ def test_devices_pipes_and_sockets_are_left_out_and_named(tmp_path: Path) -> Non
     assert os.listdir(out) == ["source"]
 
 
-def test_what_is_there_is_replaced_when_the_new_one_is_whole(tmp_path: Path) -> None:
+def test_existing_file_is_replaced_only_when_complete(tmp_path: Path) -> None:
     (tmp_path / "file").write_bytes(b"old")
     data = entry("file", data=b"n" * 2000, mode=0o600) + END
     for end in (1200, len(data) - 1024):  # in the midst of the content; whole, without the archive's end
@@ -250,7 +250,7 @@ def test_modes_are_masked_where_asked(tmp_path: Path) -> None:
         (tarstream._block(b"", b"", b"0", mode=0, size=0, mtime_s=0), "empty"),
     ],
 )
-def test_what_is_no_archive_is_refused(tmp_path: Path, data: bytes, says: str) -> None:
+def test_malformed_archive_is_refused(tmp_path: Path, data: bytes, says: str) -> None:
     with pytest.raises(BadArchive, match=says):
         unpacked(data + END, tmp_path)
 
@@ -266,7 +266,7 @@ def test_large_sizes_and_long_links_survive_their_headers() -> None:
         header(Entry("f" * 5000, Kind.FILE))
 
 
-def test_a_deep_tree_keeps_few_folders_open(tmp_path: Path) -> None:
+def test_deep_tree_keeps_few_directories_open(tmp_path: Path) -> None:
     at = tmp_path / "top"
     at.mkdir()
     here = os.open(at, os.O_RDONLY)
@@ -292,9 +292,7 @@ class Interrupt(BaseException):
     """As Python's own, which would end the tests where it comes a moment too late."""
 
 
-def test_an_interrupt_leaves_nothing_half_made_wherever_it_comes(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_interrupt_at_any_point_leaves_no_partial_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """It is heard when a call returns, and what that made is not kept yet."""
     archive = header(Entry("data", Kind.FILE, size=3)) + b"abc".ljust(512, b"\0")
     archive += header(Entry("link", Kind.SYMLINK, target="data")) + END

@@ -102,7 +102,7 @@ def unpacked(archive: bytes, root: Path) -> Path:
     return root
 
 
-def test_a_tree_comes_back_as_it_was(source: Path, tmp_path: Path) -> None:
+def test_exact_tree_round_trips(source: Path, tmp_path: Path) -> None:
     os.mknod(source / "socket", stat.S_IFSOCK | 0o660)
     os.setxattr(source / "dir", "trusted.overlay.opaque", b"y")
     archive = packed(source, exact=True)

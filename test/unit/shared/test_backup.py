@@ -49,7 +49,7 @@ def save(directory: Path, data: bytes) -> Path:
 
 
 @pytest.mark.parametrize("repeats", [0, 1, 4096, 200_000])
-def test_what_is_written_is_read(repeats: int) -> None:
+def test_backup_round_trips(repeats: int) -> None:
     state = b"sixteen bytes ..\n"[:16] * repeats
     data = written(state)
     assert read(data) == (info_of(state), {"state": state, **IDENTITY})
@@ -126,7 +126,7 @@ HEADER = backup.encode_header(info_of())
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_what_is_no_backup_is_refused_with_the_place(data: bytes, cause: str) -> None:
+def test_malformed_backup_is_refused_with_the_offset(data: bytes, cause: str) -> None:
     with pytest.raises(Corrupt) as caught:
         read(data)
     assert cause in caught.value.message
@@ -135,7 +135,7 @@ def test_what_is_no_backup_is_refused_with_the_place(data: bytes, cause: str) ->
     assert caught.value.remedy
 
 
-def test_the_writer_publishes_what_is_whole(tmp_path: Path) -> None:
+def test_writer_publishes_a_complete_backup(tmp_path: Path) -> None:
     path = tmp_path / "a.backup"
     with BackupWriter(path) as writer:
         for piece in backup.pieces(info_of(), STATE, IDENTITY):
@@ -147,7 +147,7 @@ def test_the_writer_publishes_what_is_whole(tmp_path: Path) -> None:
     assert [p.name for p in tmp_path.iterdir()] == ["a.backup"]
 
 
-def test_the_writer_leaves_nothing_of_what_is_not(tmp_path: Path) -> None:
+def test_writer_removes_an_incomplete_backup(tmp_path: Path) -> None:
     path = save(tmp_path, b"what was there")
     with BackupWriter(path) as writer:
         writer.write(written()[:-1])
@@ -159,7 +159,7 @@ def test_the_writer_leaves_nothing_of_what_is_not(tmp_path: Path) -> None:
     assert [p.name for p in tmp_path.iterdir()] == [path.name]
 
 
-def test_a_full_disk_is_said_in_words(tmp_path: Path) -> None:
+def test_full_disk_is_explained(tmp_path: Path) -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
     with BackupWriter(tmp_path / "a.backup") as writer:
         writer.write(bytes(2000))
@@ -185,7 +185,7 @@ def test_extracting_gives_the_files(tmp_path: Path) -> None:
         backup.extract(path, out)
 
 
-def test_nothing_is_left_of_a_damaged_one(tmp_path: Path) -> None:
+def test_damaged_backup_leaves_no_files(tmp_path: Path) -> None:
     path = save(tmp_path, written()[:-1])
     with pytest.raises(Corrupt) as caught:
         backup.extract(path, tmp_path / "out")
@@ -195,7 +195,7 @@ def test_nothing_is_left_of_a_damaged_one(tmp_path: Path) -> None:
         backup.verify(tmp_path / "none")
 
 
-def test_placing_asks_the_first_start(tmp_path: Path) -> None:
+def test_place_requests_a_restore_at_first_start(tmp_path: Path) -> None:
     path = save(tmp_path, written())
     data_dir = tmp_path / "new" / "data"
     assert backup.place(path, data_dir) == info_of()
@@ -208,7 +208,7 @@ def test_placing_asks_the_first_start(tmp_path: Path) -> None:
     assert backup.REQUEST_FILE in caught.value.message
 
 
-def test_what_root_places_is_the_services(tmp_path: Path) -> None:
+def test_backup_placed_by_root_belongs_to_the_service_user(tmp_path: Path) -> None:
     if os.geteuid() != 0:
         pytest.skip("only root gives files away")
     path, data_dir = save(tmp_path, written()), tmp_path / "data"
@@ -220,13 +220,13 @@ def test_what_root_places_is_the_services(tmp_path: Path) -> None:
     assert (placed.st_uid, placed.st_gid, stat.S_IMODE(placed.st_mode)) == (61_234, 61_235, 0o600)
 
 
-def test_it_is_placed_behind_a_link_whose_folder_was_removed(tmp_path: Path) -> None:
+def test_place_recreates_the_target_of_a_dangling_link(tmp_path: Path) -> None:
     (tmp_path / "data").symlink_to("private/data")
     backup.place(save(tmp_path, written()), tmp_path / "data")
     assert backup.verify(tmp_path / "private" / "data" / backup.REQUEST_FILE) == info_of()
 
 
-def test_a_damaged_one_is_not_placed(tmp_path: Path) -> None:
+def test_damaged_backup_is_not_placed(tmp_path: Path) -> None:
     path = save(tmp_path, written() + b"x")
     with pytest.raises(Corrupt):
         backup.place(path, tmp_path / "data")
@@ -237,7 +237,7 @@ def test_a_damaged_one_is_not_placed(tmp_path: Path) -> None:
     assert [p.name for p in (tmp_path / "data").iterdir()] == [backup.REQUEST_FILE]
 
 
-def test_a_large_one_is_written_and_read_in_pieces(tmp_path: Path) -> None:
+def test_large_backup_is_streamed(tmp_path: Path) -> None:
     state = bytes(24 * 2**20)
     info = dataclasses.replace(info_of(state))
     path = tmp_path / "large"

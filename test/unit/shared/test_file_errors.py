@@ -26,7 +26,7 @@ from cloudless.host.file_errors import explained
         (errno.EIO, FailedPrecondition, "FileUnusable"),
     ],
 )
-def test_each_names_the_path_and_the_next_step(number: int, kind: type[CloudlessError], reason: str) -> None:
+def test_each_error_names_the_path_and_a_remedy(number: int, kind: type[CloudlessError], reason: str) -> None:
     for path in ("/some/where", b"/some/where"):
         error = explained(OSError(number, os.strerror(number), path))
         assert (type(error), error and error.reason) == (kind, reason)
@@ -35,7 +35,7 @@ def test_each_names_the_path_and_the_next_step(number: int, kind: type[Cloudless
         assert error.remedy
 
 
-def test_what_has_no_path_is_still_said(tmp_path: Path) -> None:
+def test_error_without_a_path_is_explained(tmp_path: Path) -> None:
     full = explained(OSError(errno.ENOSPC, os.strerror(errno.ENOSPC)))
     assert full is not None
     assert full.message == "there is no space left to write a file or directory"

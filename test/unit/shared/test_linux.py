@@ -19,7 +19,7 @@ def child():
     process.communicate()
 
 
-def test_a_handle_signals_and_tells_the_end(child):
+def test_pidfd_sends_signals_and_reports_exit(child):
     handle = linux.open_process(child.pid)
     try:
         assert select.select([handle], [], [], 0)[0] == []
@@ -43,7 +43,7 @@ def test_a_file_in_memory_ends_with_its_descriptor():
         os.close(descriptor)
 
 
-def test_who_has_ended_has_no_handle(child):
+def test_exited_process_has_no_pidfd(child):
     child.kill()
     child.wait()
     with pytest.raises(ProcessLookupError):

@@ -12,7 +12,7 @@ from cloudless.agent.core.proxy_routing import Reach
 from cloudless.agent.core.service_dns import Names
 from cloudless.agent.network.dns.resolver import Resolver
 from cloudless.agent.network.dns.upstream import Upstream
-from cloudless.agent.network.isolation import Resident
+from cloudless.agent.network.isolation import AttachedReplica
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.core.spec import Protocol
 from cloudless.errors import CloudlessError
@@ -60,7 +60,7 @@ async def resolve(namespace: str, name: str, kind: int = dns.A) -> tuple[int, li
         names,
         World(list, now_s=lambda: 0.0),
         tell=lambda _, answer: told.append(dns.read_addresses(answer)[0]),
-        resident_at=lambda address: Resident("link", IPv4Address(address), namespace),
+        resident_at=lambda address: AttachedReplica("link", IPv4Address(address), namespace),
     )
     replies: asyncio.Queue[bytes] = asyncio.Queue()
     resolver.datagram(ask(name, kind, number=0), CLIENTS[namespace], IPv4Network("10.160.0.0/24"), replies.put_nowait)

@@ -33,7 +33,7 @@ async def test_only_the_lines_of_the_ingress_are_read(tmp_path: Path) -> None:
     assert await seconds(tmp_path, since_ms=5_600) == [6]
 
 
-async def test_following_goes_on_across_a_rotation(tmp_path: Path) -> None:
+async def test_follow_continues_across_a_rotation(tmp_path: Path) -> None:
     (tmp_path / FILE).write_text(line(1))
     async with contextlib.aclosing(log_reader.read(tmp_path, asking(follow=True))) as chunks:
         assert await anext(chunks) == b"1970-01-01T00:00:01.500Z 192.0.2.1 shop:web:01 http x.test 200 GET /\n"

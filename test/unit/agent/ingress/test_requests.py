@@ -64,7 +64,7 @@ async def test_the_rules_of_kubernetes_hold(ingress: LocalIngress) -> None:
         assert (answer.status, answer.echo.get("name")) == (200 if case.service else 404, case.service), case
 
 
-async def test_no_spelling_of_a_path_or_host_goes_around_a_protected_route(ingress: LocalIngress) -> None:
+async def test_no_path_or_host_spelling_bypasses_a_protected_route(ingress: LocalIngress) -> None:
     private = {"allow_from": ["192.0.2.0/24"]}
     paths = ("/admin", "/a/b:c", "/caf%C3%A9")
     await ingress.apply(
@@ -99,7 +99,7 @@ async def test_no_spelling_of_a_path_or_host_goes_around_a_protected_route(ingre
         assert (await ask(ingress.port, "x.test", target)).echo["target"] == forwarded
 
 
-async def test_stripping_half_a_segment_does_not_lead_to_a_protected_path(ingress: LocalIngress) -> None:
+async def test_stripping_half_a_segment_does_not_expose_a_protected_path(ingress: LocalIngress) -> None:
     stripping = {"path_type": "StringPrefix", "strip_prefix": "/app"}
     await ingress.apply(
         route("x.test", "/app/admin", allow_from=["192.0.2.0/24"], **stripping),

@@ -20,7 +20,7 @@ NETWORK = IPv4Network("10.9.0.0/28")
 
 @given(st.lists(st.text(min_size=1, max_size=8), unique=True, max_size=20))
 def test_addresses_are_distinct_inside_the_subnet_and_stable(replicas):
-    book = addresses.AddressBook(NETWORK)
+    book = addresses.AddressAllocator(NETWORK)
     given_out = {}
     for replica in replicas:
         try:
@@ -36,7 +36,7 @@ def test_addresses_are_distinct_inside_the_subnet_and_stable(replicas):
 
 @given(st.sets(st.sampled_from(range(2, 15)), max_size=13), st.text(max_size=8))
 def test_an_address_in_use_is_never_given_again_after_a_restart(used, replica):
-    book = addresses.AddressBook(NETWORK)
+    book = addresses.AddressAllocator(NETWORK)
     book.restore({f"old-{n}": NETWORK.network_address + n for n in used})
     if len(used) == addresses.capacity(NETWORK):
         with pytest.raises(ResourceExhausted):
@@ -46,7 +46,7 @@ def test_an_address_in_use_is_never_given_again_after_a_restart(used, replica):
 
 
 def test_the_same_replica_gets_the_same_address_again():
-    first, second = addresses.AddressBook(NETWORK), addresses.AddressBook(NETWORK)
+    first, second = addresses.AddressAllocator(NETWORK), addresses.AddressAllocator(NETWORK)
     assert first.allocate("web-1") == second.allocate("web-1")
     first.release("web-1")
     assert first.allocate("web-1") == second.allocate("web-1")

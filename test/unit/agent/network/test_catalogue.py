@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from cloudless.agent.network import catalogue as copied
-from cloudless.agent.network.catalogue import CatalogueCopy
+from cloudless.agent.network.catalogue import CatalogueCache
 from cloudless.api.v1 import session_pb2
 from cloudless.coordinator.network.services.state import DeleteService, PutService
 from cloudless.coordinator.sessions import service_catalog as told
@@ -63,7 +63,7 @@ async def rig(monkeypatch: pytest.MonkeyPatch):  # type: ignore[no-untyped-def]
 
 
 async def test_incremental_catalog_matches_a_full_catalog(rig: Rig, tmp_path: Path) -> None:
-    follower = CatalogueCopy(tmp_path / "follower", fabric="f")
+    follower = CatalogueCache(tmp_path / "follower", fabric="f")
     known = 0
     steps = [
         [rig.put] * 5,
@@ -82,7 +82,7 @@ async def test_incremental_catalog_matches_a_full_catalog(rig: Rig, tmp_path: Pa
             follower.take(list(rig.catalogue.since(known)))
             known = version
             parts = list(rig.catalogue.since(0))
-            newcomer = CatalogueCopy(tmp_path / "newcomer", fabric="f")
+            newcomer = CatalogueCache(tmp_path / "newcomer", fabric="f")
             newcomer.take(parts)
             assert [part.more for part in parts] == [True] * (len(parts) - 1) + [False]
             assert follower.services == newcomer.services
@@ -101,7 +101,7 @@ async def test_unchanged_services_are_not_sent_again(rig: Rig) -> None:
 
 
 def test_only_addresses_become_firewall_rules(tmp_path: Path) -> None:
-    copy = CatalogueCopy(tmp_path / "catalogue", fabric="f")
+    copy = CatalogueCache(tmp_path / "catalogue", fabric="f")
     message = session_pb2.Catalogue(revision=1, full=True, network=NETWORK)
     web = message.services.add(namespace="a", name="web", virtual_ip="10.192.0.1")
     for address in ("10.160.0.2", "10.160.0.3:1; flush ruleset"):
@@ -114,7 +114,7 @@ def test_only_addresses_become_firewall_rules(tmp_path: Path) -> None:
 
 async def test_the_copy_outlives_the_agent(tmp_path: Path) -> None:
     path = tmp_path / "catalogue"
-    copy = CatalogueCopy(path, fabric="f")
+    copy = CatalogueCache(path, fabric="f")
     copy.load()
     assert copy.network == ""
     message = session_pb2.Catalogue(revision=7, full=True, network=NETWORK)
@@ -128,13 +128,13 @@ async def test_the_copy_outlives_the_agent(tmp_path: Path) -> None:
     while not path.exists():
         await asyncio.sleep(0.01)
     keeping.cancel()
-    again = CatalogueCopy(path, fabric="f")
+    again = CatalogueCache(path, fabric="f")
     again.load()
     assert (again.services, again.network) == (copy.services, NETWORK)
-    stranger = CatalogueCopy(path, fabric="other")
+    stranger = CatalogueCache(path, fabric="other")
     stranger.load()
     path.write_bytes(path.read_bytes()[:-1])
-    cut = CatalogueCopy(path, fabric="f")
+    cut = CatalogueCache(path, fabric="f")
     cut.load()
     assert stranger.services == cut.services == {}
 
@@ -151,7 +151,7 @@ def test_a_copy_that_a_full_disk_refused_is_kept_later(tmp_path: Path, monkeypat
     monkeypatch.setattr(copied, "write_private", write_if_there_is_room)
 
     async def story(loop: asyncio.AbstractEventLoop) -> None:
-        copy = CatalogueCopy(path, fabric="f")
+        copy = CatalogueCache(path, fabric="f")
         copy.take([session_pb2.Catalogue(revision=7, full=True, network=NETWORK)])
         keeping = asyncio.ensure_future(copy.keep())
         await asyncio.sleep(300)

@@ -12,7 +12,7 @@ from cloudless.agent.core.egress_hosts import ADDRESSES_MAX, KEPT_S, NamedAddres
 from cloudless.agent.network import isolation as isolations
 from cloudless.agent.network.egress import leaving
 from cloudless.agent.network.families import families
-from cloudless.agent.network.isolation import Isolation, Resident
+from cloudless.agent.network.isolation import AttachedReplica, Isolation
 from cloudless.core.overlay.embedded import Embedding
 from cloudless.core.spec import Egress, EgressRule
 
@@ -44,7 +44,7 @@ def test_rule_matches_host_names(host: str, name: str, meant: bool) -> None:
     assert is_meant(host, name) is meant
 
 
-def test_addresses_are_read_whatever_name_they_stand_at() -> None:
+def test_addresses_are_read_from_records_of_any_name() -> None:
     assert dns.read_addresses(answer("API.example.com", "192.0.2.1", "192.0.2.2")) == (
         "api.example.com",
         {"192.0.2.1", "192.0.2.2"},
@@ -65,7 +65,7 @@ def test_addresses_of_both_families_are_opened_each_in_its_table() -> None:
     assert opened == [{"192.0.2.1"}, {"2001:db8::7"}]
 
 
-def test_an_address_counts_for_an_hour_after_it_was_last_told() -> None:
+def test_address_expires_an_hour_after_its_last_dns_answer() -> None:
     now_s = 0.0
     named = NamedAddresses(lambda: now_s)
     assert named.learn("h", ["192.0.2.1"])
@@ -93,8 +93,8 @@ async def test_dns_answer_is_held_until_its_egress_rule_is_open(monkeypatch: pyt
     monkeypatch.setattr(isolations.egress, "named", lambda bridge, hosts, families: {})
     monkeypatch.setattr(isolations, "why_not", lambda: "no frames here")
     isolation = Isolation("br0")
-    isolation.put("held", Resident("cl1", IPv4Address("10.160.0.2"), "shop", API))
-    isolation.put("free", Resident("cl2", IPv4Address("10.160.0.3"), "shop"))
+    isolation.put("held", AttachedReplica("cl1", IPv4Address("10.160.0.2"), "shop", API))
+    isolation.put("free", AttachedReplica("cl2", IPv4Address("10.160.0.3"), "shop"))
     await isolation.write()
     told = answer("api.example.com", "192.0.2.1")
     assert isolation.tell("10.160.0.3", told) is None

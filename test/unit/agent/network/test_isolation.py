@@ -10,16 +10,16 @@ from hypothesis import strategies as st
 
 from cloudless.agent.network.egress import leaving
 from cloudless.agent.network.families import families
-from cloudless.agent.network.isolation import Elsewhere, Resident, elsewhere, frames, packets
+from cloudless.agent.network.isolation import AttachedReplica, RemoteFabric, elsewhere, frames, packets
 from cloudless.agent.network.tables import Table, script
 from cloudless.core.overlay.embedded import Embedding
 from cloudless.core.service import CatalogueNode, CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.core.spec import Egress, EgressRule, Protocol
 
-WEB = Resident("cl1", IPv4Address("10.160.0.2"), "shop")
+WEB = AttachedReplica("cl1", IPv4Address("10.160.0.2"), "shop")
 
 
-def test_the_catalogue_as_another_node_needs_it() -> None:
+def test_remote_fabric_is_derived_from_the_catalog() -> None:
     nodes = [
         CatalogueNode("n1", ("10.160.0.0/24",), {"10.160.0.9": "stale"}),
         CatalogueNode("n2", ("10.160.1.0/24", "10.7.0.0/24"), {"10.160.1.2": "shop", "10.7.0.2": "games"}),
@@ -40,7 +40,7 @@ def test_namespace_ingress_rules() -> None:
         ("shop", "games"): frozenset({"10.160.0.2 . tcp . 80"}),
         ("shop", "*"): frozenset({"10.160.0.2 . tcp . 81"}),
     }
-    table = packets("br0", [WEB], Elsewhere({"10.160.1.2": "games"}, opened=opened))
+    table = packets("br0", [WEB], RemoteFabric({"10.160.1.2": "games"}, opened=opened))
     assert table.chains["to_shop"] == (
         "ip saddr @from_shop accept",
         "ip daddr . meta l4proto . th dport @opened_to_shop_from_ accept",
@@ -57,12 +57,15 @@ def test_set_names_of_namespace_pairs_do_not_collide() -> None:
         ("a", "b-from-c"): frozenset({"10.160.0.1 . tcp . 80"}),
         ("a-from-b", "c"): frozenset({"10.160.0.3 . tcp . 80"}),
     }
-    sets = packets("br0", [], Elsewhere(homes, opened=opened)).sets
+    sets = packets("br0", [], RemoteFabric(homes, opened=opened)).sets
     assert {elements for name, (_, elements) in sets.items() if name.startswith("opened")} == set(opened.values())
 
 
-def test_only_elements_are_written_when_a_replica_comes() -> None:
-    before, after = frames("br0", [WEB]), frames("br0", [WEB, Resident("cl2", IPv4Address("10.160.0.3"), "shop")])
+def test_new_replica_only_adds_set_elements() -> None:
+    before, after = (
+        frames("br0", [WEB]),
+        frames("br0", [WEB, AttachedReplica("cl2", IPv4Address("10.160.0.3"), "shop")]),
+    )
     assert script(before, before) == ""
     assert script(before, after).splitlines() == [
         'add element bridge cloudless_br0_isolation links { "cl2" }',
@@ -131,7 +134,7 @@ names = st.sampled_from(["a", "b", "c-d"])
 addresses = st.integers(2, 9).map("10.160.1.{}".format)
 endpoints = st.frozensets(addresses.map("{} . tcp . 80".format), min_size=1)
 worlds = st.builds(
-    Elsewhere,
+    RemoteFabric,
     replicas=st.none() | st.dictionaries(addresses, names),
     nodes=st.frozensets(addresses),
     opened=st.dictionaries(st.tuples(names, names | st.just("*")), endpoints, max_size=4),
@@ -151,14 +154,15 @@ egresses = st.none() | st.sampled_from(
 @settings(max_examples=100, deadline=None)
 @given(st.lists(st.tuples(st.lists(st.tuples(names, egresses), max_size=3), worlds), min_size=1, max_size=4))
 def test_incremental_updates_match_a_full_rewrite(
-    steps: list[tuple[list[tuple[str, Egress | None]], Elsewhere]],
+    steps: list[tuple[list[tuple[str, Egress | None]], RemoteFabric]],
 ) -> None:
     both = families(Embedding("test"))
     kernels = [Kernel() for _ in range(5)]
     before: tuple[Table | None, ...] = (None,) * 5
     for here, beyond in steps:
         residents = [
-            Resident(f"cl{n}", IPv4Address(f"10.160.0.{n + 2}"), name, egress) for n, (name, egress) in enumerate(here)
+            AttachedReplica(f"cl{n}", IPv4Address(f"10.160.0.{n + 2}"), name, egress)
+            for n, (name, egress) in enumerate(here)
         ]
         held = {each.address: each.egress for each in residents if each.egress is not None}
         wanted = (

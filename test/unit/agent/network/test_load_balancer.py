@@ -13,7 +13,7 @@ from cloudless.agent.core.backends import Backends, backends_of, entrances_on, w
 from cloudless.agent.core.locality import closest, distance_from
 from cloudless.agent.core.weighted_round_robin import TURNS_MAX, turns
 from cloudless.agent.network.conntrack import Flow
-from cloudless.agent.network.load_balancer import changes, misled, ruleset
+from cloudless.agent.network.load_balancer import changes, ruleset, stale_flows
 from cloudless.core.service import CatalogueNode, CatalogueService, ServiceEndpoint, ServicePort, SessionAffinity
 from cloudless.core.spec import Protocol
 
@@ -128,7 +128,9 @@ def test_node_port_routes_to_the_service_backends() -> None:
 def test_udp_flows_to_removed_endpoints_are_flushed() -> None:
     node, elsewhere = IPv4Address("192.0.2.1"), IPv4Address("192.0.2.2")
     is_own = {node}.__contains__
-    unwanted = misled(IPv4Network("10.192.0.0/16"), {WEB: Backends((ONE, TWO)), DNS: Backends((TWO,))}, is_own=is_own)
+    unwanted = stale_flows(
+        IPv4Network("10.192.0.0/16"), {WEB: Backends((ONE, TWO)), DNS: Backends((TWO,))}, is_own=is_own
+    )
     found = [
         (unwanted(Flow((IPv4Address(sent_to), port), IPv4Address(answered_from))))
         for sent_to, port, answered_from in (
@@ -140,11 +142,11 @@ def test_udp_flows_to_removed_endpoints_are_flushed() -> None:
     ]
     assert found == [True, False, True, False]
     open_, network = {DNS: Backends((TWO,), node_port=3053)}, IPv4Network("10.192.0.0/16")
-    through = misled(network, open_, is_own=is_own)
+    through = stale_flows(network, open_, is_own=is_own)
     assert through(Flow((node, 3053), IPv4Address("10.160.0.2")))
     assert not through(Flow((node, 3053), IPv4Address("10.160.1.2")))
     assert not through(Flow((elsewhere, 3053), elsewhere)), "somebody else's server, at the same port"
     assert through(Flow((node, 3053), node)), "it began while nobody served"
-    closed = misled(network, {}, open_, is_own=is_own)
+    closed = stale_flows(network, {}, open_, is_own=is_own)
     assert closed(Flow((node, 3053), IPv4Address("10.160.1.2"))), "the last one has gone"
     assert not closed(Flow((node, 3053), node))

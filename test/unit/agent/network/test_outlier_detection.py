@@ -1,7 +1,7 @@
 """Which endpoints a node takes for silent, and for how long."""
 
 from cloudless.agent.network import outlier_detection
-from cloudless.agent.network.outlier_detection import SILENT, Silent
+from cloudless.agent.network.outlier_detection import SILENT, OutlierDetector
 
 
 async def test_removed_endpoint_is_neither_probed_nor_counted(monkeypatch):
@@ -14,7 +14,7 @@ async def test_removed_endpoint_is_neither_probed_nor_counted(monkeypatch):
 
     monkeypatch.setattr(outlier_detection, "_answers", answers)
     endpoints, changes = {"10.160.1.2", "10.160.2.2"}, []
-    found = Silent(lambda: "10.192.0.0/16", lambda: endpoints, lambda: changes.append(found.addresses))
+    found = OutlierDetector(lambda: "10.192.0.0/16", lambda: endpoints, lambda: changes.append(found.addresses))
     waiting = {b"1": ("10.160.1.2", 80), b"2": ("10.160.2.2", 80)}
     for now_s in (1.0, 2.0):
         found._take(waiting)

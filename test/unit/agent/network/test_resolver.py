@@ -110,7 +110,7 @@ async def test_answer_waits_for_its_egress_rule(rig: Rig) -> None:
 
         return open_()
 
-    rig.resolver._tell = tell
+    rig.resolver.tell = tell
     for asked in (1, 2):  # the second time, the answer is remembered
         assert (await rig.ask("example.com")).records == ["1.2.3.4"]
         assert opened == [("127.0.0.1", "example.com", {"1.2.3.4"})] * asked
@@ -150,7 +150,7 @@ async def test_upstream_failure_is_not_cached(rig: Rig) -> None:
     assert (await rig.ask("example.com")).code == dns.NO_ERROR
 
 
-async def test_tcp_takes_one_question_after_the_other(rig: Rig) -> None:
+async def test_tcp_connection_serves_sequential_queries(rig: Rig) -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", rig.resolver.port)
     for number in (1, 2):
         question = ask("web.a.svc.cloudless", number=number)

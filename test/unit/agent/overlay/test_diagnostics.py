@@ -26,7 +26,7 @@ WELL = Facts(
 )
 
 
-def test_all_is_well():
+def test_healthy_overlay_has_no_problems():
     found = diagnosis.examine(WELL)
     assert {each.level for each in found} == {OK}
     assert {each.remedy for each in found} == {""}
@@ -75,7 +75,7 @@ def test_all_is_well():
         ),
     ],
 )
-def test_each_trouble_is_found_alone_and_has_its_next_step(change, level, check, words):
+def test_each_fault_is_diagnosed_with_a_remedy(change, level, check, words):
     (found,) = [each for each in diagnosis.examine(replace(WELL, **change)) if each.level != OK]
     assert (found.level, found.check) == (level, check)
     assert words in found.text

@@ -49,7 +49,7 @@ async def test_python_sees_no_packet_of_an_established_session(pair, monkeypatch
 
 
 @pytest.mark.parametrize("fast", [True, False])
-async def test_packets_of_ipv6_go_where_those_of_ipv4_do(fabric, fast, monkeypatch):
+async def test_ipv6_packets_follow_ipv4_routes(fabric, fast, monkeypatch):
     one, two = nodes = [MeshNode(name, fabric.member("node", name), fast=fast) for name in "ab"]
     know(*nodes)
     assert await one.sends(two)
@@ -77,7 +77,7 @@ async def test_received_packets_are_acknowledged(pair):
         assert len(node.mesh.sessions()) == 1
 
 
-async def test_packets_are_counted_and_those_that_are_lost(pair):
+async def test_sent_and_lost_packets_are_counted(pair):
     one, two = pair
     one.mesh.look()
     sent, lost = (figure._value.get() for figure in (metrics.PACKETS_SENT, metrics.PACKETS_LOST))
@@ -128,7 +128,7 @@ def test_a_socket_for_both_families_reaches_peers_of_either(at):
     two.close()
 
 
-def test_more_packets_may_be_lost_than_two_bytes_count(sides):
+def test_loss_beyond_a_two_byte_packet_number_is_survived(sides):
     one, two = sides
     one.state.next_number = 1 << 30
     assert one.sends(two, one.seal(two, b"\x30" + packet(one.address, two.address)))[1]
@@ -146,8 +146,8 @@ def test_a_late_packet_counts_once_and_a_very_late_one_never(sides):
         assert len(one.sends(two, sealed[at])[1]) == taken, at
 
 
-def test_why_slow_explains_a_missing_fast_path(monkeypatch):
-    assert fastpath.why_slow() == ""
+def test_missing_fast_path_is_explained(monkeypatch):
+    assert fastpath.why_unavailable() == ""
     fastpath._library.cache_clear()
     monkeypatch.setattr(fastpath, "find_spec", lambda _: None)
-    assert fastpath.why_slow() == "it was not built: there was no C compiler when the agent was installed"
+    assert fastpath.why_unavailable() == "it was not built: there was no C compiler when the agent was installed"

@@ -91,7 +91,7 @@ async def test_session_survives_loss_duplication_and_reordering(pair):
         line.close()
 
 
-async def test_both_may_begin_at_once(pair):
+async def test_simultaneous_dials_connect(pair):
     one, two = pair
     assert await asyncio.gather(one.sends(two), two.sends(one)) == [True, True]
     for number in range(3):
@@ -134,7 +134,7 @@ async def test_peer_with_an_invalid_certificate_is_refused(fabric, tmp_path, wha
     two.close()
 
 
-async def test_without_a_certificate_nobody_is_let_in(fabric):
+async def test_peer_without_a_certificate_is_refused(fabric):
     two = MeshNode("b", fabric.member("node", "b"))
     one = MeshNode("a", fabric.member("node", "a"))
     know(one, two)
@@ -190,7 +190,7 @@ async def test_peer_removed_or_rekeyed_during_the_handshake_is_refused(pair, rem
     assert one.got == []
 
 
-async def test_a_renewed_certificate_cuts_nothing_and_is_shown_from_then_on(pair, fabric):
+async def test_renewed_certificate_keeps_sessions_and_applies_to_new_ones(pair, fabric):
     one, two = pair
     assert await one.sends(two)
     before = one.mesh._roster.neighbours["b"].current
@@ -243,7 +243,7 @@ async def test_peer_without_an_address_is_asked_to_dial_back(pair):
     assert one.mesh._roster.neighbours["b"].current.begun_by == "b"
 
 
-async def test_the_way_to_a_peer_is_tried_and_measured(pair, monkeypatch):
+async def test_path_to_a_peer_is_probed_and_measured(pair, monkeypatch):
     one, two = pair
     found = await one.mesh.path("b")
     assert (found.endpoint, found.begun_by) == (f"127.0.0.1:{two.socket.port}", "a")
@@ -257,7 +257,7 @@ async def test_the_way_to_a_peer_is_tried_and_measured(pair, monkeypatch):
         await one.mesh.path("c")
 
 
-async def test_a_message_of_the_full_size_comes_back_and_a_larger_one_holds_nothing_up(pair):
+async def test_full_size_echo_returns_and_oversized_one_does_not_block(pair):
     one, two = pair
     neighbour = await one.mesh.reach("b")
     assert await one.mesh.round_trip_s(neighbour, size_bytes=1280) is not None

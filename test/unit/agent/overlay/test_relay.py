@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from cloudless.agent.overlay.nat_discovery import Outside
+from cloudless.agent.overlay.nat_discovery import NatTraversal
 from cloudless.aio.datagrams import UdpSocket
 from cloudless.coordinator.network.relay import RelayPort
 from cloudless.core.overlay import paths, relay, stun
@@ -159,11 +159,11 @@ async def apart(tmp_path):
     port.close()
 
 
-async def test_a_peer_is_reached_through_a_relay_until_there_is_a_direct_way(apart):
+async def test_relay_is_used_until_there_is_a_direct_path(apart):
     one, two, _ = apart
     assert await one.sends(two, b"x" * 1260)
     found = await one.mesh.path("b")
-    assert (found.relay, found.endpoint) == (one.outside._coordinators()[0], "")
+    assert (found.relay, found.endpoint) == (one.outside.coordinators()[0], "")
     assert await two.sends(one)
     one.mesh.update([one.peer(), two.peer()])
     one.mesh.look()
@@ -220,7 +220,7 @@ def hidden(peer):
     return dataclasses.replace(peer, endpoints=())
 
 
-async def test_the_relay_admits_whom_the_fabric_has_by_its_key(apart):
+async def test_relay_admits_members_by_their_enrolled_key(apart):
     one, _, known = apart
 
     async def is_admitted():
@@ -241,7 +241,7 @@ async def test_other_stun_servers_tell_the_address_and_never_relay(tmp_path):
     known = {"a": SimpleNamespace(public_key_sha256=read_certificate(credentials.chain_pem).public_key_sha256)}
     here, there = UdpSocket("127.0.0.1", 0), UdpSocket("127.0.0.1", 0)
     port = RelayPort(there, lambda: known, bytes_per_s=10**6)
-    outside = Outside(credentials, here, more=(f"localhost:{there.port}",))
+    outside = NatTraversal(credentials, here, more=(f"localhost:{there.port}",))
     asyncio.get_running_loop().add_reader(here.fileno(), lambda: [outside.take(*each) for each in here.receive(1)])
     await outside._find_servers()
     assert [await outside._ask(*server) for server in outside._servers.items()][-1] == ("127.0.0.1", here.port)

@@ -54,7 +54,7 @@ def test_reserved_networks_include_lan_dns_and_coordinators(system: System) -> N
 def test_peer_subnets_that_overlap_reserved_networks_are_dropped(tmp_path: Path) -> None:
     subnets, own = Subnets(mtu=1280), [IPv4Network("192.168.1.0/24"), IPv4Network("9.9.9.9/32")]
     member = Membership("n1", tmp_path, fabric="f", subnets=subnets, addresses=list)
-    member.keep_clear(lambda: own)
+    member.reserve_routes(lambda: own)
     peers = {
         "evil": ("10.160.1.0/24", "192.168.1.0/29", "9.9.9.0/24"),
         "good": ("10.201.2.0/24",),

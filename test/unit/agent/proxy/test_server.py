@@ -13,7 +13,7 @@ import pytest
 
 from cloudless.agent.core.proxy_routing import Reach
 from cloudless.agent.proxy import server
-from cloudless.agent.proxy.dialer import Roads
+from cloudless.agent.proxy.dialer import Dialer
 from cloudless.agent.proxy.server import ServiceProxy
 from cloudless.core.service import CatalogueService, ServiceEndpoint, ServicePort
 from cloudless.errors import Unavailable
@@ -61,9 +61,9 @@ async def running(path: Path, talk: Talk, *, meshed: bool = True) -> AsyncIterat
     services = {web.key: web}
     proxy = ServiceProxy(path / "proxy")
     proxy.open()
-    roads = Roads("n1", meshed=lambda: meshed, is_inside=lambda each: str(each).startswith("10.160."), relay=no_relay)
+    dialer = Dialer("n1", meshed=lambda: meshed, is_inside=lambda each: str(each).startswith("10.160."), relay=no_relay)
     task = asyncio.create_task(
-        proxy.serve(home=lambda each: HOMES.get(each, ""), reach=Reach(services, lambda _: 0), roads=roads)
+        proxy.serve(home=lambda each: HOMES.get(each, ""), reach=Reach(services, lambda _: 0), dialer=dialer)
     )
     try:
         yield Running(proxy, services)
@@ -232,7 +232,7 @@ async def test_port_and_passwords_outlive_the_agent(tmp_path: Path) -> None:
         assert node.proxy.environment("job-1") != told
 
 
-async def test_a_replica_that_does_not_answer_is_passed_over(tmp_path: Path) -> None:
+async def test_unresponsive_replica_is_skipped(tmp_path: Path) -> None:
     async with running(tmp_path, echo_to_the_end) as node:
         web = node.services["shop", "web"]
         gone = ServiceEndpoint("web-b", "n1", address="127.0.0.1", ports=(1,))

@@ -217,7 +217,7 @@ for n in itertools.count(1):
 
 
 @pytest.mark.parametrize("kind", ["source", "xfs"])
-def test_a_snapshot_of_a_busy_volume_is_one_moment(kind: str, target: Path, request: pytest.FixtureRequest) -> None:
+def test_snapshot_of_a_busy_volume_is_consistent(kind: str, target: Path, request: pytest.FixtureRequest) -> None:
     data, snapshots, snapshot = request.getfixturevalue(kind), Snapshots(), None
     (data / "a").write_bytes(noise(10 * MIB))
     (data / "b").write_bytes(noise(10 * MIB, 1))

@@ -18,7 +18,7 @@ from cloudless.agent.core.volumes import StoredVolume
 from cloudless.agent.snapshots import freeze_guard, freezer
 from cloudless.agent.snapshots.progress import Progress
 from cloudless.agent.snapshots.tasks import VolumeTasks
-from cloudless.agent.snapshots.worker import PatientObjects
+from cloudless.agent.snapshots.worker import RetryingObjects
 from cloudless.agent.supervisor.volumes import Volumes
 from cloudless.agent.volumes.store import VolumeStore
 from cloudless.api.v1 import volume_task_pb2 as pb
@@ -157,6 +157,6 @@ def test_a_request_is_retried_for_a_limited_time() -> None:
 
     objects.before = fail
     with pytest.raises(Unavailable):
-        PatientObjects(objects, progress, patience_s=0).put("name", b"data")
-    PatientObjects(objects, progress).put("name", b"data")
+        RetryingObjects(objects, progress, patience_s=0).put("name", b"data")
+    RetryingObjects(objects, progress).put("name", b"data")
     assert (objects.stored, progress.transferred_bytes, progress.message) == ({"name": b"data"}, 4, "")

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.network.catalogue import CatalogueCopy
+from cloudless.agent.network.catalogue import CatalogueCache
 from cloudless.agent.session.client import Session
 from cloudless.agent.session.stream import LinkServices
 from cloudless.agent.state.status import ReportBook
@@ -39,7 +39,7 @@ class Device:
         self.fabric, self.name, self.hub, self.usage = fabric, name, hub, usage
         self.edit = lambda message: True
         self.sent = Counter()
-        self.catalogue, self.full_catalogues = CatalogueCopy(Path("/unused"), fabric="f"), 0
+        self.catalogue, self.full_catalogues = CatalogueCache(Path("/unused"), fabric="f"), 0
         self.reports, self.ready, self.revision = ReportBook(), asyncio.Event(), 0
         services = LinkServices(
             node=self,

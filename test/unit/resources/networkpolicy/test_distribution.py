@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cloudless.agent.network.catalogue import CatalogueCopy
+from cloudless.agent.network.catalogue import CatalogueCache
 from cloudless.coordinator.core.commands import PutWorkload, ReportNetwork
 from cloudless.coordinator.network.core.policies import admits_process, is_restricted, members_touched, selected_by
 from cloudless.coordinator.network.policies.state import DeleteNetworkPolicy, PutNetworkPolicy
@@ -67,7 +67,7 @@ def fabric() -> Fabric:
 
 
 def test_a_node_learns_its_replicas_before_they_start_and_keeps_them(fabric: Fabric, tmp_path: Path) -> None:
-    catalogue, copy = Catalogue("10.192.0.0/16"), CatalogueCopy(tmp_path / "copy", fabric="f")
+    catalogue, copy = Catalogue("10.192.0.0/16"), CatalogueCache(tmp_path / "copy", fabric="f")
 
     def catch_up() -> None:
         known = catalogue.version
@@ -81,8 +81,8 @@ def test_a_node_learns_its_replicas_before_they_start_and_keeps_them(fabric: Fab
     fabric.apply(PutNetworkPolicy(Metadata("owner", NAMESPACE), by_owner))
     fabric.apply(DeleteNetworkPolicy(NAMESPACE, "db"))
     catch_up()
-    (tmp_path / "copy").write_bytes(copy._written())
-    rebooted = CatalogueCopy(tmp_path / "copy", fabric="f")
+    (tmp_path / "copy").write_bytes(copy._serialized())
+    rebooted = CatalogueCache(tmp_path / "copy", fabric="f")
     rebooted.load()
     assert [policy.spec for policy in rebooted.restrictions().policies] == [by_owner]
     assert [each.labels for each in rebooted.restrictions().replicas] == [{"owner": "alice"}]

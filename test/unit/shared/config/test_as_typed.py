@@ -42,7 +42,7 @@ def test_a_label_stays_as_typed(tmp_path, typed):
         ("owner:\n  # share: 0.5", "owner", OwnerConfig()),
     ],
 )
-def test_values_mean_what_they_say(tmp_path, text, attribute, expected):
+def test_values_are_parsed_as_written(tmp_path, text, attribute, expected):
     assert attrgetter(attribute)(loaded(tmp_path, text)) == expected
 
 

@@ -134,7 +134,7 @@ def test_coordinator_and_agent_share_a_machine_by_default():
         (AgentConfig, "labels", "cloudless.dev/cost=0"),
     ],
 )
-def test_each_setting_refuses_what_it_cannot_mean(cls, setting, value):
+def test_invalid_values_are_rejected(cls, setting, value):
     with pytest.raises(InvalidArgument, match=f"^--{setting}: ") as refused:
         config.load(cls, "p", [f"--{setting}={value}"], {})
     assert refused.value.reason == "BadSetting"
@@ -168,7 +168,7 @@ def test_each_setting_refuses_what_it_cannot_mean(cls, setting, value):
         ),
     ],
 )
-def test_what_settings_can_mean_is_taken(cls, arguments):
+def test_valid_values_are_accepted(cls, arguments):
     config.load(cls, "p", arguments, {})
 
 
@@ -178,7 +178,7 @@ def test_defaults_pass_their_own_checks(cls):
     assert config.load(cls, "p", every, {}) == cls()
 
 
-def test_help_says_what_the_program_is_and_what_values_look_like(capsys, monkeypatch):
+def test_help_describes_the_program_and_value_formats(capsys, monkeypatch):
     monkeypatch.setenv("COLUMNS", "200")
     with pytest.raises(SystemExit):
         config.load(CoordinatorConfig, "cloudless-coordinator", ["--help"], {}, about="Keeps the fabric's state.")

@@ -45,7 +45,7 @@ def ca(tmp_path):
     return CertificateAuthority.create(tmp_path / "ca", "fabric.example", FixedClock())
 
 
-def test_it_is_private_and_loads_again(ca, tmp_path):
+def test_ca_is_private_and_reloads(ca, tmp_path):
     directory = tmp_path / "ca"
     assert stat.S_IMODE(directory.stat().st_mode) == 0o700
     assert sorted(os.listdir(directory)) == ["issuing.key", "issuing.pem", "root.key", "root.pem"]
@@ -82,7 +82,7 @@ def test_the_certificates_have_the_promised_shape(ca, tmp_path):
         ("coordinator", {ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH}),
     ],
 )
-def test_a_leaf_says_who_and_what_for(ca, kind, usages):
+def test_leaf_has_identity_and_key_usages(ca, kind, usages):
     who = SpiffeId("fabric.example", kind, "c1")
     key = new_private_key()
     names = {"dns_names": ("coordinator.fabric.example",), "ip_addresses": ("192.0.2.1", "::1")}
@@ -136,7 +136,7 @@ def test_the_intermediate_is_renewed_while_the_root_key_is_there(ca, tmp_path):
     old[0].verify_directly_issued_by(issuing)
 
 
-def test_who_only_looks_changes_nothing(ca, tmp_path):
+def test_load_without_renew_writes_nothing(ca, tmp_path):
     """Another user's file in the place of `issuing.pem` would keep the coordinator from starting."""
     kept = (tmp_path / "ca" / "issuing.pem").read_bytes()
     late = CertificateAuthority.load(
@@ -237,7 +237,7 @@ def test_a_crash_during_creation_leaves_nothing_half_made(tmp_path, monkeypatch,
     assert os.listdir(tmp_path) == ["ca"]
 
 
-def test_damage_is_named(ca, tmp_path):
+def test_damaged_ca_is_reported(ca, tmp_path):
     directory = tmp_path / "ca"
     other = CertificateAuthority.create(tmp_path / "other", "fabric.example", FixedClock())
     assert other.root_sha256 != ca.root_sha256
@@ -295,7 +295,7 @@ def test_only_members_have_ids(uri):
     assert caught.value.reason == "BadSpiffeId"
 
 
-def test_credentials_fit_together(ca, tmp_path):
+def test_credentials_require_a_matching_key(ca, tmp_path):
     key = new_private_key()
     chain = ca.sign_csr(make_csr(key, NODE), NODE, DAY_MS).chain_pem
     held = Credentials.from_pem(key_pem=key_pem(key), chain_pem=chain, bundle_pem=ca.trust_bundle_pem)
@@ -316,5 +316,5 @@ def test_a_device_keeps_its_first_key(tmp_path):
 
 
 @pytest.mark.parametrize(("ttl_ms", "expected"), [(60_000, 6_000), (3_600_000, 300_000), (DAY_MS, 300_000)])
-def test_short_lives_are_backdated_less(ttl_ms, expected):
+def test_short_lifetimes_are_backdated_less(ttl_ms, expected):
     assert backdate_ms(ttl_ms) == expected

@@ -54,7 +54,7 @@ class Rig:
 
 
 @pytest.mark.parametrize(("jitter", "earliest_h", "latest_h"), [(0.0, 15.8, 16.1), (0.99, 14.6, 15.0)])
-def test_at_two_thirds_or_a_little_earlier(tmp_path, jitter, earliest_h, latest_h):
+def test_renewal_is_due_at_two_thirds_minus_jitter(tmp_path, jitter, earliest_h, latest_h):
     async def main(loop):
         rig = Rig(loop, tmp_path, jitter=jitter)
         await rig.until_renewed(3)
@@ -67,7 +67,7 @@ def test_at_two_thirds_or_a_little_earlier(tmp_path, jitter, earliest_h, latest_
     run(main, limit_s=1e6)
 
 
-def test_a_young_one_is_renewed_within_a_minute_when_asked(tmp_path):
+def test_requested_renewal_happens_within_a_minute(tmp_path):
     async def main(loop):
         rig = Rig(loop, tmp_path)
         loop.call_later(3600, rig.renewer.renew_soon)
@@ -78,7 +78,7 @@ def test_a_young_one_is_renewed_within_a_minute_when_asked(tmp_path):
     run(main, limit_s=1e6)
 
 
-def test_it_repeats_with_growing_delays_and_outlives_expiry(tmp_path):
+def test_renewal_retries_with_backoff_beyond_expiry(tmp_path):
     async def main(loop):
         rig = Rig(loop, tmp_path)
         rig.failures = [Unavailable("away")] * 1000
@@ -107,7 +107,7 @@ def test_any_failure_is_survived_and_a_wrong_answer_is_not_taken(tmp_path):
         async def another(csr_der):
             return rig.fabric.member("node", "n2").chain_pem, 0
 
-        rig.renewer._renew = another
+        rig.renewer.renew = another
         with pytest.raises(Unauthenticated):
             await rig.renewer.renew_now()
         assert rig.renewer.credentials == kept
@@ -123,7 +123,7 @@ def test_a_certificate_that_was_not_saved_is_not_used(tmp_path):
         def full(_):
             raise OSError(28, "No space left on device")
 
-        rig.renewer._save = full
+        rig.renewer.save = full
         with pytest.raises(OSError, match="No space"):
             await rig.renewer.renew_now()
         assert rig.renewer.credentials == before
@@ -131,7 +131,7 @@ def test_a_certificate_that_was_not_saved_is_not_used(tmp_path):
     run(main)
 
 
-def test_a_disk_that_takes_nothing_for_days_costs_no_node_its_place(tmp_path):
+def test_full_disk_does_not_lock_a_node_out(tmp_path):
     """It goes on with what it holds in memory, asks no more often than others, and saves once it can."""
 
     async def main(loop):
@@ -143,7 +143,7 @@ def test_a_disk_that_takes_nothing_for_days_costs_no_node_its_place(tmp_path):
                 raise OSError(28, "No space left on device")
             rig.saved.append(credentials)
 
-        rig.renewer._save = save
+        rig.renewer.save = save
         task = asyncio.create_task(rig.renewer.run())
         await asyncio.sleep(72 * 3600)
         assert rig.renewer.credentials.expires_at_ms > rig.clock.now_ms()
@@ -169,7 +169,7 @@ def test_a_wrong_clock_neither_forgets_nor_floods(tmp_path, skew_ms):
     run(main, limit_s=1e6)
 
 
-def test_a_clock_that_was_ahead_for_an_hour_leaves_no_certificate_of_the_future(tmp_path):
+def test_future_dated_certificate_is_replaced_after_clock_correction(tmp_path):
     """A coordinator signs its own by that clock: nobody could connect to it until two thirds of the life are over."""
 
     async def main(loop):
@@ -186,7 +186,7 @@ def test_a_clock_that_was_ahead_for_an_hour_leaves_no_certificate_of_the_future(
     run(main, limit_s=1e6)
 
 
-def test_who_was_given_one_of_the_future_soon_asks_for_another(tmp_path):
+def test_future_dated_certificate_is_renewed_soon(tmp_path):
     """By a coordinator whose clock was ahead: the next connection would be refused."""
 
     async def main(loop):
@@ -202,7 +202,7 @@ def test_who_was_given_one_of_the_future_soon_asks_for_another(tmp_path):
     run(main, limit_s=1e6)
 
 
-def test_a_minute_long_life(tmp_path):
+def test_one_minute_lifetime(tmp_path):
     async def main(loop):
         rig = Rig(loop, tmp_path, ttl_ms=60_000)
         rig.failures = [Unavailable("away")] * 3

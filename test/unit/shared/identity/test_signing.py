@@ -38,11 +38,11 @@ def check(
         return error.reason
 
 
-def test_a_coordinators_signature_is_found_good(fabric: Fabric) -> None:
+def test_coordinator_signature_verifies(fabric: Fabric) -> None:
     assert check(fabric, signed(fabric)) == "spiffe://fabric.example/coordinator/one"
 
 
-def test_a_signature_is_good_for_these_bytes_and_this_use(fabric: Fabric) -> None:
+def test_signature_is_bound_to_data_and_context(fabric: Fabric) -> None:
     signature = signed(fabric)
     assert check(fabric, signature, data=DATA + b".") == "SignatureInvalid"
     assert check(fabric, signature, context=b"another use\n") == "SignatureInvalid"
@@ -57,7 +57,7 @@ def test_no_other_member_may_sign(fabric: Fabric, kind: str) -> None:
     assert check(fabric, signed(fabric, kind)) == "SignerNotTrusted"
 
 
-def test_a_coordinator_of_another_fabric_may_not(fabric: Fabric, tmp_path: Path) -> None:
+def test_signer_of_another_fabric_is_rejected(fabric: Fabric, tmp_path: Path) -> None:
     for name in ("fabric.example", "other.example"):
         stranger = Fabric(tmp_path / name, trust_domain=name)
         assert check(fabric, signed(stranger)) == "SignerNotTrusted"
@@ -73,7 +73,7 @@ def test_the_certificate_has_to_be_valid_when_it_signs_not_when_it_is_checked(fa
         assert check(fabric, old, at_ms=nonsense) == "SignerExpired"
 
 
-def test_a_chain_that_was_found_good_is_checked_against_each_time(fabric: Fabric) -> None:
+def test_cached_chain_is_checked_against_each_signing_time(fabric: Fabric) -> None:
     verifier = Verifier(fabric.ca.trust_bundle_pem, fabric.trust_domain)
     signature, now_ms = signed(fabric, ttl_ms=3_600_000), fabric.clock.now_ms()
     verifier.verify(CONTEXT, DATA, signature, kind=COORDINATOR, at_ms=now_ms)
@@ -92,17 +92,17 @@ def test_a_chain_that_was_found_good_is_checked_against_each_time(fabric: Fabric
         ((b"x",) * 5, "SignerNotTrusted"),
     ],
 )
-def test_what_is_no_certificate(fabric: Fabric, certificates: tuple[bytes, ...], reason: str) -> None:
+def test_malformed_certificate_is_rejected(fabric: Fabric, certificates: tuple[bytes, ...], reason: str) -> None:
     assert check(fabric, Signature(b"", certificates)) == reason
 
 
-def test_a_leaf_without_the_issuing_certificate_leads_nowhere(fabric: Fabric) -> None:
+def test_leaf_without_its_issuer_is_rejected(fabric: Fabric) -> None:
     signature = signed(fabric)
     assert check(fabric, dataclasses.replace(signature, certificates=signature.certificates[:1])) == "SignerNotTrusted"
     assert check(fabric, dataclasses.replace(signature, certificates=signature.certificates[1:])) == "SignerNotTrusted"
 
 
-def test_a_renewed_certificate_is_taken_up(fabric: Fabric) -> None:
+def test_signer_uses_a_renewed_certificate(fabric: Fabric) -> None:
     certificate = ServerCertificate(fabric.member(COORDINATOR, "one"))
     signer = Signer(certificate)
     before = signer.sign(CONTEXT, DATA)

@@ -42,7 +42,7 @@ def refusal(signer, text, *, audience=AUDIENCE, now_ms=NOW_MS):
     return caught.value.reason
 
 
-def test_claims_come_back(signer, text):
+def test_claims_round_trip(signer, text):
     claims = signer.verify(text, audience=AUDIENCE, now_ms=NOW_MS)
     assert claims == peek(text)
     assert (claims.id, claims.node_pattern, claims.region, claims.zone) == ("t1", "edge-*", "eu", "a")
@@ -64,14 +64,14 @@ def test_it_expires_to_the_millisecond(signer, text):
         (JoinToken(id="t2", coordinator_id="c2", max_uses=1, expires_at_ms=NOW_MS), "cloudlessctl cluster add"),
     ],
 )
-def test_who_comes_too_late_is_told_how_to_get_another(signer, token, command):
+def test_expired_token_error_has_a_remedy(signer, token, command):
     text = signer.sign(token, trust_domain="fabric.example", root_sha256="", endpoints=[])
     with pytest.raises(TokenRefused) as caught:
         signer.verify(text, audience=AUDIENCE, now_ms=NOW_MS + 1000)
     assert command in caught.value.remedy
 
 
-def test_for_another_fabric(signer, text, tmp_path):
+def test_wrong_audience_is_refused(signer, text, tmp_path):
     assert refusal(signer, text, audience=audience_of("other.example")) == "TokenWrongAudience"
     (tmp_path / "other").mkdir()
     other = TokenSigner.create(tmp_path / "other")
@@ -81,7 +81,7 @@ def test_for_another_fabric(signer, text, tmp_path):
     assert refusal(signer, same_name) == "TokenAltered"
 
 
-def test_from_another_issuer(signer, text):
+def test_wrong_issuer_is_refused(signer, text):
     payload = jwt.decode(text, options={"verify_signature": False})
     payload["iss"] = issuer_of("other.example")
     forged = jwt.encode(payload, signer._key, algorithm="EdDSA", headers={"kid": signer.key_id})
@@ -143,7 +143,7 @@ def test_wrong_shapes_are_refused_even_when_signed(signer, text, change):
 
 
 @pytest.mark.parametrize("text", ["", ".", "..", "a.b.c", "é.é.é", "x" * 20_000, "e30.e30.e30"])
-def test_what_is_no_token(signer, text):
+def test_malformed_token_is_refused(signer, text):
     assert refusal(signer, text) == "TokenAltered"
     with pytest.raises(TokenRefused):
         peek(text)

@@ -13,7 +13,7 @@ BUCKETS = (0.001, 0.01, 0.5)
 
 
 @pytest.mark.parametrize("amounts", [(), (0.001,), (0.0, 0.0011, 0.01, 0.4, 0.5, 0.6, 100.0)])
-def test_it_is_exposed_as_the_usual_one(amounts: tuple[float, ...]) -> None:
+def test_histogram_matches_prometheus_client(amounts: tuple[float, ...]) -> None:
     mine, usual = CollectorRegistry(), CollectorRegistry()
     histogram = LoopHistogram("seconds", "How long.", buckets=BUCKETS, registry=mine)
     reference = Histogram("seconds", "How long.", buckets=BUCKETS, registry=usual)
@@ -23,7 +23,7 @@ def test_it_is_exposed_as_the_usual_one(amounts: tuple[float, ...]) -> None:
     assert _lines(mine) == _lines(usual)
 
 
-def test_it_has_a_series_for_each_label_and_leads_to_traces() -> None:
+def test_histogram_has_labelled_series_and_exemplars() -> None:
     mine, usual = CollectorRegistry(), CollectorRegistry()
     histogram = LoopHistogram("seconds", "How long.", ["method"], buckets=BUCKETS, registry=mine)
     reference = Histogram("seconds", "How long.", ["method"], buckets=BUCKETS, registry=usual)
@@ -36,7 +36,7 @@ def test_it_has_a_series_for_each_label_and_leads_to_traces() -> None:
     assert any('# {trace_id="t3"} 0.4' in line for line in _with_exemplars(mine))
 
 
-def test_a_counter_is_exposed_as_the_usual_one() -> None:
+def test_counter_matches_prometheus_client() -> None:
     mine, usual = CollectorRegistry(), CollectorRegistry()
     counter = LoopCounter("calls_total", "Calls.", ["method", "code"], registry=mine)
     reference = Counter("calls_total", "Calls.", ["method", "code"], registry=usual)

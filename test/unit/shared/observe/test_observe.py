@@ -33,7 +33,7 @@ def test_lines_are_json_with_component_and_level(logged):
     assert line["replica"] == "web-1"
 
 
-def test_lines_say_which_call_they_belong_to(logged):
+def test_lines_include_the_current_call(logged):
     def serve():
         log.SERVED.set(SimpleNamespace(request_id="r-1", method="/a/b"))
         structlog.get_logger("x").info("replica.started")
@@ -71,7 +71,7 @@ def test_secrets_never_reach_the_log(logged):
     assert line["token_id"] == "t1"
 
 
-def test_what_others_say_cannot_steer_the_terminal_that_shows_the_log():
+def test_control_characters_are_escaped():
     stream = io.StringIO()
     log.configure(LogConfig(format="text"), "test", stream=stream)
     try:
@@ -103,7 +103,7 @@ class Failing(io.StringIO):
 @pytest.mark.parametrize(
     "failure", [OSError(errno.ENOSPC, "No space left on device"), BrokenPipeError(), ValueError("closed file")]
 )
-def test_who_logs_goes_on_where_a_line_cannot_be_written(failure):
+def test_write_errors_do_not_fail_the_caller(failure):
     stream = Failing()
     log.configure(LogConfig(), "test", stream=stream)
     try:
@@ -147,7 +147,7 @@ async def test_metrics_health_and_unknown_paths():
     await server.close()
 
 
-async def test_peers_that_ask_slowly_or_do_not_read_hold_nothing_up(monkeypatch):
+async def test_slow_clients_do_not_block_scrapes(monkeypatch):
     monkeypatch.setattr(metrics, "_REQUEST_TIMEOUT_S", 0.2)
     monkeypatch.setattr(metrics, "_REQUESTS_AT_ONCE", 2)
     server = await metrics.serve(MetricsConfig(listen="127.0.0.1:0"), health=lambda: True)
@@ -169,7 +169,7 @@ async def test_peers_that_ask_slowly_or_do_not_read_hold_nothing_up(monkeypatch)
     await server.close()
 
 
-async def test_the_time_to_count_is_not_held_against_the_peer(monkeypatch):
+async def test_request_timeout_excludes_metric_collection(monkeypatch):
     async def slowly():
         monkeypatch.setattr(metrics, "_REQUEST_TIMEOUT_S", 60)
         await asyncio.sleep(3.1)

@@ -45,12 +45,12 @@ class Spans(InMemorySpanExporter):
 
 @pytest.fixture
 def spans() -> Iterator[Spans]:
-    tracing.switch(tracing.Beginnings())
+    tracing.switch(tracing.Sampler())
     yield Spans()
     tracing.switch(None)
 
 
-def test_what_is_off_imports_nothing() -> None:
+def test_disabled_tracing_does_not_import_the_sdk() -> None:
     program = """
 import sys
 import cloudless.ctl.main, cloudless.ctl.client.client, cloudless.ctl.app
@@ -66,7 +66,7 @@ assert not [name for name in sys.modules if name.startswith(("opentelemetry.sdk"
     subprocess.run([sys.executable, "-c", program], check=True, env={})
 
 
-def test_a_span_is_below_the_one_around_or_what_led_to_it(spans: Spans) -> None:
+def test_span_parent_is_the_current_span_or_the_given_one(spans: Spans) -> None:
     with tracing.span(spans.tracer, "call", parent=ABOVE):
         inside = tracing.traceparent()
         with tracing.span(spans.tracer, "write", took_s=2.0):
@@ -83,7 +83,7 @@ def test_a_span_is_below_the_one_around_or_what_led_to_it(spans: Spans) -> None:
 
 
 @pytest.mark.parametrize("parent", ["", NOT_KEPT, "nonsense"])
-def test_what_follows_from_something_in_no_trace_is_in_none(spans: Spans, parent: str) -> None:
+def test_children_of_untraced_work_are_untraced(spans: Spans, parent: str) -> None:
     with tracing.span(spans.tracer, "call", parent=parent), tracing.span(spans.tracer, "write"):
         assert tracing.traceparent() == ""
     assert tracing.begin(spans.tracer, "assignment", parent=parent) is None
@@ -92,7 +92,7 @@ def test_what_follows_from_something_in_no_trace_is_in_none(spans: Spans, parent
     assert spans.names() == ["another"]
 
 
-def test_what_is_started_apart_belongs_to_no_span(spans: Spans) -> None:
+def test_detached_work_has_no_parent_span(spans: Spans) -> None:
     with tracing.span(spans.tracer, "call", parent=ABOVE):
         with tracing.apart(), tracing.span(spans.tracer, "loop"):
             pass
@@ -103,7 +103,7 @@ def test_what_is_started_apart_belongs_to_no_span(spans: Spans) -> None:
     assert write.parent == call.context
 
 
-def test_spans_name_the_reason_of_an_error_and_not_its_words(spans: Spans) -> None:
+def test_spans_record_the_error_reason_but_not_its_message(spans: Spans) -> None:
     with pytest.raises(Conflict), tracing.span(spans.tracer, "write"):
         raise Conflict("the password is hunter2", reason="RevisionMismatch")
     (span,) = spans.get_finished_spans()
@@ -111,11 +111,11 @@ def test_spans_name_the_reason_of_an_error_and_not_its_words(spans: Spans) -> No
     assert "hunter2" not in span.to_json()
 
 
-def test_a_share_of_traces_begins_and_none_while_there_are_too_many_spans() -> None:
+def test_sampler_applies_ratio_and_rate_limit() -> None:
     drawn = iter([0.1, 0.3, 0.2, 0.25])
-    assert [tracing.Beginnings(0.25, draw=lambda: next(drawn)).wanted() for _ in range(4)] == [True, False, True, False]
+    assert [tracing.Sampler(0.25, draw=lambda: next(drawn)).wanted() for _ in range(4)] == [True, False, True, False]
     now_s = 0.0
-    beginnings = tracing.Beginnings(spans_per_s=10, seconds=lambda: now_s)
+    beginnings = tracing.Sampler(spans_per_s=10, seconds=lambda: now_s)
     for _ in range(15):  # a trace that has begun goes on
         assert beginnings.wanted() or beginnings._left < 1
         beginnings.count()
@@ -137,7 +137,7 @@ def test_a_share_of_traces_begins_and_none_while_there_are_too_many_spans() -> N
         ("http://c:4317", {"OTEL_SDK_DISABLED": "true"}, ""),
     ],
 )  # fmt: skip
-def test_where_spans_go(ours: str, environment: dict[str, str], expected: str) -> None:
+def test_endpoint_selection(ours: str, environment: dict[str, str], expected: str) -> None:
     assert exporting.endpoint_of(TracingConfig(otlp_endpoint=ours), environment) == expected
 
 
@@ -148,7 +148,7 @@ def test_an_endpoint_without_a_scheme_is_refused() -> None:
     assert from_environment(CtlConfig, {variable: "https://c:4317"}).tracing.otlp_endpoint == "https://c:4317"
 
 
-def test_a_collector_that_is_away_is_told_of_once_and_holds_nobody_up() -> None:
+def test_collector_outage_is_logged_once_and_does_not_block() -> None:
     program = """
 import time
 from opentelemetry import trace
@@ -221,7 +221,7 @@ async def test_the_work_for_a_replica_is_below_one_span_until_it_is_ready(spans:
     assert [span.attributes["outcome"] for span in spans.get_finished_spans()] == ["Ready", "TakesLong"]
 
 
-def test_another_trace_is_no_news_of_a_replica() -> None:
+def test_changed_traceparent_is_not_a_replica_change() -> None:
     known: list[str | None] = [ABOVE, None]
     book = ReportBook(lambda _: known.pop(0))
     book.put("web-1", ReplicaStatus())

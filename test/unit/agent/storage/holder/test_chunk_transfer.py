@@ -129,7 +129,7 @@ async def test_a_flipped_bit_is_not_served_and_repair_is_told(pair):
 
 async def test_the_client_verifies_what_a_holder_sends(pair, monkeypatch):
     monkeypatch.setattr(pair.disk, "get", lambda name: b"something else")
-    with pytest.raises(Corrupt, match="other data"):
+    with pytest.raises(Corrupt, match="wrong data"):
         await pair.client.get("h", NAME)
 
 
@@ -161,7 +161,7 @@ async def test_other_requests_are_refused_before_their_body(pair, method, target
 
 async def test_nothing_is_sent_to_another_node_at_the_holders_address(pair):
     pair.publish(pair.address, keys={"h": "x", "c": "c"})
-    with pytest.raises(Unavailable, match="another node answers there"):
+    with pytest.raises(Unavailable, match="a different node responded at this address"):
         await pair.client.put("h", NAME, DATA, 5)
     assert await pair.store.names(NAME) == []
 
