@@ -56,11 +56,11 @@ async def _single(wiring: EngineInputs) -> PreparedEngine:
 
 
 async def _etcd(wiring: EngineInputs) -> PreparedEngine:
-    from cloudless.coordinator.etcd.consistency_check import Fabric
+    from cloudless.coordinator.etcd.consistency_check import FabricIdentity
     from cloudless.coordinator.etcd.engine import open_etcd
 
     authority = wiring.identity.authority
-    fabric = Fabric(
+    fabric = FabricIdentity(
         name=f"{authority.trust_domain} {authority.first_root_sha256}",
         machine=FabricMachine(authority.trust_domain, member=wiring.config.id),
         begun=not wiring.begin or join.log_begun(wiring.config),

@@ -12,7 +12,13 @@ from typing import Final
 import structlog
 
 from cloudless.coordinator.core import versions
-from cloudless.coordinator.core.authority import SINCE, MemberCertificate, RecordCertificates, authority_of, is_news
+from cloudless.coordinator.core.authority import (
+    SINCE,
+    MemberCertificate,
+    RecordCertificates,
+    authority_of,
+    changes_record,
+)
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.store.store import Store
 from cloudless.errors import CloudlessError
@@ -36,7 +42,7 @@ def _record(certificate: CertificateInfo, root_sha256: str) -> MemberCertificate
 async def record_issued(store: Store[State], certificate: CertificateInfo, root_sha256: str) -> None:
     """Records a user's key. The certificate is issued even if this fails, because renewal works without a leader."""
     state, record = store.snapshot.state, _record(certificate, root_sha256)
-    if versions.schema_of_all(state) < SINCE or not is_news(state, record):
+    if versions.schema_of_all(state) < SINCE or not changes_record(state, record):
         return
     try:
         async with asyncio.timeout(RECORD_TIMEOUT_S):
@@ -56,7 +62,7 @@ class CertificateRecorder:
         state = self._store.snapshot.state
         if authority_of(state).step and len(self._pending) < PENDING_MAX:
             record = _record(certificate, root_sha256)
-            if is_news(state, record):
+            if changes_record(state, record):
                 self._pending[record] = None
 
     async def flush(self) -> None:

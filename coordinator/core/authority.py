@@ -92,7 +92,7 @@ def is_member(state: State, certificate: MemberCertificate) -> bool:
     return kind == "user" and name in state.users and not state.users[name].revoked
 
 
-def is_news(state: State, certificate: MemberCertificate) -> bool:
+def changes_record(state: State, certificate: MemberCertificate) -> bool:
     """Whether recording the certificate would change anything. A key never goes back to a root that does not sign."""
     if not is_member(state, certificate):
         return False

@@ -13,7 +13,7 @@ _KNOWN: Final = 16_384  # answers per dictionary; evicted answers are freed a wh
 
 
 @quick_frozen
-class Answers:
+class DedupCache:
     """An immutable mapping from request id to answer, for the last `log.limit` answers, in order.
 
     Instances derived from each other share their dictionaries, so a dictionary may hold answers that this instance has
@@ -51,7 +51,7 @@ class Answers:
             raise KeyError(request_id)
         return answer
 
-    def appended(self, answer: RememberedResult) -> Answers:
+    def appended(self, answer: RememberedResult) -> DedupCache:
         """A copy with `answer` appended, and without the oldest if the cache is full. Its request id must be new."""
         log, known = self.log, self.known
         if not log.is_last:  # another instance has added its answers to the shared dictionaries
@@ -63,9 +63,9 @@ class Answers:
             newest = {}
             known = (*known[-(log.limit // min(_KNOWN, log.limit) + 1) :], newest)
         newest[answer.request_id] = answer
-        return Answers(log.appended(answer), known)
+        return DedupCache(log.appended(answer), known)
 
-    def extended(self, answers: Iterable[RememberedResult]) -> Answers:
+    def extended(self, answers: Iterable[RememberedResult]) -> DedupCache:
         """Like `appended`, for each of `answers` in order."""
         all_of_them = self
         for answer in answers:

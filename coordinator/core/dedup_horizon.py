@@ -16,12 +16,12 @@ from typing import Final
 from cloudless.core.model import Event
 
 # Allowance for transit time: a request may have been sent this much earlier than it reports.
-ON_ITS_WAY_S: Final = 5.0
+TRANSIT_S: Final = 5.0
 _STEP_S: Final = 0.25
 _MARKS_MAX: Final = 8192  # covers at least half an hour; earlier times count as unknown
 
 
-class Reached:
+class IndexTimeline:
     """Records which index the log had reached when. One per store; times are seconds of its monotonic timer."""
 
     def __init__(self) -> None:
@@ -29,16 +29,16 @@ class Reached:
         self._next_s = float("-inf")
 
     @classmethod
-    def by(cls, events: Iterable[Event], *, now_ms: int, at_s: float) -> Reached:
+    def by(cls, events: Iterable[Event], *, now_ms: int, at_s: float) -> IndexTimeline:
         """Builds the history from the timestamps of `events`, newest first. `now_ms` is the fabric time at `at_s`."""
-        reached = cls()
+        timeline = cls()
         latest_ms = 0  # running maximum, so that a slow clock cannot make an event older than its predecessors
         for event in reversed(list(events)):
             latest_ms = max(latest_ms, event.time_ms)
             if latest_ms > now_ms:
                 break  # a clock was ahead, so the remaining timestamps are unreliable
-            reached.note(event.index, at_s - (now_ms - latest_ms) / 1000)
-        return reached
+            timeline.note(event.index, at_s - (now_ms - latest_ms) / 1000)
+        return timeline
 
     def note(self, index: int, at_s: float) -> None:
         """The entry at `index` is in the log at this time."""
@@ -50,5 +50,5 @@ class Reached:
 
     def since(self, sent_s: float) -> int:
         """The earliest index at which a request first sent at `sent_s` can be in the log; at least 1."""
-        until_s = sent_s - ON_ITS_WAY_S
+        until_s = sent_s - TRANSIT_S
         return next((index + 1 for at_s, index in reversed(self._marks) if at_s < until_s), 1)

@@ -24,20 +24,20 @@ from typing import Final
 from cloudless.core.model import Event
 
 LEADER_ACTOR: Final = "system/reconciler"
-_JUDGED: Final = ("node.unreachable", "node.lost")  # events that the leader's failure detector emits
+_DETECTOR_EVENTS: Final = ("node.unreachable", "node.lost")  # events that the leader's failure detector emits
 FAR_MS: Final = 10 * 60_000
 SLEW: Final = 10  # fabric time slews 1 ms towards the wall clock per this many ms elapsed
 _SAME_MS: Final = 1_000
 _APART_MS: Final = 500  # minimum time between two observations, because replayed entries arrive all at once
 
 
-def is_leaders(event: Event) -> bool:
+def has_leader_time(event: Event) -> bool:
     """Whether an event comes from leader-only work, and therefore carries the leader's time."""
-    return event.actor == LEADER_ACTOR or event.type in _JUDGED
+    return event.actor == LEADER_ACTOR or event.type in _DETECTOR_EVENTS
 
 
 @dataclass(frozen=True, slots=True)
-class Steadiness:
+class ClockStability:
     """`since_ms`: since when fabric time has run on this member without a jump beyond FAR_MS; 0 if unknown.
     `before_ms`: the start and end of the period before that jump; None if this member saw no jump, though another
     coordinator may have."""
@@ -62,7 +62,7 @@ class FabricTime:
         self._at_ms: int | None = None  # monotonic time of `_time_ms`; None before the first call
         self._passed_ms = 0  # elapsed time not yet used for slewing
         self._behind: tuple[int, int] | None = None  # the skew of a leader that may be behind, and since when
-        self.steadiness = Steadiness()
+        self.steadiness = ClockStability()
 
     def now_ms(self, *, wall_ms: int, monotonic_ms: int) -> int:
         """The fabric's time. Goes back only where it was more than FAR_MS ahead of the wall clock."""
@@ -70,14 +70,14 @@ class FabricTime:
             return self._time_ms  # a repeated call within one millisecond
         if self._at_ms is None:
             self._time_ms, self._at_ms = wall_ms, monotonic_ms
-            self.steadiness = Steadiness(wall_ms)
+            self.steadiness = ClockStability(wall_ms)
             return wall_ms
         passed_ms = max(0, monotonic_ms - self._at_ms)
         self._at_ms = monotonic_ms
         self._time_ms += passed_ms
         gap_ms = wall_ms - self._time_ms
         if abs(gap_ms) > FAR_MS:
-            self.steadiness = Steadiness(wall_ms, (self.steadiness.since_ms, self._time_ms))
+            self.steadiness = ClockStability(wall_ms, (self.steadiness.since_ms, self._time_ms))
             self._time_ms, self._passed_ms = wall_ms, 0
             return wall_ms
         steps_ms, self._passed_ms = divmod(self._passed_ms + passed_ms, SLEW)

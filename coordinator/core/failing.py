@@ -52,7 +52,7 @@ def failing(state: State, replicas: Iterable[Replica]) -> list[Replica]:
     return sorted(found, key=lambda replica: failing_reason(replica) != CRASH_LOOP)
 
 
-def in_words(replica: Replica) -> str:
+def describe_failure(replica: Replica) -> str:
     looping = next((each for each in replica.status.containers if each.reason == CRASH_LOOP), None)
     if looping is not None and looping.message:
         return f"{replica.id}: {looping.name}: {looping.message}"

@@ -40,7 +40,7 @@ SET_BACK_SCHEMA: Final = 11  # plans that reset `scheduled_until_ms` to an earli
 # the schemas that all coordinators have announced in the log (`versions.keep_runs`).
 KEPT_RUNS_SCHEMA: Final = 11
 # Likewise: apply accepts plans that reset run times which a wrong clock wrote.
-MENDED_TIMES_SCHEMA: Final = 12
+CORRECTED_TIMES_SCHEMA: Final = 12
 # Likewise: apply stops no ready replica for a plan that counted on replicas since lost with their device or its
 # capacity.
 RECOUNTED_SCHEMA: Final = 12
@@ -53,7 +53,7 @@ FOUNDATION: Final = frozenset({CreateToken, EnrollCoordinator, AnnounceCoordinat
 def _workload_schema(spec: WorkloadSpec) -> int:
     if schema := spec_schema_of(spec):
         return schema
-    if _says_what_13_knows(spec):
+    if _uses_schema_13(spec):
         return 13
     if spec.restart_policy.max_retries == NO_RETRIES:
         return 11
@@ -63,11 +63,11 @@ def _workload_schema(spec: WorkloadSpec) -> int:
         return 9
     if spec.egress is not None:
         return 8
-    if _says_what_5_knows(spec):
+    if _uses_schema_5(spec):
         return 5
-    if _says_what_4_knows(spec):
+    if _uses_schema_4(spec):
         return 4
-    return 3 if _says_more(spec) else 1
+    return 3 if _uses_schema_3(spec) else 1
 
 
 _schema_of_workload: Final = remembered(_workload_schema)
@@ -80,7 +80,7 @@ def of_plan(plan: ApplyPlan) -> int:
         return SET_BACK_SCHEMA
     if plan.policies_revision:
         return 4
-    return 3 if plan.rollout or plan.runs or plan.preemptions or _decides_more(plan) else 1
+    return 3 if plan.rollout or plan.runs or plan.preemptions or _plan_uses_schema_3(plan) else 1
 
 
 def of_node_removal(command: RemoveNode) -> int:
@@ -93,19 +93,19 @@ def of_network_report(command: ReportNetwork) -> int:
     return 9 if command.relays else 1
 
 
-def device_of_13(device: DeviceInfo) -> DeviceInfo:
+def device_for_schema_13(device: DeviceInfo) -> DeviceInfo:
     """The description without the fields that schema 13 would lose."""
     owner = device.owner and replace(device.owner, volume_bytes=0, host_paths=(), devices=())
     return replace(device, owner=owner, spec_schema=0)
 
 
 def of_node_report(report: ReportNode) -> int:
-    if report.device is not None and report.device != device_of_13(report.device):
+    if report.device is not None and report.device != device_for_schema_13(report.device):
         return DEVICE_SHARE_SCHEMA
     record = report.reliability
     if record is not None and (record.absent_since_ms or record.short_absences_milli or record.short_absence_ms):
         return AUTO_GRACE_SCHEMA
-    return 3 if _tells_more(report) else 1
+    return 3 if _report_uses_schema_3(report) else 1
 
 
 def of_admission(command: PutWorkload | ScaleWorkload | RestartWorkload | ControlRollout) -> int:
@@ -123,7 +123,7 @@ def of_token(command: CreateToken) -> int:
     return 2 if command.token.coordinator_id else 1  # schema 1 would take it for a node's token
 
 
-def _says_more(spec: WorkloadSpec) -> bool:
+def _uses_schema_3(spec: WorkloadSpec) -> bool:
     """Whether the spec has a part that schema 2 would lose."""
     placement, rollout = spec.placement, spec.rollout
     return bool(
@@ -139,7 +139,7 @@ def _says_more(spec: WorkloadSpec) -> bool:
     )
 
 
-def _says_what_13_knows(spec: WorkloadSpec) -> bool:
+def _uses_schema_13(spec: WorkloadSpec) -> bool:
     """Whether the spec has a part that schema 12 would lose or misread."""
     return bool(
         spec.disruption.offline_grace_ms == AUTO
@@ -150,23 +150,23 @@ def _says_what_13_knows(spec: WorkloadSpec) -> bool:
     )
 
 
-def _says_what_5_knows(spec: WorkloadSpec) -> bool:
+def _uses_schema_5(spec: WorkloadSpec) -> bool:
     """Whether the spec has a part that schema 4 would lose."""
     contexts = (spec.security_context, *(container.security_context for container in spec.containers))
     return bool(spec.image_pull_secrets) or any(each is not None and each.host_users is not None for each in contexts)
 
 
-def _says_what_4_knows(spec: WorkloadSpec) -> bool:
+def _uses_schema_4(spec: WorkloadSpec) -> bool:
     """Whether the spec has a part that schema 3 would lose."""
     contexts = (spec.security_context, *(container.security_context for container in spec.containers))
     return bool(
         spec.volumes
         or any(c.image_pull_policy or c.module or c.volume_mounts for c in spec.containers)
-        or any(context is not None and _restricts_more(context) for context in contexts)
+        or any(context is not None and _context_uses_schema_4(context) for context in contexts)
     )
 
 
-def _restricts_more(context: SecurityContext) -> bool:
+def _context_uses_schema_4(context: SecurityContext) -> bool:
     profiles = (context.seccomp_profile, context.app_armor_profile)
     return bool(
         context.host_pid is not None
@@ -177,12 +177,12 @@ def _restricts_more(context: SecurityContext) -> bool:
     )
 
 
-def _tells_more(report: ReportNode) -> bool:
+def _report_uses_schema_3(report: ReportNode) -> bool:
     told = report.clock_skew_ms is not None or report.reliability or report.presence
     return bool(told or (report.device and report.device.owner))
 
 
-def _decides_more(plan: ApplyPlan) -> bool:
+def _plan_uses_schema_3(plan: ApplyPlan) -> bool:
     return bool(
         plan.scheduled_until_ms
         or plan.roll_back

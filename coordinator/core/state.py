@@ -11,7 +11,7 @@ from dataclasses import field
 from typing import Any, Final, TypeAlias, TypeVar
 
 from cloudless.coordinator.core.bounded_log import BoundedLog
-from cloudless.coordinator.core.dedup_cache import Answers
+from cloudless.coordinator.core.dedup_cache import DedupCache
 from cloudless.coordinator.core.outcome import RememberedResult
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.table import Key, Table, TableContents
@@ -119,7 +119,7 @@ class State:
     users: Map[str, User]
     coordinators: Map[str, Coordinator]  # removed ones too: their ids are never used again
     events: BoundedLog[Event]
-    results: Answers
+    results: DedupCache
     tables: Map[type, TableContents[Any]]  # by record type; no entry: no records, and epoch 0
     # -- indexes ------------------------------------------------------------------------------------------
     replicas_by_node: Map[str, Ids]  # no entry: none
@@ -152,7 +152,7 @@ class State:
             users=Map(),
             coordinators=Map(),
             events=BoundedLog(EVENTS_MAX),
-            results=Answers(BoundedLog(RESULTS_MAX)),
+            results=DedupCache(BoundedLog(RESULTS_MAX)),
             tables=Map(),
             replicas_by_node=Map(),
             replicas_by_workload=Map(),
@@ -235,7 +235,7 @@ class State:
             self,
             workloads=workloads,
             system_workloads=_listed(self.system_workloads, key, record.spec.type is WorkloadType.SYSTEM),
-            near_workloads=_listed(self.near_workloads, key, has_to_be_near(record.spec)),
+            near_workloads=_listed(self.near_workloads, key, awaits_other_workloads(record.spec)),
             touched_workloads=touched,
         )
 
@@ -317,7 +317,7 @@ class State:
             replicas_by_workload=by_workload,
             replicas_by_node=_add(self.replicas_by_node, replica.node_id, replica.id),
             making_room=_add(self.making_room, replica.node_id, replica.id)
-            if makes_room(replica)
+            if is_preempted(replica)
             else self.making_room,
             reserved=self.reserved.set(replica.node_id, used),
             touched_nodes=Touched(replica.node_id, self.touched_nodes),
@@ -344,7 +344,7 @@ class State:
             replicas_by_workload=by_workload,
             replicas_by_node=by_node,
             making_room=_discard(self.making_room, replica.node_id, replica.id)
-            if makes_room(replica)
+            if is_preempted(replica)
             else self.making_room,
             reserved=reserved,
             touched_nodes=Touched(replica.node_id, self.touched_nodes),
@@ -427,17 +427,17 @@ def _without_subnets(subnets: Map[int, str], node: Node | None) -> Map[int, str]
     return subnets
 
 
-def makes_room(replica: Replica) -> bool:
+def is_preempted(replica: Replica) -> bool:
     """Whether a replica was preempted, and is still there."""
     return replica.stopping and replica.stop_reason == PREEMPTED and replica.status.phase is not ReplicaPhase.LOST
 
 
 def _indexed(replica: Replica) -> tuple[str, str, str, ResourceAmounts, bool, bool]:
     lost = replica.status.phase is ReplicaPhase.LOST  # a lost one holds no host ports any more
-    return replica.namespace, replica.workload, replica.node_id, replica.fragment, lost, makes_room(replica)
+    return replica.namespace, replica.workload, replica.node_id, replica.fragment, lost, is_preempted(replica)
 
 
-def has_to_be_near(spec: WorkloadSpec) -> bool:
+def awaits_other_workloads(spec: WorkloadSpec) -> bool:
     """Whether a replica can be placed only after those of another workload."""
     return bool(spec.depends_on) or any(term.required for term in spec.placement.affinity)
 

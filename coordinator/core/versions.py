@@ -13,9 +13,9 @@ from __future__ import annotations
 from cloudless.coordinator.core.commands import Command
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.schemas import (
+    CORRECTED_TIMES_SCHEMA,
     FOUNDATION,
     KEPT_RUNS_SCHEMA,
-    MENDED_TIMES_SCHEMA,
     RECOUNTED_SCHEMA,
     REPEATS_SCHEMA,
     SCHEMA,
@@ -51,7 +51,7 @@ def forget_plans(state: State) -> bool:
 
 def mend_times(state: State) -> bool:
     """Like `keep_runs`: whether times that a wrong clock wrote may be set back."""
-    return level(state) >= MENDED_TIMES_SCHEMA
+    return level(state) >= CORRECTED_TIMES_SCHEMA
 
 
 def recount(state: State) -> bool:

@@ -1,8 +1,8 @@
 """The interface between the store and an engine. The engine commits entries; the store applies them.
 
-Three engines implement `Engine`: `engine.single` (one member), `raft` (one, three or five) and `etcd`. One conformance
-and fault suite runs against all of them (`test/conformance/test_engine.py`). Code above the store does not know which
-one is in use; `engine_factory` selects it.
+Three engines implement `ConsensusEngine`: `engine.single` (one member), `raft` (one, three or five) and `etcd`. One
+conformance and fault suite runs against all of them (`test/conformance/test_engine.py`). Code above the store does not
+know which one is in use; `engine_factory` selects it.
 """
 
 from __future__ import annotations
@@ -114,7 +114,7 @@ class EngineParts:
     tables: Tables | None = None
 
 
-class Engine(Protocol):
+class ConsensusEngine(Protocol):
     """Puts entries into the replicated log, and feeds committed ones to the StateHost in the order of the log, each
     exactly once per process, on the event loop."""
 
@@ -171,7 +171,7 @@ class Engine(Protocol):
 
 
 @runtime_checkable
-class Purging(Protocol):
+class Purgeable(Protocol):
     """An engine that can remove old entries and snapshots ahead of time. `Store.purge` drives it."""
 
     def begin_purge(self) -> None:
@@ -241,6 +241,6 @@ class NotReplicated:
         )
 
 
-OpenEngine = Callable[[EngineParts, StateHost], Awaitable[Engine]]
+OpenEngine = Callable[[EngineParts, StateHost], Awaitable[ConsensusEngine]]
 """Recovers the host from storage, and returns an engine that accepts proposals. Raises Corrupt, DiskFull,
 FailedPrecondition or Unavailable, after undoing everything."""

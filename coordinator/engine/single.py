@@ -23,7 +23,7 @@ from cloudless.coordinator.engine.storage import Storage
 from cloudless.coordinator.wal import record
 from cloudless.coordinator.wal.record import HardState, LogEntry
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
-from cloudless.coordinator.wal.sync_policy import Pace
+from cloudless.coordinator.wal.sync_policy import SyncPolicy
 from cloudless.errors import (
     CloudlessError,
     DiskFull,
@@ -92,7 +92,7 @@ async def open_single(parts: EngineParts, host: StateHost) -> SingleEngine:
 
 
 class SingleEngine:
-    """The only member: see `interface.Engine`. Every start begins a new term, and it leads from the start.
+    """The only member: see `interface.ConsensusEngine`. Every start begins a new term, and it leads from the start.
 
     Whatever is proposed while one group is being synced makes up the next group. Proposals of one caller keep their
     order.
@@ -117,7 +117,7 @@ class SingleEngine:
         self._held_bytes = 0
         self._flushing = False  # a flush is scheduled or under way
         self._applying = False
-        self._pace = Pace(INLINE_SYNC_S)
+        self._pace = SyncPolicy(INLINE_SYNC_S)
         self._idle: asyncio.Event = asyncio.Event()
         self._idle.set()
         self._saving = asyncio.Lock()
@@ -200,7 +200,7 @@ class SingleEngine:
         self._wal.end_segment()
 
     async def finish_purge(self, index: int) -> tuple[str, ...]:
-        if not await self._run_blocking(lambda: self._storage.is_rid_of(index)):  # each snapshot compacts all it can
+        if not await self._run_blocking(lambda: self._storage.is_purged(index)):  # each snapshot compacts all it can
             raise purge_incomplete(index)
         return ()
 

@@ -84,9 +84,9 @@ class Storage:
         size = self.snapshots.save(snapshot)
         return size, self.wal.compact(self.snapshots.compactable_index())
 
-    def is_rid_of(self, index: int) -> bool:
+    def is_purged(self, index: int) -> bool:
         """Whether no file holds an entry at or below `index`, or an earlier state. Blocks."""
-        return self.wal.is_rid_of(index) and min(self.snapshots.indexes(), default=0) >= index
+        return self.wal.is_purged(index) and min(self.snapshots.indexes(), default=0) >= index
 
     def incoming(self, index: int, total_bytes: int) -> Incoming:
         """Starts receiving a snapshot from another member. Raises DiskFull, OSError."""

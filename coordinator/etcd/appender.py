@@ -18,7 +18,7 @@ from cloudless.coordinator.engine.interface import Committed
 from cloudless.coordinator.etcd.client import EtcdClient, get, if_created_at, if_modified_at, put
 from cloudless.coordinator.etcd.layout import APPEND_BYTES_MAX, Head, Keys, encode_entries
 from cloudless.coordinator.etcd.leadership import Leadership
-from cloudless.coordinator.etcd.replica import Replica
+from cloudless.coordinator.etcd.replica import LogFollower
 from cloudless.coordinator.wal.record import LogEntry
 from cloudless.errors import CloudlessError, FailedPrecondition, ResourceExhausted, Unavailable
 
@@ -40,7 +40,7 @@ class _Pending:
 class Appender:
     """Batches and appends the proposals of one coordinator. Event loop only."""
 
-    def __init__(self, client: EtcdClient, keys: Keys, replica: Replica, leadership: Leadership) -> None:
+    def __init__(self, client: EtcdClient, keys: Keys, replica: LogFollower, leadership: Leadership) -> None:
         self._client = client
         self._keys = keys
         self._replica = replica
@@ -55,7 +55,7 @@ class Appender:
         self.idle.set()
 
     async def append(self, data: bytes, term: int | None) -> Committed:
-        """As `Engine.propose`."""
+        """As `ConsensusEngine.propose`."""
         if self._held_entries >= QUEUE_ENTRIES_MAX or self._held_bytes + len(data) > QUEUE_BYTES_MAX:
             raise ResourceExhausted(
                 f"{self._held_entries} writes are waiting for etcd",

@@ -23,7 +23,7 @@ _WRONG: Final = "authentication failed"
 _PAUSE_S: Final = 5.0  # etcd's password check is deliberately slow
 
 
-class SignIn:
+class Authenticator:
     """The authentication state of one client. Does nothing without a user name."""
 
     def __init__(self, username: str, password_file: Path) -> None:

@@ -20,7 +20,7 @@ from cloudless.aio.tasks import TaskSet
 from cloudless.config import EtcdConfig
 from cloudless.coordinator.etcd.api import rpc_pb2 as pb
 from cloudless.coordinator.etcd.api import rpc_pb2_grpc
-from cloudless.coordinator.etcd.auth import Metadata, SignIn
+from cloudless.coordinator.etcd.auth import Authenticator, Metadata
 from cloudless.coordinator.etcd.metrics import NO_SPACE
 from cloudless.errors import (
     CloudlessError,
@@ -107,7 +107,7 @@ class EtcdClient:
         self._endpoints = config.endpoints
         self._tls = (config.ca_file, config.key_file, config.cert_file) if authority else ()
         self._pems = _read(self._tls)
-        self._sign_in = SignIn(config.username, config.password_file)
+        self._authenticator = Authenticator(config.username, config.password_file)
         self._channels: dict[str, grpc.aio.Channel] = {}
         self._watches: dict[Any, str] = {}  # active watch calls and their endpoints
         self._closing = TaskSet()
@@ -199,7 +199,7 @@ class EtcdClient:
                 if answer.compact_revision:
                     raise Compacted(f"etcd compacted the revisions before {answer.compact_revision}")
                 if answer.canceled:
-                    self._sign_in.forget(metadata)  # etcd 3.4 does not report whether the token was the cause
+                    self._authenticator.forget(metadata)  # etcd 3.4 does not report whether the token was the cause
                     raise Unavailable(f"etcd cancelled the watch: {answer.cancel_reason}", reason="EtcdUnavailable")
                 yield answer
         except grpc.RpcError as error:
@@ -234,7 +234,7 @@ class EtcdClient:
     async def _metadata(self, timeout_s: float) -> Metadata:
         endpoint = self.endpoint
         try:
-            return await self._sign_in.metadata(self._channel(), timeout_s=timeout_s)
+            return await self._authenticator.metadata(self._channel(), timeout_s=timeout_s)
         except grpc.RpcError as error:
             raise self._failed(error, endpoint) from None
 
@@ -246,7 +246,7 @@ class EtcdClient:
         except grpc.RpcError as error:
             if method == "Compact" and error.code() is grpc.StatusCode.PERMISSION_DENIED:
                 raise PermissionDenied(f"etcd: {error.details()}") from None
-            if not again or not self._sign_in.outdated(str(error.details() or ""), metadata):
+            if not again or not self._authenticator.outdated(str(error.details() or ""), metadata):
                 raise self._failed(error, endpoint, metadata) from None
         return await self._call(stub, method, request, again=False)
 
@@ -279,7 +279,7 @@ class EtcdClient:
     def _failed(self, error: grpc.RpcError, endpoint: str, metadata: Metadata = ()) -> CloudlessError:
         """Translates a gRPC error to a Cloudless error. Switches endpoints if the error may be specific to this one."""
         status, details = error.code(), str(error.details() or "")
-        if self._sign_in.outdated(details, metadata):
+        if self._authenticator.outdated(details, metadata):
             return Unavailable(f"etcd at {endpoint} requires a new token: {details}", reason="EtcdUnavailable")
         if status is grpc.StatusCode.OUT_OF_RANGE and "compacted" in details:
             return Compacted(f"etcd: {details}")

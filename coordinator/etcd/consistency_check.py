@@ -20,9 +20,9 @@ import structlog
 from cloudless.coordinator.engine.interface import EngineParts
 from cloudless.coordinator.etcd.client import EtcdClient, get, if_created_at, put
 from cloudless.coordinator.etcd.layout import Head, Keys
-from cloudless.coordinator.etcd.replica import Replica
+from cloudless.coordinator.etcd.replica import LogFollower
 from cloudless.coordinator.etcd.snapshots import begin_with
-from cloudless.coordinator.etcd.table_parts import TableParts
+from cloudless.coordinator.etcd.table_parts import TableTransfer
 from cloudless.coordinator.tables.tables import Tables
 from cloudless.coordinator.tables.view import View
 from cloudless.coordinator.wal.files import Filesystem
@@ -39,7 +39,7 @@ log = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class Fabric:
+class FabricIdentity:
     """`name` identifies the fabric uniquely and is the same on all its coordinators. `begun`: this coordinator knows
     that the fabric has a log."""
 
@@ -82,7 +82,9 @@ class IndexFile:
             self.index = index
 
 
-async def settle(client: EtcdClient, keys: Keys, parts: EngineParts, fabric: Fabric, note: IndexFile) -> None:
+async def check_consistency(
+    client: EtcdClient, keys: Keys, parts: EngineParts, fabric: FabricIdentity, note: IndexFile
+) -> None:
     """Returns once etcd holds a log that this coordinator can follow.
 
     Raises InvalidArgument: WrongFabric (the log belongs to another fabric), WrongEngine (this coordinator's log is on
@@ -157,14 +159,16 @@ async def _begin(client: EtcdClient, keys: Keys, parts: EngineParts, snapshot: S
     """Starts the log from `snapshot`. Returns False if another coordinator wrote first."""
     checksum = await parts.run_blocking(lambda: zlib.crc32(snapshot.body))
     nonce = f"{parts.random_bits(32):08x}"
-    tables = TableParts.of(parts)
+    tables = TableTransfer.of(parts)
     if not await begin_with(client, keys, snapshot, head=head, crc32=checksum, nonce=nonce, tables=tables):
         return False
     log.info("etcd.log_begun", index=snapshot.index, bytes=len(snapshot.body))
     return True
 
 
-async def _renumber(client: EtcdClient, keys: Keys, parts: EngineParts, fabric: Fabric, head: Head, index: int) -> None:
+async def _renumber(
+    client: EtcdClient, keys: Keys, parts: EngineParts, fabric: FabricIdentity, head: Head, index: int
+) -> None:
     """Restarts the log from the state in etcd, at an index higher than any seen so far.
 
     The members' table files hold rows of the lost entries. The tables are therefore rebuilt from etcd, and marked with
@@ -177,14 +181,14 @@ async def _renumber(client: EtcdClient, keys: Keys, parts: EngineParts, fabric: 
     parts = replace(parts, tables=rebuilt)
     try:
         host = _Reader(fabric.machine, rebuilt)
-        await Replica(
+        await LogFollower(
             client,
             keys,
             host,
             on_leader=lambda *_: None,
             on_leader_gone=lambda _: None,
             on_applied=lambda: None,
-            tables=TableParts.of(parts),
+            tables=TableTransfer.of(parts),
         ).load()
         if own is not None and rebuilt is not None and (own.file.index or host.rows_index):
             rebuilt.add(index, (), 0)

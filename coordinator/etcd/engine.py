@@ -30,12 +30,12 @@ from cloudless.coordinator.engine.single import COMMIT_SECONDS, STATE
 from cloudless.coordinator.etcd.appender import Appender, no_longer_leads, store_closed
 from cloudless.coordinator.etcd.client import EtcdClient
 from cloudless.coordinator.etcd.compaction import Compactor
-from cloudless.coordinator.etcd.consistency_check import Fabric, IndexFile, settle
+from cloudless.coordinator.etcd.consistency_check import FabricIdentity, IndexFile, check_consistency
 from cloudless.coordinator.etcd.layout import ENTRY_BYTES_MAX, Head, Keys, SnapshotPointer
 from cloudless.coordinator.etcd.leadership import Leadership
-from cloudless.coordinator.etcd.replica import Replica
+from cloudless.coordinator.etcd.replica import LogFollower
 from cloudless.coordinator.etcd.snapshots import store_snapshot
-from cloudless.coordinator.etcd.table_parts import TableParts
+from cloudless.coordinator.etcd.table_parts import TableTransfer
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
 from cloudless.errors import CloudlessError, Compacted, Internal, InvalidArgument, PermissionDenied
 
@@ -48,20 +48,20 @@ TRAILING_ENTRIES: Final = 2_000
 
 
 async def open_etcd(
-    parts: EngineParts, host: StateHost, *, client: EtcdClient | None = None, fabric: Fabric | None = None
+    parts: EngineParts, host: StateHost, *, client: EtcdClient | None = None, fabric: FabricIdentity | None = None
 ) -> EtcdEngine:
     """An `OpenEngine`. The engine takes ownership of `client`, which is created from the settings if not given. The log
     must belong to `fabric`; None skips that check.
 
     Raises Unavailable when etcd does not answer, Corrupt for keys that are not the engine's, InvalidArgument, and what
-    `consistency_check.settle` raises.
+    `consistency_check.check_consistency` raises.
     """
     client = client or EtcdClient(parts.config.etcd)
     try:
         note = await parts.run_blocking(lambda: IndexFile(parts.filesystem, parts.directory))
         if fabric is not None:
             keys = Keys(parts.config.etcd.prefix)
-            await client.at_any(lambda: settle(client, keys, parts, fabric, note))
+            await client.at_any(lambda: check_consistency(client, keys, parts, fabric, note))
         engine = EtcdEngine(parts, host, client, note)
         await engine._open()
     except BaseException:
@@ -90,14 +90,14 @@ class EtcdEngine:
             catch_up=self.read_index,
             on_change=self._tell,
         )
-        self._replica = Replica(
+        self._replica = LogFollower(
             client,
             keys,
             host,
             on_leader=self._leadership.seen,
             on_leader_gone=self._leadership.gone,
             on_applied=lambda: None,
-            tables=TableParts.of(parts),
+            tables=TableTransfer.of(parts),
         )
         self._appender = Appender(client, keys, self._replica, self._leadership)
         self._reading: asyncio.Future[int] | None = None  # the read that new callers can still share
@@ -282,7 +282,7 @@ class EtcdEngine:
             crc32=checksum,
             nonce=f"{self._parts.random_bits(32):08x}",
             trailing=0 if self._purging else TRAILING_ENTRIES,
-            tables=TableParts.of(self._parts),
+            tables=TableTransfer.of(self._parts),
         )
         if revision and self._parts.config.etcd.compact:
             self._compactor.replaced(revision)

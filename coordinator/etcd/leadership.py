@@ -20,7 +20,7 @@ from cloudless.aio.waiting import outcome
 from cloudless.coordinator.engine.single import LEADER_CHANGES, TERM
 from cloudless.coordinator.etcd.client import EtcdClient, get, if_created_at, put
 from cloudless.coordinator.etcd.layout import Keys
-from cloudless.coordinator.etcd.log_throttle import Seldom
+from cloudless.coordinator.etcd.log_throttle import ThrottledLogger
 from cloudless.errors import CloudlessError, Unavailable
 
 log = structlog.get_logger(__name__)
@@ -59,8 +59,8 @@ class Leadership:
         self.term = 0  # the term in which this member leads, or 0
         self.holder = ""  # the last observed holder of the key
         self.holder_term = 0
-        self._news_revision = 0  # etcd revision of that observation
-        self._seldom = Seldom()
+        self._seen_revision = 0  # etcd revision of that observation
+        self._throttled_log = ThrottledLogger()
         self._last_holder = ""  # kept while the key is vacant
 
     @property
@@ -76,9 +76,9 @@ class Leadership:
     def seen(self, holder: str, term: int) -> None:
         """Records from a watch or a read that `holder` has held the key since `term`. Ignores stale reports, because a
         watch can lag far behind."""
-        if term < self._news_revision:
+        if term < self._seen_revision:
             return
-        self._news_revision = term
+        self._seen_revision = term
         self.holder, self.holder_term = holder, term
         TERM.set(term)
         if holder != self._last_holder:
@@ -89,9 +89,9 @@ class Leadership:
 
     def gone(self, revision: int) -> None:
         """Records from a watch or a read that the key was vacant at `revision`."""
-        if revision < self._news_revision:
+        if revision < self._seen_revision:
             return
-        self._news_revision = revision
+        self._seen_revision = revision
         self.holder, self.holder_term = "", 0
         self._vacant.set()
         if self._held_term:
@@ -104,7 +104,7 @@ class Leadership:
             try:
                 await self._campaign()
             except CloudlessError as error:
-                self._seldom.info("etcd.campaign_failed", error)
+                self._throttled_log.info("etcd.campaign_failed", error)
                 await asyncio.sleep(_RETRY_S)
 
     async def _campaign(self) -> None:
@@ -142,7 +142,7 @@ class Leadership:
         try:
             await outcome(task)
         except CloudlessError as error:
-            self._seldom.info("etcd.lease_left_to_expire", error)
+            self._throttled_log.info("etcd.lease_left_to_expire", error)
         except asyncio.CancelledError:
             with contextlib.suppress(CloudlessError):
                 await task

@@ -14,7 +14,7 @@ log = structlog.get_logger(__name__)
 PAUSE_S: Final = 60.0
 
 
-class Seldom:
+class ThrottledLogger:
     """Logs each event at most once a minute. Event loop only."""
 
     def __init__(self) -> None:

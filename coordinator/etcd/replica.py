@@ -14,8 +14,8 @@ from cloudless.coordinator.engine.interface import StateHost
 from cloudless.coordinator.engine.single import COMMIT_INDEX
 from cloudless.coordinator.etcd.client import EtcdClient, after_prefix, get
 from cloudless.coordinator.etcd.layout import Head, Keys, SnapshotPointer, decode_entries
-from cloudless.coordinator.etcd.log_throttle import Seldom
-from cloudless.coordinator.etcd.table_parts import TableParts
+from cloudless.coordinator.etcd.log_throttle import ThrottledLogger
+from cloudless.coordinator.etcd.table_parts import TableTransfer
 from cloudless.coordinator.wal.record import LogEntry
 from cloudless.errors import (
     CloudlessError,
@@ -37,7 +37,7 @@ _ATTEMPTS: Final = 20
 _RETRY_S: Final = 0.2
 
 
-class Replica:
+class LogFollower:
     """`head` is the newest entry that this member knows to be in etcd. Event loop only."""
 
     def __init__(
@@ -49,7 +49,7 @@ class Replica:
         on_leader: Callable[[str, int], None],
         on_leader_gone: Callable[[int], None],
         on_applied: Callable[[], None],
-        tables: TableParts | None = None,
+        tables: TableTransfer | None = None,
     ) -> None:
         self._tables = tables
         self._client = client
@@ -66,7 +66,7 @@ class Replica:
         self._seen_index = 0  # newest entry read or watched; the watch continues with the next one
         self._ready: dict[int, LogEntry] = {}
         self._draining = False
-        self._seldom = Seldom()
+        self._throttled_log = ThrottledLogger()
         self._outcomes: OrderedDict[int, Any] = OrderedDict()
         self._waiting: dict[int, list[asyncio.Future[Any]]] = {}
         self._failure: asyncio.Future[None] = self._loop.create_future()
@@ -101,10 +101,10 @@ class Replica:
                     self._raise_failure()
                     await self._drained()
             except (Compacted, ResourceExhausted) as error:
-                self._seldom.info("etcd.reading_anew", error)
+                self._throttled_log.info("etcd.reading_anew", error)
                 anew = True
             except (Unavailable, DiskFull) as error:  # older etcd releases also reject some reads when full
-                self._seldom.info("etcd.watch_restarted", error)
+                self._throttled_log.info("etcd.watch_restarted", error)
                 if self._silent_since_s is None:
                     self._silent_since_s = self._loop.time()
             await asyncio.sleep(_RETRY_S)

@@ -11,7 +11,7 @@ import structlog
 
 from cloudless.coordinator.etcd.client import EtcdClient, after_prefix, delete, if_created_at, if_modified_at, put
 from cloudless.coordinator.etcd.layout import PART_BYTES, Head, Keys, SnapshotPointer
-from cloudless.coordinator.etcd.table_parts import TableParts
+from cloudless.coordinator.etcd.table_parts import TableTransfer
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
 from cloudless.errors import Unavailable
 
@@ -27,7 +27,7 @@ async def store_snapshot(
     crc32: int,
     nonce: str,
     trailing: int,
-    tables: TableParts | None = None,
+    tables: TableTransfer | None = None,
 ) -> tuple[int, int, int]:
     """Stores a snapshot as the leader of `term`, keeping `trailing` entries before it in the log.
 
@@ -68,7 +68,7 @@ async def begin_with(
     head: Head,
     crc32: int,
     nonce: str,
-    tables: TableParts | None = None,
+    tables: TableTransfer | None = None,
 ) -> bool:
     """Replaces the whole log with a snapshot; the next entry follows it directly. Returns False, changing nothing, if
     `head` is no longer the newest entry. Raises DiskFull, Unavailable."""
@@ -92,7 +92,7 @@ async def _store_parts(
     keys: Keys,
     snapshot: StoredSnapshot,
     unchanged: Sequence[Any],
-    tables: TableParts | None,
+    tables: TableTransfer | None,
     *,
     crc32: int,
     nonce: str,

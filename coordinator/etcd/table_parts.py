@@ -28,7 +28,7 @@ _PIECE_BYTES: Final = PART_BYTES - 2**16  # leaves room for data that compressio
 
 
 @dataclass(frozen=True, slots=True)
-class TableParts:
+class TableTransfer:
     """Transfers one coordinator's tables to and from etcd. Tables larger than `bytes_max` are not stored."""
 
     tables: Tables
@@ -36,7 +36,7 @@ class TableParts:
     bytes_max: int
 
     @classmethod
-    def of(cls, parts: EngineParts) -> TableParts | None:
+    def of(cls, parts: EngineParts) -> TableTransfer | None:
         return (
             None
             if parts.tables is None

@@ -33,7 +33,7 @@ _MOVES: Final = frozenset({"NodeLost", "NodeDraining", "Evicted", "NoLongerMatch
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class ReplicaChange:
     """One difference. `change` is start, move, stop, preempt or pending; `replica_id` is empty for a new replica."""
 
     namespace: str
@@ -46,7 +46,7 @@ class Step:
 
 
 @dataclass(frozen=True, slots=True)
-class Outlook:
+class WorkloadOutlook:
     """A workload before and after. `message` describes any problem, or is empty."""
 
     namespace: str
@@ -59,13 +59,13 @@ class Outlook:
 
 
 @dataclass(frozen=True, slots=True)
-class Forecast:
-    steps: tuple[Step, ...]
-    outlooks: tuple[Outlook, ...]  # for the affected and the requested workloads
+class DryRunResult:
+    steps: tuple[ReplicaChange, ...]
+    outlooks: tuple[WorkloadOutlook, ...]  # for the affected and the requested workloads
     after: State | None = field(default=None, compare=False, repr=False)  # the final state
 
 
-class WhatIf:
+class DryRun:
     """A dry run on one snapshot. `index` is the snapshot's, and `now_ms` the wall clock time at which the run
     starts."""
 
@@ -113,7 +113,7 @@ class WhatIf:
             self.state = self.state.with_node(node)
             self._enqueue(in_order(dirty_keys((Change("node", node_id),), self.state), self.state))
 
-    def forecast(self) -> Forecast:
+    def forecast(self) -> DryRunResult:
         """Runs until nothing is left to do. Raises ResourceExhausted (ForecastTooLarge)."""
         plans = 0
         while self._queue or self._pass_time():
@@ -194,20 +194,20 @@ class WhatIf:
 
     # -- comparing ----------------------------------------------------------------------------------------
 
-    def _compare(self) -> Forecast:
+    def _compare(self) -> DryRunResult:
         before, after = self._before, self.state
         touched = {
             (r.namespace, r.workload)
             for r in (*before.replicas.values(), *after.replicas.values())
             if before.replicas.get(r.id) is not after.replicas.get(r.id)
         }
-        steps: list[Step] = []
+        steps: list[ReplicaChange] = []
         for key in sorted(touched):
             steps += self._steps_of(key)
         keys = sorted({(s.namespace, s.workload) for s in steps} | self._asked)
-        return Forecast(tuple(steps), tuple(outlook(before, after, key) for key in keys), after)
+        return DryRunResult(tuple(steps), tuple(outlook(before, after, key) for key in keys), after)
 
-    def _steps_of(self, key: WorkloadKey) -> list[Step]:
+    def _steps_of(self, key: WorkloadKey) -> list[ReplicaChange]:
         before = {r.id: r for r in self._before.replicas_of(*key)}
         after = {r.id: r for r in self.state.replicas_of(*key)}
         here = {i for i, r in after.items() if serves(r)}
@@ -220,17 +220,17 @@ class WhatIf:
             partner = next((n for n in new if reason in _MOVES and n.generation == replica.generation), None)
             if partner is not None:
                 new.remove(partner)
-                steps.append(Step(*key, replica.id, "move", replica.node_id, partner.node_id, reason))
+                steps.append(ReplicaChange(*key, replica.id, "move", replica.node_id, partner.node_id, reason))
             else:
                 change = "preempt" if reason == PREEMPTED else "stop"
-                steps.append(Step(*key, replica.id, change, replica.node_id, "", reason))
+                steps.append(ReplicaChange(*key, replica.id, change, replica.node_id, "", reason))
         for replica in new:
             known = replica.id if replica.id in before else ""
-            steps.append(Step(*key, known, "start", "", replica.node_id, replica.placement.summary))
+            steps.append(ReplicaChange(*key, known, "start", "", replica.node_id, replica.placement.summary))
         for replica_id, replica in sorted(after.items()):
             if not replica.node_id:
                 known = replica_id if replica_id in before else ""
-                steps.append(Step(*key, known, "pending", "", "", replica.placement.summary))
+                steps.append(ReplicaChange(*key, known, "pending", "", "", replica.placement.summary))
         return steps
 
 
@@ -239,17 +239,17 @@ def serves(replica: Replica) -> bool:
     return bool(replica.node_id) and not replica.stopping and replica.status.phase not in (*_ENDED, ReplicaPhase.LOST)
 
 
-def outlook(before: State, after: State, key: WorkloadKey) -> Outlook:
+def outlook(before: State, after: State, key: WorkloadKey) -> WorkloadOutlook:
     """Compares a workload's placement before and after."""
     record = after.workloads.get(key)
     placed_before = sum(map(serves, before.replicas_of(*key)))
     replicas = after.replicas_of(*key)
     placed = sum(map(serves, replicas))
     if record is None or record.deleting:
-        return Outlook(*key, 0, placed_before, placed, 0)
+        return WorkloadOutlook(*key, 0, placed_before, placed, 0)
     floor = record.spec.rollout.min_available
     if record.spec.type in (WorkloadType.SYSTEM, WorkloadType.JOB, WorkloadType.CRON):
-        return Outlook(*key, placed, placed_before, placed, floor)
+        return WorkloadOutlook(*key, placed, placed_before, placed, floor)
     desired = record.spec.replicas
     parts = []
     if placed < floor:
@@ -260,4 +260,4 @@ def outlook(before: State, after: State, key: WorkloadKey) -> Outlook:
         missing = desired - placed - finished
         word = "replica fits" if missing == 1 else "replicas fit"
         parts.append(f"{missing} {word} nowhere" + (f": {why}" if why else ""))
-    return Outlook(*key, desired, placed_before, placed, floor, "; ".join(parts))
+    return WorkloadOutlook(*key, desired, placed_before, placed, floor, "; ".join(parts))

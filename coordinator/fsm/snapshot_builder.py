@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any, TypeVar
 
 from cloudless.coordinator.core.bounded_log import BoundedLog
-from cloudless.coordinator.core.dedup_cache import Answers
+from cloudless.coordinator.core.dedup_cache import DedupCache
 from cloudless.coordinator.core.outcome import RememberedResult
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import (
@@ -18,8 +18,8 @@ from cloudless.coordinator.core.state import (
     State,
     Touched,
     WorkloadKey,
-    has_to_be_near,
-    makes_room,
+    awaits_other_workloads,
+    is_preempted,
 )
 from cloudless.coordinator.core.table import Key, Table
 from cloudless.coordinator.workloads.core.records import resources
@@ -40,7 +40,7 @@ class StateBuilder:
         self._tokens = Map[str, JoinToken]().mutate()
         self._users = Map[str, User]().mutate()
         self._coordinators = Map[str, Coordinator]().mutate()
-        self._results = Answers(BoundedLog(RESULTS_MAX))
+        self._results = DedupCache(BoundedLog(RESULTS_MAX))
         self._records: dict[Table[Any], Any] = {}  # a mutation of each table's Map
         self._epochs: dict[Table[Any], int] = {}
         self._events: BoundedLog[Event] = BoundedLog(EVENTS_MAX)
@@ -64,7 +64,7 @@ class StateBuilder:
         self._workloads[key] = record
         if record.spec.type is WorkloadType.SYSTEM:
             self._system[key] = True
-        if has_to_be_near(record.spec):
+        if awaits_other_workloads(record.spec):
             self._near[key] = True
 
     def add_replica(self, replica: Replica) -> None:
@@ -75,7 +75,7 @@ class StateBuilder:
             self._pending[key] = self._pending.get(key, 0) + 1
             return
         _add(self._by_node, node_id, replica.id)
-        if makes_room(replica):
+        if is_preempted(replica):
             _add(self._making_room, node_id, replica.id)
         self._reserved[node_id] = resources.plus(self._reserved.get(node_id, resources.NOTHING), replica.fragment)
 

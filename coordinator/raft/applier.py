@@ -14,7 +14,7 @@ from cloudless.coordinator.raft.core.events import SnapshotInstalled
 from cloudless.coordinator.raft.core.messages import SnapshotChunk
 from cloudless.coordinator.raft.core.model import CONFIGURATION
 from cloudless.coordinator.raft.proposals import Proposals
-from cloudless.coordinator.raft.reads import Reads
+from cloudless.coordinator.raft.reads import ReadBatcher
 from cloudless.coordinator.tables.tables import Tables
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.record import LogEntry
@@ -26,7 +26,7 @@ READ_ENTRIES: Final = 1024
 _LOOK_AT_CLOCK: Final = 16  # entries applied between two clock checks
 
 
-class Applying:
+class Applier:
     """`index` is the last applied index. `on_applied(term)` is called after the first entry of each term,
     `on_configuration` after a membership change, and `on_bug` if the host raises."""
 
@@ -36,7 +36,7 @@ class Applying:
         wal: Log,
         cache: RecentEntries,
         proposals: Proposals,
-        reads: Reads,
+        reads: ReadBatcher,
         *,
         run_blocking: RunBlocking,
         seconds: Callable[[], float],

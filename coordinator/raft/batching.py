@@ -24,7 +24,7 @@ PATIENCE_MAX: Final = 40
 ENOUGH: Final = 32
 
 
-class Gathering:
+class Batcher:
     """`ready` is called on the event loop, a few iterations after a batch's first `begin`. `resting` returns whether no
     earlier batch is in flight."""
 

@@ -27,7 +27,7 @@ _HEAD: Final = struct.Struct("<8sIIQ")
 
 
 @dataclass(frozen=True, slots=True)
-class Outgoing:
+class OutgoingBundle:
     """The transfer of one snapshot. `tables` None: the snapshot file alone."""
 
     snapshots: Snapshots

@@ -15,7 +15,7 @@ LINE_S: Final = 0.1  # how long a chunk may occupy the link, unless the round tr
 _FADES: Final = 0.98  # decay of the bandwidth estimate per chunk: the link may have slowed down
 
 
-class Pieces:
+class ChunkSizer:
     """Sizes the chunks of one snapshot transfer to one member. Times are monotonic seconds."""
 
     def __init__(self) -> None:

@@ -19,26 +19,33 @@ from cloudless.coordinator.engine.interface import EngineParts, StateHost
 from cloudless.coordinator.engine.single import LEADER_CHANGES, STATE, TERM
 from cloudless.coordinator.engine.storage import Storage
 from cloudless.coordinator.raft import metrics
-from cloudless.coordinator.raft.applier import Applying
-from cloudless.coordinator.raft.batching import Gathering
+from cloudless.coordinator.raft.applier import Applier
+from cloudless.coordinator.raft.batching import Batcher
 from cloudless.coordinator.raft.cache import RecentEntries
 from cloudless.coordinator.raft.connections import INTRODUCTION, Connections
 from cloudless.coordinator.raft.core import effects, events
 from cloudless.coordinator.raft.core.messages import AppendResponse, VoteResponse
 from cloudless.coordinator.raft.core.model import Role, State, encode_configuration
 from cloudless.coordinator.raft.core.step import step
-from cloudless.coordinator.raft.forwarding import Forwarding
-from cloudless.coordinator.raft.latency import RoundTrips, Slowness
-from cloudless.coordinator.raft.link import AnyMessage, ChangeRequest, ChangeResponse, Forward, Forwarded, Transport
-from cloudless.coordinator.raft.maintenance import Duties
-from cloudless.coordinator.raft.membership_changes import Changes
-from cloudless.coordinator.raft.proposal_queue import BOUNCED_S, Intake
+from cloudless.coordinator.raft.forwarding import Forwarder
+from cloudless.coordinator.raft.latency import RoundTrips, TailLatency
+from cloudless.coordinator.raft.link import (
+    AnyMessage,
+    ChangeRequest,
+    ChangeResponse,
+    Forward,
+    ForwardResponse,
+    Transport,
+)
+from cloudless.coordinator.raft.maintenance import MaintenanceTasks
+from cloudless.coordinator.raft.membership_changes import MembershipChanges
+from cloudless.coordinator.raft.proposal_queue import BOUNCED_S, ProposalQueue
 from cloudless.coordinator.raft.proposals import Proposal, Proposals, outcome_unknown
-from cloudless.coordinator.raft.reads import Reads
+from cloudless.coordinator.raft.reads import ReadBatcher
 from cloudless.coordinator.raft.recovery import removed
 from cloudless.coordinator.raft.replication import Replication
-from cloudless.coordinator.raft.roles import Leadership, role_name
-from cloudless.coordinator.raft.snapshots import Newest, Receiving, Serving
+from cloudless.coordinator.raft.roles import LeadershipNotifier, role_name
+from cloudless.coordinator.raft.snapshots import LatestSnapshot, SnapshotReceiver, SnapshotSender
 from cloudless.coordinator.raft.timer import Timer
 from cloudless.coordinator.raft.writer import Writer
 from cloudless.coordinator.wal.syncer import Syncer
@@ -47,7 +54,7 @@ from cloudless.errors import CloudlessError, DiskFull, Internal
 log = structlog.get_logger(__name__)
 
 LATE_MS: Final = 50.0  # a Tick this late indicates that the process stalled
-CATCH_BREATH_S: Final = 0.002
+TICK_DELAY_S: Final = 0.002
 GOODBYE_S: Final = 0.3  # how long a removed member keeps running, so that the others learn of the removal
 
 _ROLES: Final = ("leader", "follower", "candidate", "learner", "removed")
@@ -74,17 +81,17 @@ class Driver:
         self._durable = state.durable  # the newest Persist that is on the disk
         self._held: list[effects.Send] = []
         self._sent = False  # whether this turn sent a message
-        self._breath_taken = False
+        self._tick_delayed = False
         self._known_leader = ""
         self._tasks: set[asyncio.Task[None]] = set()
-        self.sync_ms = Slowness()
+        self.sync_ms = TailLatency()
         self.round_trips = RoundTrips()
 
         self.compacting = threading.Lock()  # only one thread removes files of the log
-        self.leadership = Leadership()
+        self.leadership = LeadershipNotifier()
         self.proposals = Proposals(seconds=self._seconds)
-        self.gathering = Gathering(seconds=self._seconds, ready=self._gathered, resting=self._resting)
-        self.reads = Reads(seconds=self._seconds, wake=self.wake)
+        self.batcher = Batcher(seconds=self._seconds, ready=self._gathered, resting=self._resting)
+        self.reads = ReadBatcher(seconds=self._seconds, wake=self.wake)
         self.cache = RecentEntries(last_index=state.log.last_index)
         self.timer = Timer(parts.clock, on_due=self._turn)
         self.writer = Writer(
@@ -108,10 +115,10 @@ class Driver:
             leads_in=self._leads_in,
             now_ms=lambda: self._loop.time() * 1000,
         )
-        self.forwarding = Forwarding(
+        self.forwarder = Forwarder(
             self.proposals, send=self.replication.tell, seconds=self._seconds, first_id=parts.random_bits(48)
         )
-        self.changes = Changes(
+        self.changes = MembershipChanges(
             member=parts.member,
             feed=self.feed,
             send=transport.send,
@@ -120,7 +127,7 @@ class Driver:
             first_id=parts.random_bits(48),
         )
         self.connections = Connections(transport, member=parts.member, address=address)
-        self.applying = Applying(
+        self.applier = Applier(
             host,
             storage.wal,
             self.cache,
@@ -135,7 +142,7 @@ class Driver:
             on_installed=self._on_installed,
             tables=parts.tables,
         )
-        self.serving = Serving(
+        self.snapshot_sender = SnapshotSender(
             storage,
             transport,
             run_blocking=parts.run_blocking,
@@ -145,23 +152,23 @@ class Driver:
             term=self._leads_in,
             tables=parts.tables,
         )
-        self.receiving = Receiving(
+        self.snapshot_receiver = SnapshotReceiver(
             storage,
             run_blocking=parts.run_blocking,
             spawn=self.spawn,
             feed=self.feed,
-            install=self.applying.install,
+            install=self.applier.install,
             tables=parts.tables,
         )
-        self.duties = Duties(self, address=address)
-        self.intake = Intake(
+        self.maintenance = MaintenanceTasks(self, address=address)
+        self.proposal_queue = ProposalQueue(
             parts,
             self.proposals,
-            self.forwarding,
+            self.forwarder,
             self.writer,
             step=self._step,
             wake=self.wake,
-            hand_over=self.duties.hand_over,
+            hand_over=self.maintenance.hand_over,
         )
         self._carry_out: dict[type, Callable[[Any], None]] = {
             effects.Persist: self._persist,
@@ -171,8 +178,8 @@ class Driver:
             effects.ConfigurationChanged: lambda _: self.connections.update(self.state),
             effects.ReadAnswered: self._read_answered,
             effects.ChangeAnswered: lambda effect: self.changes.answered(effect.id, effect.reason),
-            effects.SendSnapshot: self.serving.send,
-            effects.StoreSnapshot: self.receiving.store,
+            effects.SendSnapshot: self.snapshot_sender.send,
+            effects.StoreSnapshot: self.snapshot_receiver.store,
         }
 
     # Lifecycle
@@ -182,7 +189,7 @@ class Driver:
         start = self._storage.start
         if start is not None:
             configuration = start.configuration or encode_configuration(self.state.configuration_at(start.index))
-            self.serving.stored(Newest(start.index, start.term, configuration))
+            self.snapshot_sender.stored(LatestSnapshot(start.index, start.term, configuration))
         self._transport.start(self._on_message, self._on_lost)
         self.connections.update(self.state)
         self._show_role()
@@ -193,9 +200,9 @@ class Driver:
         self._stopped = True
         self.timer.stop()
         self.writer.stop()
-        self.applying.stop()
-        self.duties.stop()
-        self.serving.stop()
+        self.applier.stop()
+        self.maintenance.stop()
+        self.snapshot_sender.stop()
 
     async def join(self) -> None:
         """After `stop`, waits for the work that still runs outside the event loop."""
@@ -215,7 +222,7 @@ class Driver:
         self._parts.on_failure(error)
 
     def refuse_all(self, error: CloudlessError) -> None:
-        self.forwarding.refuse_all(error.message)
+        self.forwarder.refuse_all(error.message)
         self.proposals.refuse_all(error)
         self.reads.refuse_all(error)
         self.changes.fail(error)
@@ -248,11 +255,11 @@ class Driver:
     def propose(self, proposal: Proposal) -> None:
         """Adds a proposal to the next batch."""
         self.proposals.add(proposal)
-        self.gathering.begin()
+        self.batcher.begin()
 
     def _resting(self) -> bool:
         """Whether none of this member's proposals is in flight."""
-        return not (self.proposals.appended_count or self.forwarding.under_way)
+        return not (self.proposals.appended_count or self.forwarder.under_way)
 
     def _gathered(self) -> None:
         if not self._scheduled:
@@ -276,12 +283,12 @@ class Driver:
         elif kind is VoteResponse:
             self.round_trips.answered(sender, 0, self._loop.time() * 1000)
         elif kind is Forward:
-            self.forwarding.received(sender, message, leading=self._leads())  # type: ignore[arg-type]
+            self.forwarder.received(sender, message, leading=self._leads())  # type: ignore[arg-type]
             self.wake()
             return
-        elif kind is Forwarded:
-            if self.forwarding.answered(sender, message, applied_index=self.applying.index):  # type: ignore[arg-type]
-                self.intake.rest(BOUNCED_S)
+        elif kind is ForwardResponse:
+            if self.forwarder.answered(sender, message, applied_index=self.applier.index):  # type: ignore[arg-type]
+                self.proposal_queue.rest(BOUNCED_S)
             return
         elif kind is ChangeRequest:
             self._on_request(sender, message)  # type: ignore[arg-type]
@@ -303,7 +310,7 @@ class Driver:
         if self._stopped:
             return
         self.round_trips.lost(member)
-        self.forwarding.lost(member)
+        self.forwarder.lost(member)
         self.changes.lost(member)
         self.feed(events.Unreachable(member))
 
@@ -331,8 +338,8 @@ class Driver:
             self._step(event)
         for number in self.reads.ask():
             self._step(events.Read(number))
-        if self.proposals.waiting and not self.gathering.under_way:
-            self.intake.pass_on(self.state)
+        if self.proposals.waiting and not self.batcher.under_way:
+            self.proposal_queue.pass_on(self.state)
         self._tick_when_due()
         if self._stopped:
             return
@@ -348,9 +355,9 @@ class Driver:
                 self.writer.flush()
         if self._sent:
             self._transport.flush()
-        self.applying.run()
+        self.applier.run()
         self.timer.set(self.state.due_ms)
-        self.duties.arm()
+        self.maintenance.arm()
 
     def _step(self, event: events.Event) -> None:
         if self._stopped:
@@ -368,12 +375,12 @@ class Driver:
         late_ms = self._parts.clock.monotonic_ms() - self.state.due_ms
         if late_ms < 0:
             return
-        if late_ms > LATE_MS and not self._breath_taken:
+        if late_ms > LATE_MS and not self._tick_delayed:
             # First handle the messages that arrived while this process was stalled.
-            self._breath_taken = True
-            self._loop.call_later(CATCH_BREATH_S, self.wake)
+            self._tick_delayed = True
+            self._loop.call_later(TICK_DELAY_S, self.wake)
             return
-        self._breath_taken = False
+        self._tick_delayed = False
         self._step(events.Tick())
 
     # Effects
@@ -383,7 +390,7 @@ class Driver:
             self.cache.truncate_from(effect.truncate_from)
         entries: Any = effect.entries
         if effect.proposals:
-            entries = self.intake.entries(effect)
+            entries = self.proposal_queue.entries(effect)
         if entries:
             self.cache.extend(entries)
         self.writer.put(
@@ -397,10 +404,10 @@ class Driver:
             self._sent = True
 
     def _commit(self, effect: effects.Commit) -> None:
-        self.applying.committed(effect.index)
+        self.applier.committed(effect.index)
 
     def _read_answered(self, effect: effects.ReadAnswered) -> None:
-        self.reads.answered(effect.id, effect.index, applied_index=self.applying.index)
+        self.reads.answered(effect.id, effect.index, applied_index=self.applier.index)
 
     def _role_changed(self, effect: effects.RoleChanged) -> None:
         state = self.state
@@ -408,7 +415,7 @@ class Driver:
         leads = state.role is Role.LEADER
         if not leads or state.term != self.proposals.term:
             self.proposals.deposed(leads=leads)
-        self.forwarding.leader_is(state.leader)
+        self.forwarder.leader_is(state.leader)
         self.changes.role_changed()
         self.round_trips.forget()
         self.reads.leader_is(state.leader)
@@ -448,7 +455,7 @@ class Driver:
 
     def _on_configuration_applied(self) -> None:
         """Called when a membership change is committed."""
-        leaves = self._parts.member in self.state.configuration_at(self.applying.index).removed
+        leaves = self._parts.member in self.state.configuration_at(self.applier.index).removed
         self._loop.call_later(GOODBYE_S, self._removed if leaves else self._reconnect)
 
     def _reconnect(self) -> None:
@@ -469,7 +476,7 @@ class Driver:
                 self.cache.reset(last_index=index)
             self.writer.put_work(lambda: self._follow(index, term))
         self._step(event)
-        self.serving.stored(Newest(index, term, event.configuration))
+        self.snapshot_sender.stored(LatestSnapshot(index, term, event.configuration))
         self.proposals.installed(index, term)
         self.reads.applied(index)
         self.connections.update(self.state)
@@ -496,7 +503,7 @@ class Driver:
             and state.hand_over is None
             and not self._stopped
             and state.term_start > 0
-            and self.applying.index >= state.term_start
+            and self.applier.index >= state.term_start
         )
 
     def _show_role(self) -> None:

@@ -37,7 +37,7 @@ from cloudless.coordinator.raft.options import RaftOptions
 from cloudless.coordinator.raft.proposals import Proposal, copy_of, leadership_lost, outcome_unknown
 from cloudless.coordinator.raft.recovery import recover
 from cloudless.coordinator.raft.roles import role_name
-from cloudless.coordinator.raft.snapshots import Newest
+from cloudless.coordinator.raft.snapshots import LatestSnapshot
 from cloudless.coordinator.wal.record import LogEntry
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
 from cloudless.errors import CloudlessError, Unavailable
@@ -99,7 +99,7 @@ async def open_raft(
 
 
 class RaftEngine:
-    """Implements `engine.interface.Engine` and `engine.interface.Membership`."""
+    """Implements `engine.interface.ConsensusEngine` and `engine.interface.Membership`."""
 
     def __init__(self, parts: EngineParts, storage: Storage, transport: Transport, driver: Driver) -> None:
         self._parts = parts
@@ -171,7 +171,7 @@ class RaftEngine:
             leader=state.leader,
             term=state.term,
             commit_index=state.commit_index,
-            applied_index=self._driver.applying.index,
+            applied_index=self._driver.applier.index,
             first_index=state.log.base_index + 1,
             last_index=state.log.last_index,
             members=tuple(self._member_status(member.id) for member in state.configuration.members),
@@ -208,7 +208,7 @@ class RaftEngine:
                 configuration = encode_configuration(driver.state.configuration_at(snapshot.index))
             stored = replace(snapshot, configuration=configuration)
             size: int = await self._parts.run_blocking(lambda: storage.snapshots.save(stored))
-            driver.serving.stored(Newest(snapshot.index, snapshot.term, configuration))
+            driver.snapshot_sender.stored(LatestSnapshot(snapshot.index, snapshot.term, configuration))
             to_index = min(storage.snapshots.compactable_index(), self._needed_behind(snapshot.index))
             removed: int = await self._parts.run_blocking(lambda: self._compact(to_index))
             if driver.failure is None:
@@ -226,7 +226,7 @@ class RaftEngine:
             await self._parts.run_blocking(lambda: self._compact(storage.snapshots.compactable_index()))
             if driver.failure is None:
                 driver.feed(Compacted(storage.wal.first_index, 0, 0))
-            if not await self._parts.run_blocking(lambda: storage.is_rid_of(index)):
+            if not await self._parts.run_blocking(lambda: storage.is_purged(index)):
                 raise purge_incomplete(index)
             return ()
 
@@ -278,7 +278,7 @@ class RaftEngine:
             await asyncio.sleep(0.001)
 
     async def close(self) -> None:
-        """See `Engine.close`; may be repeated."""
+        """See `ConsensusEngine.close`; may be repeated."""
         if self._closing:
             await self._closed.wait()
             return
@@ -291,7 +291,7 @@ class RaftEngine:
             driver.leadership.set(False)
             driver.stop()
             driver.refuse_all(outcome_unknown("the store is closed"))
-            await driver.receiving.close()
+            await driver.snapshot_receiver.close()
             await self._transport.close()
             async with self._saving:
                 await driver.join()
@@ -313,7 +313,7 @@ class RaftEngine:
         """Waits briefly for the current leader to settle the pending proposals."""
         driver = self._driver
         give_up_s = self._loop.time() + FINISH_S
-        while driver.failure is None and (driver.proposals.held or not driver.applying.done):
+        while driver.failure is None and (driver.proposals.held or not driver.applier.done):
             alone = driver.state.voters == (driver.state.id,) and driver.writer.full is None
             if self._loop.time() >= give_up_s and not (alone and self.leading):
                 return

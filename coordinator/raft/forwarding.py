@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
-from cloudless.coordinator.raft.link import AnyMessage, Forward, Forwarded, ForwardResult
+from cloudless.coordinator.raft.link import AnyMessage, Forward, ForwardResponse, ForwardResult
 from cloudless.coordinator.raft.metrics import FORWARDED
 from cloudless.coordinator.raft.proposals import ENTRY_BYTES_MAX, Proposal, Proposals, outcome_unknown, queue_full
 from cloudless.errors import CloudlessError, Unavailable, from_code
@@ -22,7 +22,7 @@ REMEMBERED: Final = 4096  # request ids kept per member to detect duplicates
 NOT_ACCEPTED: Final = frozenset({"NotLeader", "NotCommitted"})
 
 
-class _UnderWay:
+class _InFlight:
     __slots__ = ("leader", "proposals", "until_s")
 
     def __init__(self, leader: str, proposals: list[Proposal], until_s: float) -> None:
@@ -48,7 +48,7 @@ class _Received:
             self._answer(tuple(result for result in self._results if result is not None))
 
 
-class Forwarding:
+class Forwarder:
     """`first_id` is random, so that a response to the previous process is never matched with a new request."""
 
     def __init__(
@@ -63,7 +63,7 @@ class Forwarding:
         self._send = send
         self._seconds = seconds
         self._next_id = first_id
-        self._under_way: dict[int, _UnderWay] = {}
+        self._under_way: dict[int, _InFlight] = {}
         self._seen: dict[str, tuple[deque[int], set[int]]] = {}
 
     # Follower side
@@ -83,10 +83,10 @@ class Forwarding:
                 self._proposals.again(taken)
                 return False
             FORWARDED.inc(len(taken))
-            self._under_way[self._next_id] = _UnderWay(leader, taken, self._seconds() + ANSWER_S)
+            self._under_way[self._next_id] = _InFlight(leader, taken, self._seconds() + ANSWER_S)
         return True
 
-    def answered(self, sender: str, answer: Forwarded, *, applied_index: int) -> bool:
+    def answered(self, sender: str, answer: ForwardResponse, *, applied_index: int) -> bool:
         """Handles the leader's response. Returns whether any proposal must be forwarded again."""
         found = self._under_way.get(answer.id)
         if found is None or found.leader != sender or len(answer.results) != len(found.proposals):
@@ -122,7 +122,7 @@ class Forwarding:
     def refuse_all(self, why: str) -> None:
         self._give_up(lambda _: True, why)
 
-    def _give_up(self, which: Callable[[_UnderWay], bool], why: str) -> None:
+    def _give_up(self, which: Callable[[_InFlight], bool], why: str) -> None:
         for number in [number for number, sent in self._under_way.items() if which(sent)]:
             for proposal in self._under_way.pop(number).proposals:
                 self._proposals.refuse(proposal, outcome_unknown(why))
@@ -152,7 +152,7 @@ class Forwarding:
             self._proposals.add(Proposal(data, since_s=now_s, batch=received, place=place))
 
     def _answer(self, sender: str, number: int, results: tuple[ForwardResult, ...]) -> None:
-        self._send(sender, Forwarded(number, results))  # if this is lost, the sender sees the connection break
+        self._send(sender, ForwardResponse(number, results))  # if this is lost, the sender sees the connection break
 
     def _repeated(self, sender: str, number: int) -> bool:
         order, known = self._seen.setdefault(sender, (deque(), set()))

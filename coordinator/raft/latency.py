@@ -14,7 +14,7 @@ ROUND_TRIPS_KEPT_MS: Final = 30_000.0  # samples expire, so that the estimate re
 PING: Final = RequestVote(0, 0, 0, pre=True)  # a member with any term rejects this, without side effects
 
 
-class Slowness:
+class TailLatency:
     """A high percentile of the newest samples, in milliseconds. A single outlier among several samples is ignored: the
     member may have stalled."""
 
@@ -45,7 +45,7 @@ class RoundTrips:
 
     def __init__(self) -> None:
         self._sent: dict[str, tuple[int, float]] = {}
-        self._slowness: dict[str, Slowness] = {}
+        self._latencies: dict[str, TailLatency] = {}
 
     def sent(self, to: str, round_number: int, now_ms: float) -> None:
         if to not in self._sent:
@@ -55,10 +55,10 @@ class RoundTrips:
         sent = self._sent.get(sender)
         if sent is not None and round_number >= sent[0]:
             del self._sent[sender]
-            slowness = self._slowness.get(sender)
-            if slowness is None:
-                slowness = self._slowness[sender] = Slowness()
-            slowness.add(now_ms - sent[1], now_ms)
+            latency = self._latencies.get(sender)
+            if latency is None:
+                latency = self._latencies[sender] = TailLatency()
+            latency.add(now_ms - sent[1], now_ms)
 
     def forget(self) -> None:
         """Drops the samples in flight when the term changes, because round numbers restart."""
@@ -69,11 +69,11 @@ class RoundTrips:
 
     def usual_ms(self, member: str) -> float:
         """How long this member usually takes to answer; 0 while nothing was measured."""
-        slowness = self._slowness.get(member)
-        return 0.0 if slowness is None else slowness.value_ms
+        latency = self._latencies.get(member)
+        return 0.0 if latency is None else latency.value_ms
 
     def slowest_ms(self, members: tuple[str, ...], now_ms: float) -> float:
         """The highest recent `usual_ms` among `members`."""
-        for slowness in self._slowness.values():
-            slowness.forget(now_ms - ROUND_TRIPS_KEPT_MS)
-        return max((self._slowness[m].value_ms for m in members if m in self._slowness), default=0.0)
+        for latency in self._latencies.values():
+            latency.forget(now_ms - ROUND_TRIPS_KEPT_MS)
+        return max((self._latencies[m].value_ms for m in members if m in self._latencies), default=0.0)

@@ -37,7 +37,7 @@ class ForwardResult:
 
 
 @dataclass(frozen=True, slots=True)
-class Forwarded:
+class ForwardResponse:
     """One result for each entry of the Forward of this id, in order."""
 
     id: int
@@ -64,7 +64,7 @@ class ChangeResponse:
     leader: str = ""
 
 
-AnyMessage: TypeAlias = Message | Forward | Forwarded | ChangeRequest | ChangeResponse
+AnyMessage: TypeAlias = Message | Forward | ForwardResponse | ChangeRequest | ChangeResponse
 
 
 class Transport(Protocol):

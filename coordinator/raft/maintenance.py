@@ -27,7 +27,7 @@ HAND_OVER_AGAIN_S: Final = 1.0  # pause between the transfer attempts of a leade
 HAND_OVERS_MAX: Final = 5
 
 
-class Duties:
+class MaintenanceTasks:
     """`address` is that of this member, as it is now."""
 
     def __init__(self, driver: Driver, *, address: str) -> None:
@@ -70,9 +70,9 @@ class Duties:
         if driver.log_first_index > state.log.base_index + 1:
             driver.feed(Compacted(driver.log_first_index, 0, 0))
         driver.proposals.sweep(leading=leads)
-        driver.forwarding.sweep()
+        driver.forwarder.sweep()
         driver.reads.sweep()
-        driver.serving.sweep()
+        driver.snapshot_sender.sweep()
         if now_s - self._measured_s >= MEASURE_S:
             self._measured_s = now_s
             self._measure()

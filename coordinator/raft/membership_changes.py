@@ -51,7 +51,7 @@ _REFUSALS: Final = {
 _PASSING: Final = ("ChangeUnderWay", "MajoritySilent")  # transient refusals
 
 
-class Changes:
+class MembershipChanges:
     """`feed` passes an event to the core. `leads` and `leader` return this member's view of the leadership."""
 
     def __init__(

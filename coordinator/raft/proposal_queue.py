@@ -10,7 +10,7 @@ from cloudless.coordinator.engine.interface import EngineParts
 from cloudless.coordinator.raft.core.effects import Persist
 from cloudless.coordinator.raft.core.events import Event, Propose
 from cloudless.coordinator.raft.core.model import Role, State
-from cloudless.coordinator.raft.forwarding import Forwarding
+from cloudless.coordinator.raft.forwarding import Forwarder
 from cloudless.coordinator.raft.proposals import Proposal, Proposals
 from cloudless.coordinator.raft.writer import STALL_S, Writer
 from cloudless.coordinator.wal.record import LogEntry
@@ -26,7 +26,7 @@ RESERVE_BYTES: Final = 8 * 2**10
 RECORD_BYTES: Final = 64  # record overhead per entry
 
 
-class Intake:
+class ProposalQueue:
     """`step` passes an event to the core and executes its effects. `hand_over` returns whether leadership may still
     pass to a member with free disk space."""
 
@@ -34,7 +34,7 @@ class Intake:
         self,
         parts: EngineParts,
         proposals: Proposals,
-        forwarding: Forwarding,
+        forwarder: Forwarder,
         writer: Writer,
         *,
         step: Callable[[Event], None],
@@ -43,7 +43,7 @@ class Intake:
     ) -> None:
         self._parts = parts
         self._proposals = proposals
-        self._forwarding = forwarding
+        self._forwarder = forwarder
         self._writer = writer
         self._step = step
         self._wake = wake
@@ -66,7 +66,7 @@ class Intake:
                 self._looking = True
                 self._loop.call_later(STALL_S, self._look)
         elif state.leader:
-            if not self._resting and not self._forwarding.forward(state.leader):
+            if not self._resting and not self._forwarder.forward(state.leader):
                 self.rest(UNREACHABLE_S)
         else:
             self._proposals.refuse_fenced()

@@ -25,7 +25,7 @@ class _Group:
         self.futures: list[asyncio.Future[int]] = []
 
 
-class Reads:
+class ReadBatcher:
     """`seconds` is a monotonic timer; `wake` asks for a turn, in which `ask` is called."""
 
     def __init__(self, *, seconds: Callable[[], float], wake: Callable[[], None]) -> None:

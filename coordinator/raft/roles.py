@@ -18,7 +18,7 @@ def role_name(state: State) -> str:
     return "follower" if state.role is Role.FOLLOWER else "candidate"
 
 
-class Leadership:
+class LeadershipNotifier:
     """Notifies listeners of changes only, so the values they see alternate."""
 
     def __init__(self) -> None:

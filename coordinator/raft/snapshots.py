@@ -17,7 +17,7 @@ import structlog
 from cloudless.coordinator.engine.interface import RunBlocking
 from cloudless.coordinator.engine.storage import Storage
 from cloudless.coordinator.raft import bundle
-from cloudless.coordinator.raft.chunk_size import Pieces
+from cloudless.coordinator.raft.chunk_size import ChunkSizer
 from cloudless.coordinator.raft.core.effects import SendSnapshot, StoreSnapshot
 from cloudless.coordinator.raft.core.events import Event, SnapshotStored, Unreachable
 from cloudless.coordinator.raft.core.messages import SnapshotChunk
@@ -36,7 +36,7 @@ COPY_RETRY_S: Final = 5.0  # after the tables could not be copied
 
 
 @dataclass(frozen=True, slots=True)
-class Newest:
+class LatestSnapshot:
     """The newest durable snapshot. `configuration` is the encoded one as of `index`."""
 
     index: int
@@ -44,7 +44,7 @@ class Newest:
     configuration: bytes
 
 
-class Serving:
+class SnapshotSender:
     """The leader's side. `term` returns the current term while this member is leader, else 0."""
 
     def __init__(
@@ -67,19 +67,19 @@ class Serving:
         self._spawn = spawn
         self._feed = feed
         self._term = term
-        self._known: dict[int, Newest] = {}
+        self._known: dict[int, LatestSnapshot] = {}
         self._held: dict[str, tuple[int, float]] = {}  # receiver -> (index, until)
-        self._pieces: dict[str, Pieces] = {}  # by receiver, for held snapshots
+        self._sizers: dict[str, ChunkSizer] = {}  # by receiver, for held snapshots
         self._copies: dict[int, TableCopy | None] = {}  # by index, for held snapshots
         self._copying = ""  # the receiver for which the tables are being copied; one copy is made at a time
         self._copy_after_s = seconds()
         self._stopped = False
 
     @property
-    def newest(self) -> Newest | None:
+    def newest(self) -> LatestSnapshot | None:
         return self._known[max(self._known)] if self._known else None
 
-    def stored(self, snapshot: Newest) -> None:
+    def stored(self, snapshot: LatestSnapshot) -> None:
         """Registers a durable snapshot, saved locally or received."""
         self._known[snapshot.index] = snapshot
         held = [index for index, _ in self._held.values()]
@@ -101,7 +101,7 @@ class Serving:
                 self._copying = effect.to
                 self._spawn(self._copy(self._tables, replace(effect, index=found.index)))
             return
-        size = self._pieces[effect.to].next_size(effect.offset, self._seconds())
+        size = self._sizers[effect.to].next_size(effect.offset, self._seconds())
         self._spawn(self._send(effect, found, self._term(), size))
 
     async def _copy(self, tables: Tables, effect: SendSnapshot) -> None:
@@ -118,8 +118,8 @@ class Serving:
             self.send(effect)
         self._discard_copies()
 
-    async def _send(self, effect: SendSnapshot, found: Newest, term: int, size: int) -> None:
-        outgoing = bundle.Outgoing(self._storage.snapshots, found.index, self._copies.get(found.index))
+    async def _send(self, effect: SendSnapshot, found: LatestSnapshot, term: int, size: int) -> None:
+        outgoing = bundle.OutgoingBundle(self._storage.snapshots, found.index, self._copies.get(found.index))
         try:
             total = outgoing.total_bytes()
             data = await self._run_blocking(lambda: outgoing.read(effect.offset, size))
@@ -148,7 +148,7 @@ class Serving:
         for receiver in [r for r, (_, until_s) in self._held.items() if until_s <= now_s or not self._term()]:
             if receiver != self._copying:
                 self._storage.snapshots.release(self._held.pop(receiver)[0])
-                del self._pieces[receiver]
+                del self._sizers[receiver]
         self._discard_copies()
 
     def stop(self) -> None:
@@ -166,12 +166,12 @@ class Serving:
         self._held[receiver] = (index, self._seconds() + HELD_S)
         if before is None or before[0] != index:
             self._storage.snapshots.hold(index)
-            self._pieces[receiver] = Pieces()
+            self._sizers[receiver] = ChunkSizer()
             if before is not None:
                 self._storage.snapshots.release(before[0])
 
 
-class Receiver(Protocol):
+class SnapshotInstaller(Protocol):
     """Installs snapshots. The engine implements it."""
 
     async def install(self, snapshot: StoredSnapshot, chunk: SnapshotChunk, leader: str) -> None:
@@ -179,7 +179,7 @@ class Receiver(Protocol):
         ...
 
 
-class Receiving:
+class SnapshotReceiver:
     """The follower's side: receives one snapshot at a time, in chunk order."""
 
     def __init__(
@@ -199,7 +199,7 @@ class Receiving:
         self._spawn = spawn
         self._feed = feed
         self._install = install
-        self._pieces: deque[StoreSnapshot] = deque()
+        self._sizers: deque[StoreSnapshot] = deque()
         self._incoming: Incoming | None = None
         self._of: tuple[str, int, int, int] = ("", 0, 0, 0)  # leader, term, index, size
         self._working = False
@@ -208,7 +208,7 @@ class Receiving:
         self._idle.set()
 
     def store(self, effect: StoreSnapshot) -> None:
-        self._pieces.append(effect)
+        self._sizers.append(effect)
         if not self._working:
             self._working = True
             self._idle.clear()
@@ -222,8 +222,8 @@ class Receiving:
 
     async def _work(self) -> None:
         try:
-            while self._pieces and not self._stopped:
-                effect = self._pieces.popleft()
+            while self._sizers and not self._stopped:
+                effect = self._sizers.popleft()
                 try:
                     offset = await self._store(effect)
                 except FailedPrecondition:

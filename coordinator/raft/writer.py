@@ -19,7 +19,7 @@ from cloudless.aio.backoff import Backoff
 from cloudless.coordinator.engine.interface import RunBlocking
 from cloudless.coordinator.wal.log import Log
 from cloudless.coordinator.wal.record import HEADER_BYTES, HardState, LogEntry
-from cloudless.coordinator.wal.sync_policy import Pace
+from cloudless.coordinator.wal.sync_policy import SyncPolicy
 from cloudless.coordinator.wal.syncer import Syncer
 from cloudless.errors import DiskFull
 
@@ -90,8 +90,8 @@ class Writer:
         self._full: DiskFull | None = None
         self._backoff = Backoff(first_s=RETRY_S, max_s=RETRY_S_MAX)
         self._retry: asyncio.TimerHandle | None = None
-        self._pace = Pace(INLINE_SYNC_S)
-        self._append_pace = Pace(INLINE_APPEND_S)
+        self._pace = SyncPolicy(INLINE_SYNC_S)
+        self._append_pace = SyncPolicy(INLINE_APPEND_S)
         self._stopped = False
 
     @property

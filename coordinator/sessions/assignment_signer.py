@@ -1,6 +1,6 @@
 """Signs a node's assignments with a lease, and renews the lease while the node is connected.
 
-Each session has one `Granting`. A set is signed once, when it is sent. Renewals follow periodically
+Each session has one `AssignmentSigner`. A set is signed once, when it is sent. Renewals follow periodically
 (`leases.renewal_ms`) and omit the specs. They are sent right after a heartbeat, so only live nodes are renewed. A
 coordinator without a leader renews nothing: to a node, a fabric without quorum counts as unreachable. Each session has
 its own renewal phase, which spreads out the renewals of nodes that connected together.
@@ -29,7 +29,7 @@ _PHASE_MIN: Final = 0.75  # the earliest renewal, as a fraction of the renewal i
 RENEWALS = Counter("cloudless_assignment_leases_renewed_total", "Assignment leases renewed for connected nodes.")
 
 
-class Granting:
+class AssignmentSigner:
     """Tracks the set last sent to a node in this session, and when its lease must be renewed. With `patches`, a set is
     sent as its differences from the previous one. Event loop only."""
 

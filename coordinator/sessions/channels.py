@@ -36,7 +36,7 @@ CHANNEL_REQUESTS = Counter("cloudless_channel_requests_total", "Channel requests
 
 ChannelStream = MessageStream[session_pb2.ChannelResponse, session_pb2.ChannelRequest]
 RelayClientStream = MessageStream[member_pb2.RelayChannelRequest, member_pb2.RelayChannelResponse]
-_LAST_WORDS_S = 5.0  # how long the other coordinator has to read the remaining frames
+_DRAIN_S = 5.0  # how long the other coordinator has to read the remaining frames
 RelayServerStream = MessageStream[member_pb2.RelayChannelResponse, member_pb2.RelayChannelRequest]
 
 
@@ -265,7 +265,7 @@ async def relay(channel: Channel, stream: RelayServerStream) -> None:
             await stream.send(member_pb2.RelayChannelResponse(frame=frame))
         # Let the other coordinator end the call. Ending it while that one is writing would cause an error there, and
         # discard its unread frames.
-        await asyncio.wait((downward,), timeout=_LAST_WORDS_S)
+        await asyncio.wait((downward,), timeout=_DRAIN_S)
     finally:
         downward.cancel()
         await first_done(downward)
@@ -280,7 +280,7 @@ async def _or_none(stream: RelayServerStream) -> member_pb2.RelayChannelRequest 
         return None
 
 
-class _Wanted:
+class _PendingChannel:
     """A channel that was requested, but that the node has not dialled yet."""
 
     def __init__(self, node_id: str, request: session_pb2.OpenChannel) -> None:
@@ -295,7 +295,7 @@ class ChannelTable:
     def __init__(self, new_id: Callable[[], str], *, open_timeout_ms: int = OPEN_TIMEOUT_MS) -> None:
         self._new_id = new_id
         self._open_timeout_ms = open_timeout_ms
-        self._wanted: dict[str, _Wanted] = {}
+        self._wanted: dict[str, _PendingChannel] = {}
         self._open: dict[str, set[NodeChannel]] = {}
 
     async def open(
@@ -318,7 +318,7 @@ class ChannelTable:
         message = session_pb2.OpenChannel()
         message.CopyFrom(request)
         message.channel_id = channel_id
-        wanted = self._wanted[channel_id] = _Wanted(node_id, message)
+        wanted = self._wanted[channel_id] = _PendingChannel(node_id, message)
         result = "failed"
         try:
             ask(message)

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from cloudless.aio.clock import Clock
 from cloudless.coordinator.sessions.failure_detector import HERE
-from cloudless.coordinator.sessions.peer_sessions import Observations, Sighting
+from cloudless.coordinator.sessions.peer_sessions import RemoteSession, RemoteSessions
 from cloudless.coordinator.sessions.session import AgentSession
 from cloudless.coordinator.workloads.core.scheduler.table import Usages
 from cloudless.core.model import NodeUsage
@@ -42,14 +42,14 @@ class LiveNodes:
     def __init__(
         self,
         sessions: Mapping[str, AgentSession],
-        observations: Observations,
+        remote_sessions: RemoteSessions,
         clock: Clock,
         *,
         coordinator_id: str,
         heartbeat_interval_ms: int,
     ) -> None:
         self._sessions = sessions
-        self._observations = observations
+        self._remote_sessions = remote_sessions
         self._clock = clock
         self._coordinator_id = coordinator_id
         self._interval_ms = heartbeat_interval_ms
@@ -57,13 +57,13 @@ class LiveNodes:
 
     def get(self, node_id: str) -> LiveNode | None:
         """The node's latest status; None while it is disconnected."""
-        sighting = self.elsewhere(node_id)
-        if sighting is not None:
-            return self._live(sighting.coordinator_id, sighting, sighting.usage)
+        remote = self.elsewhere(node_id)
+        if remote is not None:
+            return self._live(remote.coordinator_id, remote, remote.usage)
         session = self._sessions.get(node_id)
         return None if session is None else self._live(self._coordinator_id, session, session.usage)
 
-    def _live(self, coordinator_id: str, said: AgentSession | Sighting, usage: NodeUsage | None) -> LiveNode:
+    def _live(self, coordinator_id: str, said: AgentSession | RemoteSession, usage: NodeUsage | None) -> LiveNode:
         return LiveNode(
             usage=usage,
             heartbeat_age_ms=self._clock.monotonic_ms() - said.heard_at_ms,
@@ -77,32 +77,32 @@ class LiveNodes:
 
     def ids(self) -> frozenset[str]:
         """The ids of all connected nodes."""
-        return frozenset(self._sessions) | {sighting.node_id for sighting in self._observations.all()}
+        return frozenset(self._sessions) | {remote.node_id for remote in self._remote_sessions.all()}
 
-    def elsewhere(self, node_id: str) -> Sighting | None:
+    def elsewhere(self, node_id: str) -> RemoteSession | None:
         """Another coordinator's report on the node, if it is newer than the local session's."""
-        session, sighting = self._sessions.get(node_id), self._observations.get(node_id)
-        fresher = sighting is not None and (session is None or sighting.heard_at_ms > session.heard_at_ms)
-        return sighting if fresher else None
+        session, remote = self._sessions.get(node_id), self._remote_sessions.get(node_id)
+        fresher = remote is not None and (session is None or remote.heard_at_ms > session.heard_at_ms)
+        return remote if fresher else None
 
-    def incumbent(self, node_id: str, instance_id: str) -> tuple[AgentSession | Sighting, int] | None:
+    def incumbent(self, node_id: str, instance_id: str) -> tuple[AgentSession | RemoteSession, int] | None:
         """The node's current session, unless it belongs to `instance_id`, and its reporting delay in ms: another
         coordinator's reports are up to one interval old."""
         session = self._sessions.get(node_id)
         if session is not None:
             return None if session.instance_id == instance_id else (session, 0)
-        sighting = self._observations.get(node_id)
-        if sighting is None or sighting.instance_id == instance_id:
+        remote = self._remote_sessions.get(node_id)
+        if remote is None or remote.instance_id == instance_id:
             return None
-        return sighting, self._interval_ms
+        return remote, self._interval_ms
 
     def heard(self) -> dict[str, tuple[str, int]]:
         """Each node's holder (see `failure_detector`) and last contact time. Omits the reports of lost coordinators,
         whose nodes get time to reconnect elsewhere."""
         heard = {
-            sighting.node_id: (sighting.coordinator_id, sighting.heard_at_ms)
-            for sighting in self._observations.all()
-            if not self._observations.is_lost(sighting.coordinator_id)
+            remote.node_id: (remote.coordinator_id, remote.heard_at_ms)
+            for remote in self._remote_sessions.all()
+            if not self._remote_sessions.is_lost(remote.coordinator_id)
         }
         for name, session in self._sessions.items():
             if name not in heard or session.heard_at_ms >= heard[name][1]:
@@ -113,7 +113,7 @@ class LiveNodes:
         """The live usage of every connected node that has sent a heartbeat, by node id. The scheduler reads it for each
         plan, with thousands of nodes, so it is cached for half a configured interval or until `usages_changed`."""
         now_ms = self._clock.monotonic_ms()
-        few_elsewhere = 0 < len(observed := self._observations.usages()) <= _ALWAYS_CURRENT_MAX
+        few_elsewhere = 0 < len(observed := self._remote_sessions.usages()) <= _ALWAYS_CURRENT_MAX
         if now_ms < self._usages_until_ms and not few_elsewhere:
             return self._usages
         usages = self._usages = Usages(observed)

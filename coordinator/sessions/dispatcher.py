@@ -16,11 +16,11 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.network.core.policies import has_policies
 from cloudless.coordinator.sessions.ingress_link import IngressFeed
 from cloudless.coordinator.sessions.overlay_map import NetworkMaps
-from cloudless.coordinator.sessions.reliability import HealthKeeper
+from cloudless.coordinator.sessions.reliability import ReliabilityRecorder
 from cloudless.coordinator.sessions.service_catalog import Catalogue
 from cloudless.coordinator.sessions.session import AgentSession
 from cloudless.coordinator.store.store import Store
-from cloudless.coordinator.workloads.core.assignments import nodes_to_tell
+from cloudless.coordinator.workloads.core.assignments import nodes_to_notify
 from cloudless.core.model import NodeState
 from cloudless.core.policy import Policy
 from cloudless.core.references import reads_labels
@@ -35,7 +35,7 @@ _CALLS_PER_TURN = 32
 _BETWEEN_CALLS_S = 0.03
 
 
-class Follower:
+class Dispatcher:
     """`sessions`: the live table, by node id. `node_ready` and `node_removed` are called when the log records those
     transitions, and `coordinators_changed` when the membership may have changed."""
 
@@ -46,7 +46,7 @@ class Follower:
         *,
         catalogue: Catalogue,
         maps: NetworkMaps,
-        health: HealthKeeper,
+        health: ReliabilityRecorder,
         node_ready: Callable[[str], None],
         node_removed: Callable[[str], None],
         coordinators_changed: Callable[[], None],
@@ -63,8 +63,8 @@ class Follower:
         self._tell_observer = coordinators_changed
         self._to_call: dict[Callable[[], None], None] = {}  # pending session notifications, in order
         self._to_call_last: dict[Callable[[], None], None] = {}  # broadcasts, which follow the per-node notifications
-        self._all_told = asyncio.Event()  # pulsed whenever the broadcasts are done
-        self._map_news: dict[str, None] = {}  # nodes that changed since the broadcasts began
+        self._broadcast_done = asyncio.Event()  # pulsed whenever the broadcasts are done
+        self._changed_nodes: dict[str, None] = {}  # nodes that changed since the broadcasts began
         self._map_state = store.snapshot.state  # as of the last of those changes
         self._call_due = asyncio.Event()
 
@@ -86,7 +86,7 @@ class Follower:
                     while batches := await watch.several():
                         for batch in batches:
                             before, state = state, batch.state
-                            if not _tells_nobody(batch.changes, state):
+                            if not _affects_no_session(batch.changes, state):
                                 self._on_batch(before, state, batch.changes)
                 finally:
                     watch.close()
@@ -106,7 +106,7 @@ class Follower:
         self._catalogue.note(before, after, changes)
         if self._ingress is not None:
             self._ingress.changed(changes)
-        told = nodes_to_tell(before, after, changes)
+        told = nodes_to_notify(before, after, changes)
         self._to_each([s.assignments_changed for node_id in told if (s := self._sessions.get(node_id)) is not None])
         nodes = [change.key for change in changes if change.kind == "node"]
         if nodes:
@@ -137,7 +137,7 @@ class Follower:
         later ones wait, so that all nodes need the same message, which is built once."""
         self._map_state = state
         if changed is not None and self._to_call_last:
-            self._map_news.update(dict.fromkeys(changed))
+            self._changed_nodes.update(dict.fromkeys(changed))
             return
         if self._maps.follow(state.nodes, changed):
             self._to_all([session.network_changed for session in self._sessions.values()])
@@ -153,14 +153,14 @@ class Follower:
             snapshot = self._store.snapshot
             return snapshot.state, snapshot.index
 
-        async def all_told() -> None:  # as in `_nodes_changed`
+        async def broadcast_done() -> None:  # as in `_nodes_changed`
             if self._to_call_last:
-                await self._all_told.wait()
+                await self._broadcast_done.wait()
 
         await self._catalogue.run(
             present,
             lambda: self._to_all([session.catalogue_changed for session in self._sessions.values()]),
-            ready=all_told,
+            ready=broadcast_done,
         )
 
     def _to_each(self, calls: Sequence[Callable[[], None]]) -> None:
@@ -193,14 +193,14 @@ class Follower:
                         del waiting[call]
                         call()
                 if not self._to_call_last:
-                    self._all_told.set()
-                    self._all_told.clear()
-                    changed, self._map_news = list(self._map_news), {}
+                    self._broadcast_done.set()
+                    self._broadcast_done.clear()
+                    changed, self._changed_nodes = list(self._changed_nodes), {}
                     self._nodes_changed(self._map_state, changed)
                 await asyncio.sleep(_BETWEEN_CALLS_S)
 
 
-def _tells_nobody(changes: Sequence[Change], state: State) -> bool:
+def _affects_no_session(changes: Sequence[Change], state: State) -> bool:
     """Whether a batch affects no session, like most that change only workloads. The exceptions: services select
     workloads by label, and running replicas depend on labels if policies or the downward API can read them."""
     if state.table(Service) or has_policies(state):

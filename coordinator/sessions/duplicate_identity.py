@@ -16,7 +16,14 @@ from cloudless.aio.clock import Clock
 from cloudless.aio.tasks import TaskSet
 from cloudless.config import SessionConfig
 from cloudless.coordinator.core.commands import RecordEvent
-from cloudless.coordinator.core.health.duplicate_identity import Answer, Claim, ask, came_first, lives, spoke_at_ms
+from cloudless.coordinator.core.health.duplicate_identity import (
+    Resolution,
+    SessionClaim,
+    came_first,
+    is_alive,
+    resolve,
+    spoke_at_ms,
+)
 from cloudless.core.model import Severity
 from cloudless.errors import CloudlessError, FailedPrecondition
 
@@ -29,7 +36,7 @@ _NODES_MAX: Final = 1_000  # nodes whose last event is remembered
 CONFLICTS: Final = Counter("cloudless_identity_conflicts_total", "Agents refused because their identity is in use.")
 
 
-class Party(Protocol):
+class Contender(Protocol):
     """An agent's session, either local or as reported by another coordinator."""
 
     @property
@@ -50,7 +57,7 @@ class Party(Protocol):
     def interval_ms(self) -> int: ...
 
 
-class Contests:
+class IdentityConflicts:
     """Event loop only. `incumbent(node, instance)` returns the node's session on any coordinator, unless it belongs to
     that instance, and its reporting delay in ms. `propose` writes an event to the log."""
 
@@ -69,8 +76,8 @@ class Contests:
         self._propose = propose
         self._waiting: dict[str, asyncio.Event] = {}
         self._told_at_ms: dict[str, int] = {}
-        # a remote agent's first message since the local one connected: see `lives`
-        self._first_words: dict[str, tuple[str, int]] = {}
+        # a remote agent's first message since the local one connected: see `is_alive`
+        self._first_messages: dict[str, tuple[str, int]] = {}
         self._tasks = TaskSet()
 
     async def settle(self, node_id: str, *, instance_id: str, boot_id: str, address: str) -> None:
@@ -83,8 +90,8 @@ class Contests:
             now_ms = self._clock.monotonic_ms()
             timeout_ms = self._timeout_ms(incumbent) + late_ms
             claim = _claim(incumbent)
-            first = _first_word(first, claim, since_ms=arrived_at_ms)
-            answer = ask(
+            first = _first_message(first, claim, since_ms=arrived_at_ms)
+            answer = resolve(
                 claim,
                 arrived_at_ms=arrived_at_ms,
                 interval_ms=self._interval_ms,
@@ -92,9 +99,9 @@ class Contests:
                 now_ms=now_ms,
                 first_at_ms=first[1],
             )
-            if answer is Answer.ADMITTED:
+            if answer is Resolution.ADMITTED:
                 return
-            if answer is Answer.REFUSED:
+            if answer is Resolution.REFUSED:
                 raise self.refusal(incumbent, instance_id=instance_id, boot_id=boot_id, address=address)
             event = self._waiting.setdefault(node_id, asyncio.Event())
             due_ms = min(incumbent.heard_at_ms + timeout_ms - now_ms, self._interval_ms // 4)
@@ -106,30 +113,30 @@ class Contests:
             if self._waiting.get(node_id) is event:
                 del self._waiting[node_id]
 
-    def _timeout_ms(self, party: Party) -> int:
-        return self._misses * max(party.interval_ms, self._interval_ms)
+    def _timeout_ms(self, contender: Contender) -> int:
+        return self._misses * max(contender.interval_ms, self._interval_ms)
 
     def ended(self, node_id: str) -> None:
         """A session of the node ended, here or elsewhere."""
-        self._first_words.pop(node_id, None)
+        self._first_messages.pop(node_id, None)
         event = self._waiting.pop(node_id, None)
         if event is not None:
             event.set()
 
-    def yields(self, session: Party, sighting: Party) -> FailedPrecondition | None:
+    def yields(self, session: Contender, remote: Contender) -> FailedPrecondition | None:
         """Resolves a conflict between the local session and another instance's on another coordinator. Returns the
         error that ends the local session, or None if it stays."""
-        mine, theirs = _claim(session), _claim(sighting)
+        mine, theirs = _claim(session), _claim(remote)
         if came_first(mine, theirs):
             silent = self._clock.monotonic_ms() - mine.heard_at_ms >= self._timeout_ms(session)
             return replaced(session.node_id) if silent else None
-        first = _first_word(self._first_words.get(session.node_id), theirs, since_ms=mine.began_at_ms)
-        self._first_words[session.node_id] = first
-        if not lives(theirs, came_at_ms=mine.began_at_ms, first_at_ms=first[1], interval_ms=self._interval_ms):
+        first = _first_message(self._first_messages.get(session.node_id), theirs, since_ms=mine.began_at_ms)
+        self._first_messages[session.node_id] = first
+        if not is_alive(theirs, came_at_ms=mine.began_at_ms, first_at_ms=first[1], interval_ms=self._interval_ms):
             return None  # it may be the local agent's previous process
-        return self.refusal(sighting, instance_id=session.instance_id, boot_id=session.boot_id, address=session.address)
+        return self.refusal(remote, instance_id=session.instance_id, boot_id=session.boot_id, address=session.address)
 
-    def refusal(self, incumbent: Party, *, instance_id: str, boot_id: str, address: str) -> FailedPrecondition:
+    def refusal(self, incumbent: Contender, *, instance_id: str, boot_id: str, address: str) -> FailedPrecondition:
         """Reports the conflict to the operator, and returns the error for the agent."""
         CONFLICTS.inc()
         node_id = incumbent.node_id
@@ -201,11 +208,11 @@ def replaced(node_id: str) -> FailedPrecondition:
     )
 
 
-def _claim(party: Party) -> Claim:
-    return Claim(party.instance_id, party.began_at_ms, party.heard_at_ms, party.spoke_at_ms)
+def _claim(contender: Contender) -> SessionClaim:
+    return SessionClaim(contender.instance_id, contender.began_at_ms, contender.heard_at_ms, contender.spoke_at_ms)
 
 
-def _first_word(known: tuple[str, int] | None, claim: Claim, *, since_ms: int) -> tuple[str, int]:
+def _first_message(known: tuple[str, int] | None, claim: SessionClaim, *, since_ms: int) -> tuple[str, int]:
     """The instance id, and the time of its first observed message since `since_ms`."""
     if known is None or known[0] != claim.instance_id or known[1] < since_ms:
         return claim.instance_id, spoke_at_ms(claim)

@@ -19,14 +19,19 @@ from prometheus_client import Counter
 from cloudless.aio.clock import Clock
 from cloudless.config import SessionConfig
 from cloudless.coordinator.core.commands import ReportNode
-from cloudless.coordinator.core.health.accrual_detector import Arrivals, Backlog, Weather, stretch_patience_ms
+from cloudless.coordinator.core.health.accrual_detector import (
+    Arrivals,
+    CorrelatedDelays,
+    ReadDelay,
+    stretch_patience_ms,
+)
 from cloudless.coordinator.core.health.liveness import (
     NO_CONTACT,
     Contact,
-    Held,
-    Judgement,
-    Terms,
-    after_a_return,
+    LivenessDecision,
+    SessionLocation,
+    Timeouts,
+    extended_grace_start,
     is_heard,
     judge,
     leased,
@@ -46,7 +51,7 @@ _LOOK_INTERVAL_MS_MIN = 20
 _LOOK_INTERVAL_MS_MAX = 10_000
 _LOOK_REST = 20  # pause after a scan, as a multiple of its duration; matters with thousands of nodes
 _PROPOSALS_AT_ONCE = 128
-_terms_of = functools.lru_cache(maxsize=256)(Terms.adapted)
+_terms_of = functools.lru_cache(maxsize=256)(Timeouts.adapted)
 HERE = ""  # the holder value for local sessions
 
 TRANSITIONS = from_zero(
@@ -56,7 +61,7 @@ TRANSITIONS = from_zero(
 )
 
 
-class _Told(NamedTuple):
+class _PeerReport(NamedTuple):
     """Another coordinator's report on a node: its timeout, and whether that has expired. `current`: that coordinator is
     itself still reporting."""
 
@@ -65,7 +70,7 @@ class _Told(NamedTuple):
     current: bool = True
 
 
-class Leases(LeaderLoop):
+class FailureDetector(LeaderLoop):
     """Tracks each node's contact with any coordinator. Event loop only.
 
     While this coordinator is leader, it records the nodes that time out. Otherwise it calls `on_silent` for a local
@@ -100,10 +105,10 @@ class Leases(LeaderLoop):
         self._least_misses = min(config.silence_misses_min, config.heartbeat_misses)
         self._contacts: dict[str, Contact] = {}
         self._arrivals: dict[str, Arrivals] = {}  # of the nodes that have, or had, a session here
-        self._weather = Weather()
-        self._backlog = Backlog()
-        self._bad_weather, self._behind_ms, self._weather_known_until_ms = False, 0, 0
-        self._told: dict[str, _Told] = {}  # reports from the coordinator that holds each session
+        self._delays = CorrelatedDelays()
+        self._backlog = ReadDelay()
+        self._correlated, self._behind_ms, self._delays_known_until_ms = False, 0, 0
+        self._told: dict[str, _PeerReport] = {}  # reports from the coordinator that holds each session
         self._said_silent: dict[str, int | None] = {}  # nodes passed to `on_silent`, with their last contact
         self._holders: dict[str, str] = {}  # the coordinator that has, or had last, the session of a node
         self._began_at_ms = clock.monotonic_ms()
@@ -124,12 +129,12 @@ class Leases(LeaderLoop):
             arrivals.pause()
             arrivals.arrived(at_ms=at_ms, interval_ms=self._config.heartbeat_interval_ms)
         else:
-            self._told_of(node_id, at_ms=at_ms, patience_ms=patience_ms)
+            self._note_peer_report(node_id, at_ms=at_ms, patience_ms=patience_ms)
         known = self._contacts.get(node_id, NO_CONTACT)
         if holder != self._holders.get(node_id, holder) and known.connected and (known.heard_at_ms or 0) > at_ms:
             return
         if known.heard_at_ms is None:
-            self._began_at_ms = after_a_return(
+            self._began_at_ms = extended_grace_start(
                 self._terms(node_id, shared=False), began_at_ms=self._began_at_ms, now_ms=self._clock.monotonic_ms()
             )
         self._contacts[node_id] = Contact(heard_at_ms=at_ms)
@@ -160,9 +165,9 @@ class Leases(LeaderLoop):
             arrivals = self._arrivals.get(node_id) or self._arrivals_of(node_id)
             stretch_ms = self._stretch.get(node_id, 0)
             if arrivals.arrived(at_ms=at_ms, interval_ms=self._config.heartbeat_interval_ms, stretch_ms=stretch_ms):
-                self._weather.late(node_id, at_ms=at_ms)
+                self._delays.late(node_id, at_ms=at_ms)
         else:
-            self._told_of(node_id, at_ms=at_ms, patience_ms=patience_ms)
+            self._note_peer_report(node_id, at_ms=at_ms, patience_ms=patience_ms)
         contact = self._contacts.get(node_id, NO_CONTACT)
         if self._holders.get(node_id, holder) == holder:
             self._holders[node_id] = holder
@@ -194,9 +199,9 @@ class Leases(LeaderLoop):
         self._arrivals[node_id] = arrivals
         return arrivals
 
-    def _told_of(self, node_id: str, *, at_ms: int, patience_ms: int) -> None:
+    def _note_peer_report(self, node_id: str, *, at_ms: int, patience_ms: int) -> None:
         silent = 0 < patience_ms <= self._clock.monotonic_ms() - at_ms
-        self._told[node_id] = _Told(patience_ms, silent)
+        self._told[node_id] = _PeerReport(patience_ms, silent)
         if silent:
             self._judge_soon(node_id)
 
@@ -264,14 +269,16 @@ class Leases(LeaderLoop):
         return self._wait_s(rest_ms)
 
     async def follow(self) -> float:
-        _, rest_ms = self._evaluate(self._tell_silent)
+        _, rest_ms = self._evaluate(self._report_silent)
         return self._wait_s(rest_ms)
 
     def on_bug(self, error: Exception) -> None:
         log.error("sessions.loop_failed", exc_info=error)
         self._look_again_at_ms = self._clock.monotonic_ms()
 
-    def _evaluate(self, scan: Callable[[], list[tuple[Node, Judgement]]]) -> tuple[list[tuple[Node, Judgement]], int]:
+    def _evaluate(
+        self, scan: Callable[[], list[tuple[Node, LivenessDecision]]]
+    ) -> tuple[list[tuple[Node, LivenessDecision]], int]:
         """Returns the verdicts of `scan`, and the shortest pause before the next."""
         self._detect_stall()
         began_ms = self._clock.monotonic_ms()
@@ -296,9 +303,9 @@ class Leases(LeaderLoop):
         (began_ms, wait_ms), self._waiting = self._waiting, None
         late_ms = self._clock.monotonic_ms() - began_ms - wait_ms
         if late_ms > self._config.heartbeat_interval_ms:
-            self._stood_still(late_ms + wait_ms)  # the stall may have begun anywhere in the wait
+            self._discount_stall(late_ms + wait_ms)  # the stall may have begun anywhere in the wait
 
-    def _stood_still(self, late_ms: int) -> None:
+    def _discount_stall(self, late_ms: int) -> None:
         """Discounts the time for which this process was suspended or stalled, because the messages sent meanwhile are
         still unread. Timestamps move forward by that time, but not past now."""
         log.warning("leases.stood_still", late_ms=late_ms)
@@ -324,58 +331,58 @@ class Leases(LeaderLoop):
         self._to_judge[node_id] = None
         self.wake()
 
-    def _terms(self, node_id: str, *, shared: bool) -> Terms:
+    def _terms(self, node_id: str, *, shared: bool) -> Timeouts:
         config = self._config
-        place = Held.HERE if self._holders.get(node_id, HERE) == HERE else Held.ELSEWHERE
+        place = SessionLocation.HERE if self._holders.get(node_id, HERE) == HERE else SessionLocation.ELSEWHERE
         return _terms_of(
             configured_ms=config.heartbeat_interval_ms,
             fabric_ms=self._fabric_interval_ms(),
             node_ms=config.heartbeat_interval_ms + self._stretch.get(node_id, 0),
             misses=config.heartbeat_misses,
             lease_ms=config.node_lease_ms,
-            held=place if shared else Held.ALONE,
+            held=place if shared else SessionLocation.ALONE,
         )
 
     def patience_ms(self, node_id: str) -> int:
         """The timeout of a node with a local session; 0 if it has no history."""
         arrivals = self._arrivals.get(node_id)
-        return 0 if arrivals is None else self._learned_ms(node_id, arrivals, bad_weather=self._is_weather_bad())
+        return 0 if arrivals is None else self._learned_ms(node_id, arrivals, correlated=self._are_delays_correlated())
 
-    def _is_weather_bad(self) -> bool:
+    def _are_delays_correlated(self) -> bool:
         """Whether many nodes are late. Called per node, so the result is cached briefly, as is the backlog."""
         now_ms = self._clock.monotonic_ms()
-        if now_ms >= self._weather_known_until_ms:
+        if now_ms >= self._delays_known_until_ms:
             interval_ms = self._config.heartbeat_interval_ms
-            self._weather_known_until_ms = now_ms + interval_ms // 20
+            self._delays_known_until_ms = now_ms + interval_ms // 20
             # A clock that was set back also looks like a backlog. The cap lets that delay a verdict, but not prevent
             # it.
             behind_ms = self._backlog.behind_ms(now_ms=now_ms)
             self._behind_ms = min(behind_ms, self._config.silence_misses_max * interval_ms)
             fabric_ms = self._fabric_interval_ms()
-            self._bad_weather = self._weather.is_bad(nodes=len(self._arrivals), interval_ms=fabric_ms, now_ms=now_ms)
-        return self._bad_weather
+            self._correlated = self._delays.are_present(nodes=len(self._arrivals), interval_ms=fabric_ms, now_ms=now_ms)
+        return self._correlated
 
-    def _learned_ms(self, node_id: str, arrivals: Arrivals, *, bad_weather: bool) -> int:
+    def _learned_ms(self, node_id: str, arrivals: Arrivals, *, correlated: bool) -> int:
         patience_ms = arrivals.patience_ms(
             interval_ms=self._config.heartbeat_interval_ms,
             misses_min=self._config.silence_misses_min,
             misses_max=self._config.silence_misses_max,
-            bad_weather=bad_weather,
+            correlated=correlated,
         )
         return patience_ms + self._stretch_patience_ms(node_id) + self._behind_ms
 
-    def _patience_ms(self, node_id: str, *, bad_weather: bool) -> int | None:
+    def _patience_ms(self, node_id: str, *, correlated: bool) -> int | None:
         """The timeout to pass to `judge`. A remote report is up to an interval old, which is added unless the report
         already says that the node is silent."""
         if self._holders.get(node_id, HERE) == HERE:
             arrivals = self._arrivals.get(node_id)
-            return None if arrivals is None else self._learned_ms(node_id, arrivals, bad_weather=bad_weather)
+            return None if arrivals is None else self._learned_ms(node_id, arrivals, correlated=correlated)
         told = self._told.get(node_id)
         if told is None or not told.patience_ms or not told.current:
             return None
         return told.patience_ms if told.silent else told.patience_ms + self._config.heartbeat_interval_ms
 
-    def _tell_silent(self) -> list[tuple[Node, Judgement]]:
+    def _report_silent(self) -> list[tuple[Node, LivenessDecision]]:
         """On a follower, reports silent local nodes to the leader at once. Returns no verdicts."""
         now_ms = self._clock.monotonic_ms()
         happened, self._to_judge = self._to_judge, {}
@@ -386,13 +393,13 @@ class Leases(LeaderLoop):
         if now_ms < self._look_again_at_ms:
             return []
         self._look_again_at_ms = now_ms + self._config.heartbeat_interval_ms
-        bad_weather = self._is_weather_bad()
+        correlated = self._are_delays_correlated()
         for node_id, arrivals in self._arrivals.items():
             contact = self._contacts.get(node_id, NO_CONTACT)
             heard_at_ms = contact.heard_at_ms
             if heard_at_ms is None or not contact.connected or self._holders.get(node_id) != HERE:
                 continue
-            due_ms = heard_at_ms + self._learned_ms(node_id, arrivals, bad_weather=bad_weather)
+            due_ms = heard_at_ms + self._learned_ms(node_id, arrivals, correlated=correlated)
             if now_ms < due_ms:
                 self._look_again_at_ms = min(self._look_again_at_ms, due_ms)
             elif self._said_silent.get(node_id) != heard_at_ms:
@@ -400,7 +407,7 @@ class Leases(LeaderLoop):
                 self._on_silent(node_id)
         return []
 
-    def _look(self) -> list[tuple[Node, Judgement]]:
+    def _look(self) -> list[tuple[Node, LivenessDecision]]:
         """The transitions to record, sorted by node id. Scans all nodes only when the earliest deadline is due, and
         otherwise just those with new events, so that a thousand connecting agents do not cause a thousand full scans.
         """
@@ -411,8 +418,8 @@ class Leases(LeaderLoop):
         if now_ms >= max(self._look_again_at_ms, self._rest_until_ms):
             chosen = nodes
             self._look_again_at_ms = now_ms + _LOOK_INTERVAL_MS_MAX
-        bad_weather = self._is_weather_bad()
-        verdicts: list[tuple[Node, Judgement]] = []
+        correlated = self._are_delays_correlated()
+        verdicts: list[tuple[Node, LivenessDecision]] = []
         for node_id in chosen:
             node = nodes.get(node_id)
             if node is None:
@@ -441,7 +448,7 @@ class Leases(LeaderLoop):
                 terms,
                 began_at_ms=self._began_at_ms,
                 now_ms=now_ms,
-                patience_ms=self._patience_ms(node_id, bad_weather=bad_weather),
+                patience_ms=self._patience_ms(node_id, correlated=correlated),
             )
             if verdict.state is not None:
                 verdicts.append((node, verdict))
@@ -451,14 +458,14 @@ class Leases(LeaderLoop):
         verdicts.sort(key=lambda row: row[0].id)
         return verdicts
 
-    async def _record_all(self, verdicts: list[tuple[Node, Judgement]], term: int) -> None:
+    async def _record_all(self, verdicts: list[tuple[Node, LivenessDecision]], term: int) -> None:
         pending = {self.spawn(self._record(node, verdict, term)) for node, verdict in verdicts}
         while pending:
             self._waiting = self._clock.monotonic_ms(), self._config.heartbeat_interval_ms
             _, pending = await asyncio.wait(pending, timeout=self._config.heartbeat_interval_ms / 1000)
             self._detect_stall()
 
-    async def _record(self, node: Node, verdict: Judgement, term: int) -> None:
+    async def _record(self, node: Node, verdict: LivenessDecision, term: int) -> None:
         assert verdict.state is not None
         try:
             command = with_health(

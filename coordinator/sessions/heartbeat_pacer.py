@@ -23,7 +23,7 @@ _SAMPLE_MS: Final = 250
 INTERVAL = Gauge("cloudless_heartbeat_interval_seconds", "Heartbeat interval that this coordinator asks of its nodes.")
 
 
-class Pacer:
+class HeartbeatPacer:
     """`interval_ms` is the fabric's interval, for the reason `cause`. Event loop only."""
 
     def __init__(self, clock: Clock, config: SessionConfig, nodes: Callable[[], Mapping[str, Node]]) -> None:

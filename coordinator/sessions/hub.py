@@ -30,14 +30,14 @@ from cloudless.coordinator.sessions.channels import (
     not_connected,
 )
 from cloudless.coordinator.sessions.connected_nodes import LiveNode, LiveNodes
-from cloudless.coordinator.sessions.dispatcher import Follower
-from cloudless.coordinator.sessions.duplicate_identity import Contests, replaced
-from cloudless.coordinator.sessions.failure_detector import Leases
-from cloudless.coordinator.sessions.heartbeat_pacer import Pacer
+from cloudless.coordinator.sessions.dispatcher import Dispatcher
+from cloudless.coordinator.sessions.duplicate_identity import IdentityConflicts, replaced
+from cloudless.coordinator.sessions.failure_detector import FailureDetector
+from cloudless.coordinator.sessions.heartbeat_pacer import HeartbeatPacer
 from cloudless.coordinator.sessions.ingress_link import IngressFeed
 from cloudless.coordinator.sessions.overlay_map import NetworkMaps
-from cloudless.coordinator.sessions.peer_sessions import Announcer, Observations, Observer, Peers, Sighting
-from cloudless.coordinator.sessions.reliability import HealthKeeper
+from cloudless.coordinator.sessions.peer_sessions import Announcer, Observer, Peers, RemoteSession, RemoteSessions
+from cloudless.coordinator.sessions.reliability import ReliabilityRecorder
 from cloudless.coordinator.sessions.service_catalog import Catalogue
 from cloudless.coordinator.sessions.session import AgentSession, SessionStream, broke
 from cloudless.coordinator.sessions.status_recorder import ID_LENGTH_MAX, removed
@@ -64,7 +64,7 @@ SESSIONS = Gauge("cloudless_sessions", "Agents connected to this coordinator.")
 SESSIONS_ENDED = Counter("cloudless_sessions_ended_total", "Sessions that ended, by cause.", ["cause"])
 
 
-class _Alone:
+class _NoPeers:
     """The peers of a coordinator that has none."""
 
     def ids(self) -> Sequence[str]:
@@ -110,23 +110,23 @@ class SessionHub:
             coordinator_addresses if callable(coordinator_addresses) else lambda: tuple(coordinator_addresses)
         )
         self._coordinator_id = coordinator_id
-        self._peers: Peers = peers if peers is not None else _Alone()
+        self._peers: Peers = peers if peers is not None else _NoPeers()
         self._signer = signer
         self._maps = NetworkMaps(network.replicas, network.own_subnets)
         self._sessions: dict[str, AgentSession] = {}
         interval_ms = config.heartbeat_interval_ms
-        self.pacer = Pacer(clock, config, lambda: store.snapshot.state.nodes)
-        self._observations = Observations(
+        self.pacer = HeartbeatPacer(clock, config, lambda: store.snapshot.state.nodes)
+        self._remote_sessions = RemoteSessions(
             clock, self, stale_ms=max(interval_ms * (config.heartbeat_misses + 1), _STALE_MS_MIN)
         )
         self._live_nodes = LiveNodes(
             self._sessions,
-            self._observations,
+            self._remote_sessions,
             clock,
             coordinator_id=coordinator_id,
             heartbeat_interval_ms=interval_ms,
         )
-        self._leases = Leases(
+        self._leases = FailureDetector(
             store,
             clock,
             config,
@@ -136,8 +136,8 @@ class SessionHub:
             on_silent=lambda node_id: self._announcer.connected(node_id),
             fabric_interval_ms=lambda: self.pacer.interval_ms,
         )
-        self._health = HealthKeeper(store, clock, actor=f"coordinator/{coordinator_id}")
-        self._contests = Contests(
+        self._health = ReliabilityRecorder(store, clock, actor=f"coordinator/{coordinator_id}")
+        self._conflicts = IdentityConflicts(
             clock,
             config,
             incumbent=self._live_nodes.incumbent,
@@ -152,9 +152,9 @@ class SessionHub:
             patience_ms=self._leases.patience_ms,
             fabric_interval_ms=lambda: self.pacer.interval_ms,
         )
-        self._observer = Observer(self._observations, self._peers, interval_ms=interval_ms, jitter=jitter)
+        self._observer = Observer(self._remote_sessions, self._peers, interval_ms=interval_ms, jitter=jitter)
         self._leader, self._leader_known_until_ms = "", 0
-        self._follower = Follower(
+        self._dispatcher = Dispatcher(
             store,
             self._sessions,
             catalogue=self._catalogue,
@@ -176,10 +176,10 @@ class SessionHub:
         self._leases.start()
         self._health.start()
         self._tasks = [
-            asyncio.create_task(self._keep(self._follower.run), name="sessions-follow"),
+            asyncio.create_task(self._keep(self._dispatcher.run), name="sessions-follow"),
             asyncio.create_task(self._keep(self._observer.run), name="sessions-observe"),
-            asyncio.create_task(self._keep(self._follower.call_in_turns), name="sessions-call"),
-            asyncio.create_task(self._keep(self._follower.keep_catalogue), name="sessions-catalogue"),
+            asyncio.create_task(self._keep(self._dispatcher.call_in_turns), name="sessions-call"),
+            asyncio.create_task(self._keep(self._dispatcher.keep_catalogue), name="sessions-catalogue"),
             asyncio.create_task(self._keep(self.pacer.run), name="sessions-pace"),
         ]
 
@@ -194,7 +194,7 @@ class SessionHub:
         for session in list(self._sessions.values()):
             session.end(Unavailable("the coordinator is shutting down", reason="ShuttingDown"))
         self._channels.end_all()
-        self._contests.close()
+        self._conflicts.close()
         for call in self._calls:
             call.cancel()
         await asyncio.gather(*self._tasks, *self._calls, return_exceptions=True)
@@ -228,7 +228,7 @@ class SessionHub:
         if hello.only_with_leader and self._leaderless():
             raise Unavailable("this coordinator has no leader either", reason="NoLeader")
         address = address[:_ADDRESS_LENGTH_MAX]
-        await self._contests.settle(
+        await self._conflicts.settle(
             node_id,
             instance_id=hello.instance_id[:ID_LENGTH_MAX],
             boot_id=hello.boot_id[:ID_LENGTH_MAX],
@@ -303,9 +303,9 @@ class SessionHub:
         Raises FailedPrecondition with reason `NodeNotConnected`, Unavailable with reason `ChannelNotOpened` when the
         node does not dial in time, ResourceExhausted with reason `TooManyChannels`.
         """
-        sighting = self._live_nodes.elsewhere(node_id)
-        if sighting is not None:
-            return await RemoteChannel.open(node_id, request, self._peers.relay(sighting.coordinator_id))
+        remote = self._live_nodes.elsewhere(node_id)
+        if remote is not None:
+            return await RemoteChannel.open(node_id, request, self._peers.relay(remote.coordinator_id))
         return await self.open_channel_here(node_id, request)
 
     async def open_channel_here(self, node_id: str, request: session_pb2.OpenChannel) -> Channel:
@@ -392,9 +392,9 @@ class SessionHub:
         if older.instance_id == session.instance_id:
             older.end()  # the agent itself moved to a new connection
             return
-        self._give_way(older, session.instance_id, replaced(node_id))
+        self._end_replaced(older, session.instance_id, replaced(node_id))
 
-    def _give_way(self, older: AgentSession, other_instance: str, error: CloudlessError) -> None:
+    def _end_replaced(self, older: AgentSession, other_instance: str, error: CloudlessError) -> None:
         log.warning(
             "session.replaced",
             node=older.node_id,
@@ -405,8 +405,8 @@ class SessionHub:
         older.end(error)
 
     def _heard(self, session: AgentSession) -> None:
-        if session.pressed_anew:
-            session.pressed_anew = False
+        if session.pressure_changed:
+            session.pressure_changed = False
             self._live_nodes.usages_changed()
         if self._sessions.get(session.node_id) is session:
             self._leases.heard(
@@ -424,54 +424,52 @@ class SessionHub:
         SESSIONS.set(len(self._sessions))
         self._channels.session_ended(node_id)
         if self._leases.disconnected(node_id, left=session.left):
-            self._goes_on(session)
+            self._restore_contact(session)
         self._announcer.departed(node_id, session.left)
-        self._contests.ended(node_id)
+        self._conflicts.ended(node_id)
 
     # Reports from other coordinators (`peer_sessions.Listener`)
 
-    def observed(self, sighting: Sighting, *, new: bool) -> None:
+    def observed(self, remote: RemoteSession, *, new: bool) -> None:
         tell = self._leases.connected if new else self._leases.heard
         tell(
-            sighting.node_id,
-            at_ms=sighting.heard_at_ms,
-            holder=sighting.coordinator_id,
-            patience_ms=sighting.patience_ms,
-            interval_ms=sighting.interval_ms,
+            remote.node_id,
+            at_ms=remote.heard_at_ms,
+            holder=remote.coordinator_id,
+            patience_ms=remote.patience_ms,
+            interval_ms=remote.interval_ms,
         )
-        session = self._sessions.get(sighting.node_id)
+        session = self._sessions.get(remote.node_id)
         if session is None:
             return
-        if sighting.instance_id == session.instance_id:
-            if sighting.began_at_ms > session.began_at_ms:
+        if remote.instance_id == session.instance_id:
+            if remote.began_at_ms > session.began_at_ms:
                 session.end()  # the agent moved, and this connection is stale
             return
-        error = self._contests.yields(session, sighting)
+        error = self._conflicts.yields(session, remote)
         if error is not None:
-            self._give_way(session, sighting.instance_id, error)
+            self._end_replaced(session, remote.instance_id, error)
 
-    def departed(self, sighting: Sighting, left: str) -> None:
-        if self._leases.disconnected(sighting.node_id, left=left, holder=sighting.coordinator_id):
-            self._goes_on(sighting)
-        self._contests.ended(sighting.node_id)
+    def departed(self, remote: RemoteSession, left: str) -> None:
+        if self._leases.disconnected(remote.node_id, left=left, holder=remote.coordinator_id):
+            self._restore_contact(remote)
+        self._conflicts.ended(remote.node_id)
 
-    def _goes_on(self, ended: AgentSession | Sighting) -> None:
+    def _restore_contact(self, ended: AgentSession | RemoteSession) -> None:
         """Restores the node's contact if the same agent has a newer session. The one that ended may have been stale,
         and mistaken for current by a coordinator that had stalled."""
-        session, sighting = self._sessions.get(ended.node_id), self._observations.get(ended.node_id)
+        session, remote = self._sessions.get(ended.node_id), self._remote_sessions.get(ended.node_id)
         if session is not None and _is_newer(session, ended):
             self._leases.connected(ended.node_id, at_ms=session.heard_at_ms, interval_ms=session.interval_ms)
         elif (
-            sighting is not None
-            and _is_newer(sighting, ended)
-            and not self._observations.is_lost(sighting.coordinator_id)
+            remote is not None and _is_newer(remote, ended) and not self._remote_sessions.is_lost(remote.coordinator_id)
         ):
             self._leases.connected(
                 ended.node_id,
-                at_ms=sighting.heard_at_ms,
-                holder=sighting.coordinator_id,
-                patience_ms=sighting.patience_ms,
-                interval_ms=sighting.interval_ms,
+                at_ms=remote.heard_at_ms,
+                holder=remote.coordinator_id,
+                patience_ms=remote.patience_ms,
+                interval_ms=remote.interval_ms,
             )
 
     def coordinator_lost(self, coordinator_id: str) -> None:
@@ -498,5 +496,5 @@ class SessionHub:
             session.dismiss(removed(node_id))
 
 
-def _is_newer(session: AgentSession | Sighting, ended: AgentSession | Sighting) -> bool:
+def _is_newer(session: AgentSession | RemoteSession, ended: AgentSession | RemoteSession) -> bool:
     return session.instance_id == ended.instance_id and session.began_at_ms > ended.began_at_ms

@@ -63,7 +63,7 @@ class Hub(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class BlobSource:
     """An open channel whose next frames are the blob's data."""
 
     node_id: str
@@ -71,7 +71,7 @@ class Source:
     channel: Channel
 
 
-class Neighbours:
+class ImagePeers:
     """Event loop only. `at_once` limits the concurrent transfers, each of which takes 4 MiB on this coordinator."""
 
     def __init__(self, hub: Hub, state: Callable[[], State], clock: Clock, *, at_once: int) -> None:
@@ -80,12 +80,12 @@ class Neighbours:
         self._clock = clock
         self._at_once = at_once
         self._transfers: Count[str] = Count()  # by receiving node
-        self._having = _Remembered()  # by repository: nodes that served a blob of it
-        self._lacking = _Remembered()  # by repository and digest: nodes that cannot serve it
-        self._given = _Remembered()  # by receiver and digest: nodes that served it
+        self._having = _ExpiringNodeSets()  # by repository: nodes that served a blob of it
+        self._lacking = _ExpiringNodeSets()  # by repository and digest: nodes that cannot serve it
+        self._given = _ExpiringNodeSets()  # by receiver and digest: nodes that served it
 
     @contextlib.asynccontextmanager
-    async def source(self, node_id: str, wanted: session_pb2.FetchBlobStart) -> AsyncIterator[Source]:
+    async def source(self, node_id: str, wanted: session_pb2.FetchBlobStart) -> AsyncIterator[BlobSource]:
         """Yields a peer that serves the blob to this node; its channel is open within the block. Raises InvalidArgument
         (`BadDigest`), PermissionDenied (`ImageNotAssigned`), NotFound (`NoNeighbour`), ResourceExhausted
         (`NeighboursBusy`: there may be one later)."""
@@ -137,7 +137,7 @@ class Neighbours:
                 f"node {node_id} was not assigned to run or pull {wanted.image}", reason="ImageNotAssigned"
             )
 
-    async def _find(self, node_id: str, wanted: session_pb2.FetchBlobStart) -> Source:
+    async def _find(self, node_id: str, wanted: session_pb2.FetchBlobStart) -> BlobSource:
         state, now_ms = self._state(), self._clock.monotonic_ms()
         repository = "/".join(image_access.repository(wanted.image))
         blob = f"{repository} {wanted.digest}"
@@ -182,11 +182,11 @@ class _Search:
         self.lacking: list[str] = []
         self.busy: list[str] = []
 
-    async def run(self, nodes: list[str]) -> Source | None:
+    async def run(self, nodes: list[str]) -> BlobSource | None:
         """Returns None if no node can serve the blob."""
         waiting = iter(nodes)
-        asking: dict[asyncio.Task[Source | None], str] = {}
-        found: Source | None = None
+        asking: dict[asyncio.Task[BlobSource | None], str] = {}
+        found: BlobSource | None = None
         try:
             while found is None:
                 while len(asking) < _ASKED_AT_ONCE and (node_id := next(waiting, "")):
@@ -203,10 +203,10 @@ class _Search:
             for task in asking:
                 task.cancel()
             for other in await asyncio.gather(*asking, return_exceptions=True):
-                if isinstance(other, Source):  # it was ready as well
+                if isinstance(other, BlobSource):  # it was ready as well
                     await other.channel.close()
 
-    async def _ask(self, node_id: str) -> Source | None:
+    async def _ask(self, node_id: str) -> BlobSource | None:
         try:
             channel = await self._hub.open_channel(node_id, self._opening)
         except CloudlessError:
@@ -219,14 +219,14 @@ class _Search:
             await channel.close()
             raise
         if frame is not None and frame.WhichOneof("frame") == "ready":
-            return Source(node_id, frame.ready.blob_bytes, channel)
+            return BlobSource(node_id, frame.ready.blob_bytes, channel)
         await channel.close()
         if frame is not None:
             (self.busy if frame.end.error_reason == _NODE_BUSY else self.lacking).append(node_id)
         return None
 
 
-class _Remembered:
+class _ExpiringNodeSets:
     """Sets of nodes by key, with an expiry per node. The oldest key is evicted first."""
 
     def __init__(self) -> None:

@@ -3,9 +3,9 @@
 Each agent has a session with one coordinator, but reads on any coordinator, and the leader's scheduler and leases, need
 all nodes. Each coordinator therefore subscribes to every other one:
 
-    Announcer     server side: streams the status of local sessions to each subscriber
-    Observer      client side: keeps one subscription open to each other coordinator
-    Observations  the merged table, in which the most recent report on a node wins
+    Announcer       server side: streams the status of local sessions to each subscriber
+    Observer        client side: keeps one subscription open to each other coordinator
+    RemoteSessions  the merged table, in which the most recent report on a node wins
 
 The module does not depend on gRPC: `Peers` is a thin adapter in production and a function call in the simulator.
 Messages carry ages instead of timestamps, so clocks need not agree; the receiver converts them to its monotonic clock.
@@ -67,12 +67,12 @@ class Peers(Protocol):
 class Listener(Protocol):
     """Receives other coordinators' reports. Times are monotonic ms of this coordinator."""
 
-    def observed(self, sighting: Sighting, *, new: bool) -> None:
+    def observed(self, remote: RemoteSession, *, new: bool) -> None:
         """A node has a session there; `new`: it had none a moment ago."""
         ...
 
-    def departed(self, sighting: Sighting, left: str) -> None:
-        """The remote session ended, and `sighting` was its last report. `left` is the reason in the node's goodbye, or
+    def departed(self, remote: RemoteSession, left: str) -> None:
+        """The remote session ended, and `remote` was its last report. `left` is the reason in the node's goodbye, or
         empty."""
         ...
 
@@ -82,7 +82,7 @@ class Listener(Protocol):
 
 
 @dataclass(frozen=True)
-class Sighting:
+class RemoteSession:
     """A node as reported by the coordinator that holds its session. Times are monotonic ms of this coordinator, and
     late by the transit time between the two. `reported` is None before the first heartbeat."""
 
@@ -120,7 +120,7 @@ class Sighting:
         )
 
 
-class Observations:
+class RemoteSessions:
     """The nodes that are connected to other coordinators. A lost coordinator's reports are kept until they are
     `stale_ms` old: they are the best information until its agents reconnect elsewhere."""
 
@@ -128,28 +128,28 @@ class Observations:
         self._clock = clock
         self._listener = listener
         self._stale_ms = stale_ms
-        self._tables: dict[str, dict[str, Sighting]] = {}  # by coordinator, then node
+        self._tables: dict[str, dict[str, RemoteSession]] = {}  # by coordinator, then node
         self._lost: dict[str, None] = {}  # coordinators that fell silent
         self._usages: dict[str, NodeUsage] | None = None  # a cache; None: must be rebuilt
 
-    def get(self, node_id: str) -> Sighting | None:
+    def get(self, node_id: str) -> RemoteSession | None:
         """The newest report on a node; None if no other coordinator has its session."""
-        freshest: Sighting | None = None
+        freshest: RemoteSession | None = None
         for table in self._tables.values():
-            sighting = table.get(node_id)
-            if sighting is None or self._is_stale(sighting):
+            remote = table.get(node_id)
+            if remote is None or self._is_stale(remote):
                 continue
-            if freshest is None or sighting.heard_at_ms > freshest.heard_at_ms:
-                freshest = sighting
+            if freshest is None or remote.heard_at_ms > freshest.heard_at_ms:
+                freshest = remote
         return freshest
 
-    def all(self) -> Iterator[Sighting]:
+    def all(self) -> Iterator[RemoteSession]:
         """The newest report on each node."""
         names = dict.fromkeys(name for table in self._tables.values() for name in table)
         for name in names:
-            sighting = self.get(name)
-            if sighting is not None:
-                yield sighting
+            remote = self.get(name)
+            if remote is not None:
+                yield remote
 
     def usages(self) -> Mapping[str, NodeUsage]:
         """The usage of the nodes that have reported it, by node id. Cached until the next response."""
@@ -176,7 +176,7 @@ class Observations:
         for node in answer.nodes:
             before = table.get(node.node_id)
             reported = node.usage if node.HasField("usage") else before.reported if before is not None else None
-            sighting = table[node.node_id] = Sighting(
+            remote = table[node.node_id] = RemoteSession(
                 node_id=node.node_id,
                 coordinator_id=coordinator_id,
                 heard_at_ms=now_ms - max(node.heartbeat_age_ms, 0),
@@ -189,7 +189,7 @@ class Observations:
                 patience_ms=max(node.patience_ms, 0),
                 interval_ms=max(node.heartbeat_interval_ms, 0),
             )
-            self._listener.observed(sighting, new=before is None)
+            self._listener.observed(remote, new=before is None)
         if answer.partial:
             return
         named = {node.node_id for node in answer.nodes}
@@ -207,7 +207,7 @@ class Observations:
             self._listener.coordinator_lost(coordinator_id)
         self._usages = None
         table = self._tables[coordinator_id]
-        for name in [name for name, sighting in table.items() if self._is_stale(sighting)]:
+        for name in [name for name, remote in table.items() if self._is_stale(remote)]:
             del table[name]
 
     def forget(self, coordinator_id: str) -> None:
@@ -216,11 +216,8 @@ class Observations:
         self._tables.pop(coordinator_id, None)
         self._lost.pop(coordinator_id, None)
 
-    def _is_stale(self, sighting: Sighting) -> bool:
-        return (
-            sighting.coordinator_id in self._lost
-            and self._clock.monotonic_ms() - sighting.heard_at_ms >= self._stale_ms
-        )
+    def _is_stale(self, remote: RemoteSession) -> bool:
+        return remote.coordinator_id in self._lost and self._clock.monotonic_ms() - remote.heard_at_ms >= self._stale_ms
 
 
 class Observer:
@@ -228,13 +225,13 @@ class Observer:
 
     def __init__(
         self,
-        observations: Observations,
+        remote_sessions: RemoteSessions,
         peers: Peers,
         *,
         interval_ms: int,
         jitter: Callable[[], float],
     ) -> None:
-        self._observations = observations
+        self._remote_sessions = remote_sessions
         self._peers = peers
         self._silence_s = SILENT_INTERVALS * interval_ms / 1000
         self._jitter = jitter
@@ -252,7 +249,7 @@ class Observer:
                 members = self._peers.ids()
                 for name in [name for name in self._tasks if name not in members]:
                     await _cancel(self._tasks.pop(name))
-                    self._observations.forget(name)
+                    self._remote_sessions.forget(name)
                 for name in members:
                     if name not in self._tasks or self._tasks[name].done():
                         self._tasks[name] = asyncio.create_task(self._follow(name), name=f"observe-{name}")
@@ -269,13 +266,13 @@ class Observer:
             answered, cause = False, "it closed the stream"
             try:
                 async with aclosing(self._peers.observe(name)) as answers:
-                    async for answer in _patiently(answers, CONNECT_TIMEOUT_MS / 1000, self._silence_s):
+                    async for answer in _with_timeouts(answers, CONNECT_TIMEOUT_MS / 1000, self._silence_s):
                         if not answered:
                             answered = True
                             backoff.reset()
                             OBSERVED.inc()
                             log.info("coordinator.observed", coordinator=name, nodes=len(answer.nodes))
-                        self._observations.take(name, answer)
+                        self._remote_sessions.take(name, answer)
             except CloudlessError as error:
                 cause = error.message
             except TimeoutError:
@@ -287,14 +284,14 @@ class Observer:
             finally:
                 if answered:
                     OBSERVED.dec()
-            self._observations.lost(name)
+            self._remote_sessions.lost(name)
             if answered:
                 OBSERVATIONS_LOST.inc()
                 log.warning("coordinator.observation_lost", coordinator=name, cause=cause)
             await asyncio.sleep(backoff.fail() * (0.5 + 0.5 * self._jitter()))
 
 
-async def _patiently(
+async def _with_timeouts(
     answers: AsyncIterator[member_pb2.ObserveResponse], first_s: float, then_s: float
 ) -> AsyncIterator[member_pb2.ObserveResponse]:
     """Yields the responses. Raises TimeoutError if the next one is late."""
@@ -392,7 +389,7 @@ class Announcer:
                 since_ms, told_at_ms = told_at_ms, self._clock.monotonic_ms()
                 if partial_rounds > 0:
                     partial_rounds -= 1
-                    self._note_news(subscription, since_ms=since_ms, now_ms=told_at_ms)
+                    self._note_updates(subscription, since_ms=since_ms, now_ms=told_at_ms)
                     yield self._answer(subscription, partial=True)
                 else:
                     partial_rounds = self._fabric_interval_ms() // self._interval_ms - 1
@@ -403,7 +400,7 @@ class Announcer:
         finally:
             del self._subscriptions[subscription]
 
-    def _note_news(self, subscription: _Subscription, *, since_ms: int, now_ms: int) -> None:
+    def _note_updates(self, subscription: _Subscription, *, since_ms: int, now_ms: int) -> None:
         for node_id, session in self._sessions.items():
             if not now_ms - session.interval_ms < session.heard_at_ms < since_ms:
                 subscription.connected[node_id] = None

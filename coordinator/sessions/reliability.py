@@ -33,7 +33,7 @@ _ENTRIES_PER_TURN = 3
 _LOOK_MS = 60_000
 
 
-class HealthKeeper(LeaderLoop):
+class ReliabilityRecorder(LeaderLoop):
     def __init__(self, store: Store[State], clock: Clock, *, actor: str) -> None:
         super().__init__(store, "reliability", period_s=_TURN_S, first_s=_TURN_S)
         self._store = store
@@ -63,7 +63,7 @@ class HealthKeeper(LeaderLoop):
 
     async def lead(self, term: int) -> None:
         state = self._store.snapshot.state
-        if not records.is_understood(state):
+        if not records.is_supported(state):
             self._failed_starts.clear()
             return
         now_ms = self._clock.monotonic_ms()

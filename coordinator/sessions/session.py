@@ -26,7 +26,7 @@ from cloudless.config import SessionConfig
 from cloudless.coordinator.core.authority import authority_of
 from cloudless.coordinator.core.health.heartbeat_interval import node_interval_ms
 from cloudless.coordinator.core.health.liveness import LEFT
-from cloudless.coordinator.sessions.assignment_signer import Granting
+from cloudless.coordinator.sessions.assignment_signer import AssignmentSigner
 from cloudless.coordinator.sessions.ingress_link import IngressFeed, IngressPeer
 from cloudless.coordinator.sessions.overlay_map import NetworkMaps
 from cloudless.coordinator.sessions.service_catalog import Catalogue
@@ -34,8 +34,8 @@ from cloudless.coordinator.sessions.status_recorder import (
     ID_LENGTH_MAX,
     LEADERLESS_DELAY_MS_MAX,
     RETRY_DELAY_MS_MIN,
-    Recorder,
     ReplicatedStore,
+    StatusRecorder,
 )
 from cloudless.coordinator.sessions.tracing import assigning
 from cloudless.coordinator.volumes.core.inventory import assigned_volumes
@@ -51,7 +51,7 @@ log = structlog.get_logger(__name__)
 CHANNELS_WAITING_MAX = 64
 HELD_REPORTS_MAX = 8
 _SKEWS_KEPT = 16
-_LAST_WORD_MS = 5_000  # how long to try telling a removed node to stop its replicas
+_DISMISSAL_MS = 5_000  # how long to try telling a removed node to stop its replicas
 FIRST_ASSIGNMENTS_MS = 250  # how long later messages wait after the Welcome, so that the first assignments precede them
 
 HEARTBEATS = Counter("cloudless_heartbeats_total", "Heartbeats received.")
@@ -93,7 +93,7 @@ class AgentSession:
         self.boot_id = hello.boot_id[:ID_LENGTH_MAX]
         self.usage: NodeUsage | None = None
         self.reported: types_pb2.NodeUsage | None = None  # `usage` as received
-        self.pressed_anew = False  # the newest usage is the first, or its pressure changed
+        self.pressure_changed = False  # the newest usage is the first, or its pressure changed
         self._skews_ms: deque[int] = deque(maxlen=_SKEWS_KEPT)
         self.clock_skew_ms = 0
         self.late_ms: int | None = None  # the newest heartbeat's delay beyond the fastest one's; None: unknown
@@ -113,7 +113,7 @@ class AgentSession:
         self._addresses = addresses
         self._leaderless = leaderless
         self._held_reports: list[session_pb2.ReplicaReport] = []  # until the state here is current
-        self._recorder = Recorder(
+        self._recorder = StatusRecorder(
             node_id,
             hello,
             store=store,
@@ -135,9 +135,9 @@ class AgentSession:
         self._assignments: tuple[Assignment, ...] | None = None
         self._volumes: tuple[AssignedVolume, ...] = ()
         self._volume_tasks: tuple[VolumeTask, ...] = ()
-        self._granting: Granting | None = None  # None: an agent of an earlier version
+        self._assignment_signer: AssignmentSigner | None = None  # None: an agent of an earlier version
         if signer is not None and hello.signed_assignments:
-            self._granting = Granting(signer, node_id, clock, patches=hello.assignment_patches)
+            self._assignment_signer = AssignmentSigner(signer, node_id, clock, patches=hello.assignment_patches)
         self._catalogue = catalogue if hello.catalogue else None  # None: the agent did not request it
         self._catalogue_version = 0  # that the node has
         self._catalogue_due = True  # set only by the dispatcher, which paces thousands of sessions
@@ -202,7 +202,7 @@ class AgentSession:
         are now started elsewhere."""
         if self._dismissal is None:
             self._dismissal = error
-            asyncio.get_running_loop().call_later(_LAST_WORD_MS / 1000, self.end, error)
+            asyncio.get_running_loop().call_later(_DISMISSAL_MS / 1000, self.end, error)
         self.assignments_changed()
 
     def end(self, error: CloudlessError | None = None) -> None:
@@ -293,7 +293,7 @@ class AgentSession:
         self.interval_ms = max(self._config.heartbeat_interval_ms, min(heartbeat.next_ms, self._asked_ms_max))
         if heartbeat.HasField("usage"):
             before, self.usage = self.usage, from_proto(heartbeat.usage, NodeUsage)
-            self.pressed_anew = self.pressed_anew or before is None or before.pressure != self.usage.pressure
+            self.pressure_changed = self.pressure_changed or before is None or before.pressure != self.usage.pressure
             self.reported = heartbeat.usage
         self._heartbeat_ack = heartbeat.sequence
         self._write_due.set()
@@ -380,8 +380,8 @@ class AgentSession:
                 self._heartbeat_ack = None
                 ack = self._acknowledgement(sequence)
                 await self._send(heartbeat_ack=ack)
-                if self._granting is not None and self._granting.renewal_due() and not ack.leaderless:
-                    await self._send(lease_renewal=self._granting.renewal())
+                if self._assignment_signer is not None and self._assignment_signer.renewal_due() and not ack.leaderless:
+                    await self._send(lease_renewal=self._assignment_signer.renewal())
             if (sequence := self._report_ack) is not None:
                 self._report_ack = None
                 await self._send(report_ack=session_pb2.ReportAck(sequence=sequence))
@@ -405,7 +405,7 @@ class AgentSession:
             fabric_ms=self._fabric_interval_ms(),
             battery_ms=config.heartbeat_interval_battery_ms,
             usage=self.usage,
-            renewal_ms=None if self._granting is None else self._granting.interval_ms,
+            renewal_ms=None if self._assignment_signer is None else self._assignment_signer.interval_ms,
         )
 
     def _ask_interval(self) -> int:
@@ -434,9 +434,9 @@ class AgentSession:
             now=assignments,
             traceparent_at=self._store.traceparent,
         ) as traceparents:
-            if self._granting is not None:
-                granted = self._granting.grant(snapshot.index, assignments, volumes, tasks)
-                for part in self._granting.config_maps.parts():
+            if self._assignment_signer is not None:
+                granted = self._assignment_signer.grant(snapshot.index, assignments, volumes, tasks)
+                for part in self._assignment_signer.config_maps.parts():
                     await self._send(config_map_part=part)
                 await self._send(signed_assignments=granted, traceparents=traceparents)
             else:
@@ -487,7 +487,7 @@ class AgentSession:
 
 def _raise_failure(work: asyncio.Future[None]) -> None:
     """Like `work.result()`, but raises a copy of the error. The future keeps the original, whose traceback would
-    reference the session; see `Recorder.close`."""
+    reference the session; see `StatusRecorder.close`."""
     if isinstance(error := work.exception(), CloudlessError):
         raise error.copy()
     work.result()

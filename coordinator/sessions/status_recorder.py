@@ -21,7 +21,7 @@ from cloudless.api.v1 import service_pb2, session_pb2, types_pb2
 from cloudless.api.v1.convert import from_proto
 from cloudless.coordinator.access.core.policy.signing import refusals
 from cloudless.coordinator.core.commands import RecordEvent, ReportedReplica, ReportNode, ReportReplicas, ReportVolumes
-from cloudless.coordinator.core.health.liveness import news
+from cloudless.coordinator.core.health.liveness import changed_reports
 from cloudless.coordinator.core.health.records import SKEW_STEP_MS, recordable, skew_to_record, with_health
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.versions import schema_of_all
@@ -71,7 +71,7 @@ class ReplicatedStore(Protocol):
     def traceparent(self, index: int) -> str: ...
 
 
-class Recorder:
+class StatusRecorder:
     """Records one session's reports, starting with its `hello`. `address`: the agent's remote address. `skew_ms`
     returns the node's clock offset, and `is_silent` whether it has timed out. `recorded` is called with the sequence
     number of the newest report that is in the log."""
@@ -104,9 +104,9 @@ class Recorder:
         self._device_refused = False
         self._reports: dict[str, ReportedReplica] = {}
         self._traceparents: dict[str, str] = {}  # by replica, for reports that have one
-        self._said: dict[str, ReportedReplica] = {}  # the latest report on each replica
+        self._latest: dict[str, ReportedReplica] = {}  # the latest report on each replica
         self._sizes: dict[str, int] = {}  # of these, in bytes
-        self._compare_due = False  # the log may now differ from `_said`
+        self._compare_due = False  # the log may now differ from `_latest`
         self._unsigned: deque[str] = deque(maxlen=_UNSIGNED_KEPT)  # image refusals that were already recorded
         self._journal_refused = hello.journal_refused[:ID_LENGTH_MAX]
         self._known_revision = hello.assignments_revision
@@ -151,7 +151,7 @@ class Recorder:
                 REPORTS.labels("refused").inc()
                 log.warning("session.report_refused", node=self._node_id, reason="StatusTooLarge", replica=replica.id)
             else:
-                self._said[replica.id] = self._reports[replica.id] = ReportedReplica(
+                self._latest[replica.id] = self._reports[replica.id] = ReportedReplica(
                     replica.id, from_proto(observation.status, ReplicaStatus), observation.gone
                 )
                 self._sizes[replica.id] = observation.ByteSize()
@@ -204,10 +204,10 @@ class Recorder:
         does not repeat stale reports."""
         self._compare_due = False
         replicas = self._store.snapshot.state.replicas
-        for replica_id, said in list(self._said.items()):
+        for replica_id, said in list(self._latest.items()):
             replica = replicas.get(replica_id)
             if replica is None or replica.node_id != self._node_id:
-                del self._said[replica_id]
+                del self._latest[replica_id]
                 self._sizes.pop(replica_id, None)
             elif replica.status != _storable(said, self._store.snapshot.state).status or said.gone:
                 self._reports.setdefault(replica_id, said)
@@ -306,8 +306,8 @@ class Recorder:
             metadata={"node": self._node_id, "reason": self._journal_refused},
         )
         # The agent reports this in every session; record it once per agent process.
-        said_once = f"journal-refused/{self._node_id}/{self._instance_id}"
-        await self._store.propose(event, actor=f"node/{self._node_id}", request_id=said_once)
+        once_id = f"journal-refused/{self._node_id}/{self._instance_id}"
+        await self._store.propose(event, actor=f"node/{self._node_id}", request_id=once_id)
         self._journal_refused = ""
 
     async def _record_set_back(self) -> None:
@@ -324,8 +324,8 @@ class Recorder:
                 "`cloudlessctl cluster recover`",
                 metadata={"known": str(known), "index": str(index)},
             )
-            said_once = f"set-back/{self._node_id}/{self._instance_id}/{known}"
-            await self._store.propose(event, actor=f"node/{self._node_id}", request_id=said_once)
+            once_id = f"set-back/{self._node_id}/{self._instance_id}/{known}"
+            await self._store.propose(event, actor=f"node/{self._node_id}", request_id=once_id)
             log.error("cluster.set_back", node=self._node_id, known=known, index=index)
         self._known_revision = 0
 
@@ -355,7 +355,7 @@ class Recorder:
         sequence = self._report_sequence
         try:
             state = self._store.snapshot.state
-            worthwhile = news(state, self._node_id, (_storable(each, state) for each in reports.values()))
+            worthwhile = changed_reports(state, self._node_id, (_storable(each, state) for each in reports.values()))
             REPORTS.labels("unchanged").inc(len(reports) - len(worthwhile))
             await self._record_unsigned(worthwhile)
             for batch in self._entries(worthwhile):

@@ -12,7 +12,7 @@ from typing import Final
 from prometheus_client import Counter
 
 from cloudless.aio.backoff import Backoff
-from cloudless.coordinator.engine.interface import Committed, Engine
+from cloudless.coordinator.engine.interface import Committed, ConsensusEngine
 from cloudless.errors import CloudlessError, DiskFull, ResourceExhausted, Unavailable
 
 PROPOSALS_REPEATED = Counter("cloudless_store_proposals_repeated_total", "Proposals retried by the store.")
@@ -25,14 +25,14 @@ _BACKOFF_S, _BACKOFF_S_MAX = 0.01, 0.2
 class Proposer:
     """One per store. Retries stop after `timeout_s`. Event loop only."""
 
-    def __init__(self, engine: Engine, *, timeout_s: float) -> None:
+    def __init__(self, engine: ConsensusEngine, *, timeout_s: float) -> None:
         self._engine = engine
         self._timeout_s = timeout_s
         self._loop = asyncio.get_running_loop()
         self._closed = False
 
     async def propose(self, data: bytes, *, term: int | None) -> Committed:
-        """Like `Engine.propose`, with the same errors. A proposal with a `term` is not retried."""
+        """Like `ConsensusEngine.propose`, with the same errors. A proposal with a `term` is not retried."""
         loop = self._loop
         give_up_at, backoff = loop.time() + self._timeout_s, Backoff(first_s=_BACKOFF_S, max_s=_BACKOFF_S_MAX)
         unknown = False  # an earlier attempt may have been accepted, so a later refusal is not definite

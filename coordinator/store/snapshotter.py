@@ -15,7 +15,7 @@ from typing import Generic
 import structlog
 from prometheus_client import Counter, Gauge, Histogram
 
-from cloudless.coordinator.engine.interface import Engine, RunBlocking
+from cloudless.coordinator.engine.interface import ConsensusEngine, RunBlocking
 from cloudless.coordinator.wal.machine import Machine, S
 from cloudless.coordinator.wal.snapshots import StoredSnapshot
 from cloudless.core.quick import quick_frozen
@@ -64,9 +64,9 @@ class SnapshotWriter(Generic[S]):
         self._due_index = entries
         self._pauses = 0
         self._closed = False
-        self._engine: Engine | None = None  # stores the snapshots; None before `start`
+        self._engine: ConsensusEngine | None = None  # stores the snapshots; None before `start`
 
-    def start(self, engine: Engine) -> None:
+    def start(self, engine: ConsensusEngine) -> None:
         """Enables snapshots. None is written before this call."""
         self._engine = engine
         self._write_when_due()
@@ -114,7 +114,7 @@ class SnapshotWriter(Generic[S]):
         self.task = asyncio.get_running_loop().create_task(self._write(snapshot, self._engine))
         self.task.add_done_callback(self._ended)
 
-    async def _write(self, snapshot: Snapshot[S], engine: Engine) -> None:
+    async def _write(self, snapshot: Snapshot[S], engine: ConsensusEngine) -> None:
         began = self._seconds()
         try:
             body = await self._run_blocking(

@@ -8,8 +8,8 @@ The store owns the data directory and the state. It applies committed entries to
 recent changes for watchers (`watch`), retries proposals whose outcome is unknown (`proposer`), and writes snapshots
 when they are due (`snapshotter`). Row changes go to its on-disk `tables`.
 
-Its `engine.interface.Engine`, for which it is the `StateHost`, commits entries and manages the disk. All methods
-must be called on the event loop.
+Its `engine.interface.ConsensusEngine`, for which it is the `StateHost`, commits entries and manages the disk. All
+methods must be called on the event loop.
 """
 
 from __future__ import annotations
@@ -32,17 +32,17 @@ from prometheus_client import Gauge
 from cloudless.aio.clock import Clock
 from cloudless.config import StoreConfig
 from cloudless.coordinator.core.commands import NoOp
-from cloudless.coordinator.core.dedup_horizon import Reached
-from cloudless.coordinator.core.fabric_time import FabricTime, Steadiness, is_leaders
+from cloudless.coordinator.core.dedup_horizon import IndexTimeline
+from cloudless.coordinator.core.fabric_time import ClockStability, FabricTime, has_leader_time
 from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.engine.interface import (
-    Engine,
+    ConsensusEngine,
     EngineParts,
     EngineStatus,
     Membership,
     NotReplicated,
     OpenEngine,
-    Purging,
+    Purgeable,
     RunBlocking,
 )
 from cloudless.coordinator.engine.single import open_single
@@ -118,13 +118,13 @@ class Store(Generic[S]):
         )
         self._feed: Feed[S] = Feed(0)
         self._time = FabricTime()
-        self._reached = Reached()
+        self._timeline = IndexTimeline()
         self._failure: CloudlessError | None = None
         self._failed: asyncio.Event = asyncio.Event()
         self._closed: asyncio.Event | None = None  # None while open; set once `close` completes
         self._lock: DirectoryLock | None = None
         self._stop_threads: Callable[[], None] = lambda: None
-        self._engine: Engine | None = None  # None: opening
+        self._engine: ConsensusEngine | None = None  # None: opening
         self._proposer: Proposer  # set together with the engine
 
     @classmethod
@@ -217,7 +217,7 @@ class Store(Generic[S]):
         self._recovered(seconds() - began)
         return self
 
-    async def _open_engine(self, engine: OpenEngine, parts: EngineParts) -> Engine:
+    async def _open_engine(self, engine: OpenEngine, parts: EngineParts) -> ConsensusEngine:
         try:
             return await engine(parts, self)
         except Corrupt as error:
@@ -273,7 +273,7 @@ class Store(Generic[S]):
         return self._time.now_ms(wall_ms=self._clock.now_ms(), monotonic_ms=self._clock.monotonic_ms())
 
     @property
-    def steadiness(self) -> Steadiness:
+    def steadiness(self) -> ClockStability:
         """How long the fabric's time has run here without a jump, and how far it jumped."""
         return self._time.steadiness
 
@@ -285,8 +285,8 @@ class Store(Generic[S]):
     def _learn_past(self) -> None:
         """Reconstructs which index the log had reached at times that this process did not observe."""
         at_s = self._seconds()
-        self._reached = Reached.by(self._machine.events(self._snapshot.state), now_ms=self.now_ms(), at_s=at_s)
-        self._reached.note(self._snapshot.index, at_s)
+        self._timeline = IndexTimeline.by(self._machine.events(self._snapshot.state), now_ms=self.now_ms(), at_s=at_s)
+        self._timeline.note(self._snapshot.index, at_s)
 
     @property
     def seconds(self) -> Callable[[], float]:
@@ -310,7 +310,7 @@ class Store(Generic[S]):
         - `actor`: the requester (`user/alice`, `node/n1`, `system/reconciler`).
         - `request_id`: makes the call idempotent, so that a retry gets the first result. Random by default.
         - `now_ms`: defaults to fabric time.
-        - `term`: fences the leader's own work to the term in which it was planned; see `Engine.propose`.
+        - `term`: fences the leader's own work to the term in which it was planned; see `ConsensusEngine.propose`.
         - `sent_s`: for a retry, when the request was first sent, by `seconds`. If the first result may have been
           evicted, the retry is refused (FailedPrecondition, AnswerForgotten) instead of applied twice.
 
@@ -335,7 +335,7 @@ class Store(Generic[S]):
                     request_id=request_id or self._new_request_id(),
                     issued_at_ms=self.now_ms() if now_ms is None else now_ms,
                     traceparent=tracing.traceparent(),
-                    since_index=0 if sent_s is None else self._reached.since(sent_s),
+                    since_index=0 if sent_s is None else self._timeline.since(sent_s),
                 )
             except ValueError as error:
                 raise InvalidArgument(f"{type(command).__name__}: {error}", reason="BadCommand") from None
@@ -351,7 +351,7 @@ class Store(Generic[S]):
         """Removes this member's entries up to `index`, which is applied, and its earlier snapshots. Returns
         descriptions of the copies that it cannot remove. Raises Unavailable: try again."""
         engine = self._running
-        assert isinstance(engine, Purging), "every real engine can purge"
+        assert isinstance(engine, Purgeable), "every real engine can purge"
         engine.begin_purge()
         for _ in range(snapshots.KEEP):  # each snapshot needs its own index
             await self.propose(NoOp(), actor="system/purge")
@@ -361,7 +361,7 @@ class Store(Generic[S]):
     # Engine status
 
     @property
-    def _running(self) -> Engine:
+    def _running(self) -> ConsensusEngine:
         assert self._engine is not None, "the store is not open yet"
         return self._engine
 
@@ -383,7 +383,7 @@ class Store(Generic[S]):
         return self._running.status()
 
     def on_leadership(self, listener: Callable[[bool], None]) -> None:
-        """Calls the listener at once and at every change, on the event loop; see `Engine.on_leadership`."""
+        """Calls the listener at once and at every change, on the event loop; see `ConsensusEngine.on_leadership`."""
         self._running.on_leadership(listener)
 
     @property
@@ -416,10 +416,10 @@ class Store(Generic[S]):
             APPLY_SECONDS.observe(self._seconds() - began)
             if self._table_machine is not None and (rows := applied.rows):  # type: ignore[attr-defined]
                 self.tables.add(index, rows, len(entry.data))
-            self._reached.note(index, began)
+            self._timeline.note(index, began)
             self._feed.add(index, applied)
             for event in applied.events:
-                if is_leaders(event):
+                if has_leader_time(event):
                     # A leader's own entries carry its own time, and entries replayed during `open` are old.
                     self._learn_time(event, following=self._engine is not None and not self._engine.leading)
                     break
@@ -459,7 +459,7 @@ class Store(Generic[S]):
         self._snapshot_writer.loaded(snapshot.index)
         self._feed.replace(snapshot.index)
         newest = itertools.islice(self._machine.events(snapshot.state), _EVENTS_FOR_TIME)
-        for event in filter(is_leaders, newest):
+        for event in filter(has_leader_time, newest):
             self._learn_time(event, following=False)
             break
 

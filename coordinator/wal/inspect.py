@@ -73,7 +73,7 @@ class Report:
         return not self.damage and self.replay_hash in ("", self.state_hash)
 
 
-class _Unchanged:
+class _ReadOnlyFile:
     """A file that ignores recovery's writes, such as the truncation of a torn tail."""
 
     def __init__(self, size_bytes: int) -> None:
@@ -111,7 +111,7 @@ class ReadOnlyFilesystem:
         return
 
     def open_append(self, path: Path, *, at: int | None = None) -> AppendFile:
-        return _Unchanged(0)
+        return _ReadOnlyFile(0)
 
     def read(self, path: Path, *, offset: int = 0, length: int | None = None) -> bytes:
         return self._inner.read(path, offset=offset, length=length)
@@ -132,10 +132,10 @@ class ReadOnlyFilesystem:
         return 0
 
     def lock(self, path: Path) -> DirectoryLock:
-        return _Unchanged(0)
+        return _ReadOnlyFile(0)
 
 
-class _Reached(Generic[S]):
+class _RebuiltState(Generic[S]):
     """The state rebuilt from a snapshot and the entries after it."""
 
     def __init__(self, machine: Machine[S]) -> None:
@@ -182,8 +182,8 @@ class Inspector(Generic[S]):
             return reached.state, start.index, start.term
         return reached.state, wal.last_index, wal.last_term
 
-    def _replayed(self) -> tuple[_Reached[S], StoredSnapshot | None, Log]:
-        reached = _Reached(self._machine)
+    def _replayed(self) -> tuple[_RebuiltState[S], StoredSnapshot | None, Log]:
+        reached = _RebuiltState(self._machine)
         start = load_newest(self._snapshots, reached.load)
         content = self._read_log(start)
         check_continuity(start, content.index, self._snapshots)
@@ -200,7 +200,7 @@ class Inspector(Generic[S]):
             return Report(segments, snapshots, damage=error.message)
         full = ""
         if wal.first_index == 1 and (start is None or wal.last_index >= start.index):
-            whole = _Reached(self._machine)
+            whole = _RebuiltState(self._machine)
             replay(wal, whole.apply, after=0, to_index=wal.last_index)
             full = self._machine.state_hash(whole.state)
         return Report(
@@ -254,7 +254,7 @@ def fabric_inspector(directory: Path, *, trust_domain: str) -> Inspector[State]:
     """For a coordinator's directory. The trust domain is that of a snapshot where there is one."""
     machine = FabricMachine(trust_domain)
     snapshots = Snapshots(ReadOnlyFilesystem(OsFilesystem()), directory / "snapshots")
-    reached = _Reached(machine)
+    reached = _RebuiltState(machine)
     if load_newest(snapshots, reached.load) is not None:
         machine = FabricMachine(reached.state.trust_domain)
     return Inspector(directory, machine)

@@ -369,7 +369,7 @@ class Log:
         """Makes the next append start a new segment, so that `compact` can remove the present one. Any thread."""
         self._roll_bytes = 0
 
-    def is_rid_of(self, index: int) -> bool:
+    def is_purged(self, index: int) -> bool:
         """Whether no file holds an entry at or below `index`."""
         return self.base_index >= index and not self._void
 

@@ -39,7 +39,7 @@ REMEDY = (
 
 
 @dataclass(frozen=True, slots=True)
-class Torn:
+class TornTail:
     """The part at the end of a segment that never became durable; `length` excludes trailing zeros."""
 
     offset: int
@@ -68,7 +68,7 @@ class Segment:
     head: SegmentHead
     parts: tuple[Entries | Record, ...]
     end: int
-    torn: Torn | None
+    torn: TornTail | None
 
 
 def file_name(sequence: int) -> str:
@@ -111,7 +111,7 @@ def read_segment(filesystem: Filesystem, path: Path, *, newest: bool) -> Segment
     data = filesystem.read(path)
     head, offset = _head(path, data)
     parts: list[Entries | Record] = []
-    torn: Torn | None = None
+    torn: TornTail | None = None
     while offset < len(data):
         offset = _read_entries(data, offset, head.salt, parts)
         if offset == len(data):
@@ -129,7 +129,7 @@ def read_segment(filesystem: Filesystem, path: Path, *, newest: bool) -> Segment
                     raise corrupt(
                         path, BadRecord(offset, f"{bad.why}, and a valid record follows at {later.offset}")
                     ) from None
-            torn = Torn(offset, length, bad.why)
+            torn = TornTail(offset, length, bad.why)
             break
         parts.append(found)
         offset = found.end

@@ -17,7 +17,7 @@ _REMEMBERED: Final = 16
 _SLOW_MAX: Final = _REMEMBERED // 2
 
 
-class Pace:
+class SyncPolicy:
     """Syncs run on the event loop while most of them take at most `limit_s`. Until that is measured, they use a
     thread."""
 

@@ -21,7 +21,7 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm.snapshot_builder import StateBuilder
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.scheduler import Weights, table
-from cloudless.coordinator.workloads.core.scheduler.plan import Board
+from cloudless.coordinator.workloads.core.scheduler.plan import Planner
 from cloudless.coordinator.workloads.core.scheduler.preemption import victims
 from cloudless.coordinator.workloads.core.scheduler.suggestions import would_fit_if
 from cloudless.core.model import (
@@ -146,7 +146,7 @@ def committed(state: State, record: WorkloadRecord, decision: PlacementDecision,
 
 
 def decisions(
-    make: Callable[..., Board | PlainBoard], state: State, usage: dict[str, NodeUsage], rng: random.Random, runs: int
+    make: Callable[..., Planner | PlainBoard], state: State, usage: dict[str, NodeUsage], rng: random.Random, runs: int
 ) -> Iterator[float]:
     """Milliseconds of each decision; every third one begins a new workload."""
     ids = sorted(usage)
@@ -170,7 +170,7 @@ def batch(state: State, usage: dict[str, NodeUsage], spec: WorkloadSpec, count: 
     record = record_of("batch", spec)
     state = state.with_workload(record)
     began = time.perf_counter()
-    board = Board(state, record, weights=Weights(), usage=usage, now_ms=START_MS)
+    board = Planner(state, record, weights=Weights(), usage=usage, now_ms=START_MS)
     for _ in range(count):
         board.place()
     return count / (time.perf_counter() - began)
@@ -184,7 +184,7 @@ def plans(state: State, usage: dict[str, NodeUsage], spec: WorkloadSpec, count: 
     spent, placed = 0.0, 0
     for first in range(0, count, BATCH):
         began = time.perf_counter()
-        board = Board(state, record, weights=Weights(), usage=usage, now_ms=START_MS)
+        board = Planner(state, record, weights=Weights(), usage=usage, now_ms=START_MS)
         found = [board.place() for _ in range(BATCH)]
         spent += time.perf_counter() - began
         for number, decision in enumerate(found, first):
@@ -198,7 +198,7 @@ def bytes_per_node(nodes: int) -> float:
     tracemalloc.start()
     before, _ = tracemalloc.get_traced_memory()
     kept = table.table_of(state, usage)
-    Board(state, record_of("web", TYPICAL), weights=Weights(), usage=usage, now_ms=START_MS)
+    Planner(state, record_of("web", TYPICAL), weights=Weights(), usage=usage, now_ms=START_MS)
     after, _ = tracemalloc.get_traced_memory()
     tracemalloc.stop()
     return (after - before) / len(kept)
@@ -212,7 +212,7 @@ def latency(report: Report, nodes: int, fill: int) -> None:
     state, usage, rng = fabric(nodes, fill)
     gc.collect()
     gc.freeze()
-    values = list(decisions(Board, state, usage, rng, RUNS[nodes] + 3))[3:]
+    values = list(decisions(Planner, state, usage, rng, RUNS[nodes] + 3))[3:]
     found = sample(values)
     bar, met = "", True
     if nodes == 5_000:

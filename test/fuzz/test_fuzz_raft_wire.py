@@ -83,7 +83,7 @@ anything = st.one_of(st.none(), st.floats(), st.binary(max_size=2), st.integers(
 def test_what_c_writes_is_what_protobuf_writes(message):
     written = outcome_of(wire.encode, message)
     names = ("read_append", "write_append", "write_response")
-    with mock.patch.multiple(wire, _recent=(), **dict.fromkeys(names, wire.gives_up)):
+    with mock.patch.multiple(wire, _recent=(), **dict.fromkeys(names, wire.no_codec)):
         expected = outcome_of(wire.encode, message)
     assert written == expected
 

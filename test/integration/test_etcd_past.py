@@ -13,7 +13,7 @@ from cloudless.backups import file_format as backup
 from cloudless.config import EtcdConfig, StoreConfig
 from cloudless.coordinator.core.commands import PutUser
 from cloudless.coordinator.etcd.client import EtcdClient, after_prefix
-from cloudless.coordinator.etcd.consistency_check import REVISION_GAP, Fabric
+from cloudless.coordinator.etcd.consistency_check import REVISION_GAP, FabricIdentity
 from cloudless.coordinator.etcd.engine import open_etcd
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
@@ -32,7 +32,7 @@ async def stores(tmp_path, request):
     async with contextlib.AsyncExitStack() as stack:
 
         async def open_store(name, endpoint, *, begun=True, fabric="ours"):
-            whose = Fabric(fabric, MACHINE, begun=begun) if fabric else None
+            whose = FabricIdentity(fabric, MACHINE, begun=begun) if fabric else None
             where = EtcdConfig(endpoints=(endpoint,), prefix=f"/{request.node.name}/", lease_ttl_ms=1000)
             store = await Store.open(
                 tmp_path / name,

@@ -9,7 +9,7 @@ import pytest
 
 from cloudless.aio.clock import SystemClock
 from cloudless.config import EtcdConfig, StoreConfig
-from cloudless.coordinator.etcd.consistency_check import REVISION_GAP, Fabric
+from cloudless.coordinator.etcd.consistency_check import REVISION_GAP, FabricIdentity
 from cloudless.coordinator.etcd.engine import open_etcd
 from cloudless.coordinator.store.store import Store
 from cloudless.errors import Corrupt
@@ -31,7 +31,7 @@ async def stores(tmp_path, request):
                 clock=SystemClock(),
                 config=StoreConfig(engine="etcd", etcd=where, snapshot_entries=5),
                 member=name,
-                engine=functools.partial(open_etcd, fabric=Fabric("ours", JournalMachine(), begun=begun)),
+                engine=functools.partial(open_etcd, fabric=FabricIdentity("ours", JournalMachine(), begun=begun)),
             )
             stack.push_async_callback(store.close)
             return store

@@ -329,7 +329,7 @@ async def test_nobody_is_let_in_before_the_cluster_is_known(tmp_path: Path, monk
     start = TlsTransport.start
 
     def starting(self: TlsTransport, *arguments: Any) -> None:
-        known.append(self.greeter._cluster_id())
+        known.append(self.handshaker._cluster_id())
         start(self, *arguments)
 
     monkeypatch.setattr(TlsTransport, "start", starting)

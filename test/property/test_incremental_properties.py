@@ -11,9 +11,9 @@ from cloudless.coordinator.access.core.quotas import usage
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import state as states
 from cloudless.coordinator.workloads.core import views
-from cloudless.coordinator.workloads.core.assignments import assignments_for, nodes_to_tell
+from cloudless.coordinator.workloads.core.assignments import assignments_for, nodes_to_notify
 from cloudless.coordinator.workloads.core.reconcile import replica_groups
-from cloudless.coordinator.workloads.core.scheduler.affinity import company
+from cloudless.coordinator.workloads.core.scheduler.affinity import affinity_terms
 from cloudless.coordinator.workloads.core.scheduler.relations import relations_of
 from cloudless.coordinator.workloads.core.steady_replicas import SteadyIndex
 from cloudless.core.model import NodeState
@@ -43,14 +43,14 @@ class CheckedFabric(Fabric):
         before = self.state
         applied = super().apply(command, **how)
         changed = {n for n in NODES if assignments_for(before, n) != assignments_for(self.state, n)}
-        assert changed <= set(nodes_to_tell(before, self.state, applied.changes))
+        assert changed <= set(nodes_to_notify(before, self.state, applied.changes))
         if self.rng.random() < 0.5:  # else the next check follows several entries at once
             self.check()
         return applied
 
     def census(self, record):
         deadlines = replica_groups.Deadlines(self.now_ms, self.steadiness)
-        return replica_groups.take(self.state, record, deadlines), deadlines.earliest_ms
+        return replica_groups.group_replicas(self.state, record, deadlines), deadlines.earliest_ms
 
     def check(self):
         state, use = self.state, Counter()
@@ -62,8 +62,8 @@ class CheckedFabric(Fabric):
             assert (replace(census, own=None), wake_at_ms) == (replace(scanned, own=None), scanned_wake_at_ms)
             ignoring = {replica.id for replica in self.replicas(record.metadata.name) if self.rng.random() < 0.3}
             for of in (record, replace(record, generation=record.generation - 1)):
-                counted = company(state, of, relations_of(state), ignoring=ignoring, counted=census.own)
-                assert counted == company(state, of, relations_of(state), ignoring=ignoring)
+                counted = affinity_terms(state, of, relations_of(state), ignoring=ignoring, counted=census.own)
+                assert counted == affinity_terms(state, of, relations_of(state), ignoring=ignoring)
             self.steady += sum(census.own.steady.values())
             use.update(usage.workload_use(state, record))
         assert usage.namespace_use(state, NAMESPACE, OF_REPLICAS) == use

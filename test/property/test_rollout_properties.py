@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.fsm import log_entry
 from cloudless.coordinator.workloads.core.reconcile.rebalance import STAYS_MS
-from cloudless.coordinator.workloads.core.reconcile.rollout import step_of, stepwise, weighed
+from cloudless.coordinator.workloads.core.reconcile.rollout import canary_replicas, step_of, stepwise
 from cloudless.coordinator.workloads.core.reconcile.targets import bounds
 from cloudless.coordinator.workloads.core.records import rollouts
 from cloudless.core.model import DeviceClass, NodeState, OwnerTerms, ReplicaPhase, RolloutAction, RolloutPhase
@@ -140,7 +140,7 @@ class Model:
             assert new <= max(had, self.held[1]), f"paused with {self.held}: {story}"
         step = step_of(rollout, progress)
         if not progress.paused and step is not None and stepwise(record, progress):
-            assert new <= max(had, weighed(step, desired)), f"weight {step}: {story}"
+            assert new <= max(had, canary_replicas(step, desired)), f"weight {step}: {story}"
 
     def hold(self):
         record, replicas, _, _ = self.before

@@ -6,7 +6,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cloudless.coordinator.workloads.core.scheduler import Weights
-from cloudless.coordinator.workloads.core.scheduler.plan import Board
+from cloudless.coordinator.workloads.core.scheduler.plan import Planner
 from cloudless.testing.scheduler.plain_scheduler import PlainBoard
 from cloudless.testing.scheduler.random_clusters import HOUR_MS, NAMES, NOW_MS, changed, cluster, usage
 
@@ -37,7 +37,7 @@ def boards(rng, state, name, used):
     own = sorted(state.replicas_by_workload.get(("default", name), ()))
     ignoring = set(rng.sample(own, rng.randrange(len(own) + 1)))
     common = {"weights": weights, "usage": used, "now_ms": now_ms, "ignoring": ignoring}
-    return Board(state, record, ids_max=None, **common), PlainBoard(state, record, **common)
+    return Planner(state, record, ids_max=None, **common), PlainBoard(state, record, **common)
 
 
 @settings(deadline=None, max_examples=60)

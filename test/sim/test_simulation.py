@@ -128,12 +128,12 @@ def test_assignments_of_a_coordinator_that_lags_behind_are_found(monkeypatch):
 
 
 def test_nodes_that_are_given_up_at_the_first_break_are_found(monkeypatch):
-    terms = failure_detector.Leases._terms
+    terms = failure_detector.FailureDetector._terms
 
     def impatient(*arguments, **named):
         return dataclasses.replace(terms(*arguments, **named), break_grace_ms=0)
 
-    monkeypatch.setattr(failure_detector.Leases, "_terms", impatient)
+    monkeypatch.setattr(failure_detector.FailureDetector, "_terms", impatient)
     assert "was judged Unreachable (its connection broke)" in _found(range(100, 110))
 
 

@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.core.health.duplicate_identity import Answer
+from cloudless.coordinator.core.health.duplicate_identity import Resolution
 from cloudless.coordinator.sessions import duplicate_identity
 from cloudless.core.model import RolloutAction
 from cloudless.core.spec import Rollout, RolloutStrategy
@@ -30,14 +30,14 @@ TWINS = Profile(
 
 def test_a_second_device_that_is_let_in_is_found(monkeypatch):
     run_seed(0, profile=TWINS)
-    monkeypatch.setattr(duplicate_identity, "ask", lambda *_, **__: Answer.ADMITTED)
+    monkeypatch.setattr(duplicate_identity, "ask", lambda *_, **__: Resolution.ADMITTED)
     with pytest.raises(SimulationFailed, match="took the identity of"):
         run_seed(0, profile=TWINS)
 
 
 def test_a_second_device_that_came_unheard_and_is_never_refused_is_found(monkeypatch):
     assert dict(run_seed(2, profile=TWINS).counts)["identities taken unheard"]
-    monkeypatch.setattr(duplicate_identity.Contests, "yields", lambda *_: None)
+    monkeypatch.setattr(duplicate_identity.IdentityConflicts, "yields", lambda *_: None)
     with pytest.raises(SimulationFailed, match="took the identity of"):
         run_seed(2, profile=TWINS)
 

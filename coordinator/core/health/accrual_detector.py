@@ -8,7 +8,7 @@ heartbeats arrive on time, or the link has a high or a low loss rate. The suspic
 The node's timeout (its patience) is the silence at which phi reaches `PHI`. On a link that has been clean for minutes,
 it is two heartbeats plus some slack. After the first late heartbeat, or for a node with little history, it is many
 times longer. A high loss rate shows quickly, so 45 s without a loss rules it out. Ruling out a low rate takes twice as
-long, but such a link loses few heartbeats in a row. `Weather` covers causes that many nodes share, such as the
+long, but such a link loses few heartbeats in a row. `CorrelatedDelays` covers causes that many nodes share, such as the
 coordinator's own link or CPU load. ADR 0015 explains why the usual normal distribution does not fit.
 
 Everything is counted in configured intervals. A node that was asked to send less often has a stretch, the difference:
@@ -48,10 +48,10 @@ _SHARE_PRIOR: Final = (2.0, 5.0)  # the prior, as (lost, total)
 _LONGEST_TIMES: Final = 2.0  # the timeout is at least this many times the longest gap that the node survived
 _SLACK: Final = 0.4  # of an interval
 _SLACK_MS_MIN: Final = 400  # a process can be this late on a busy machine, however short the interval
-_BAD_WEATHER: Final = -4.0  # log10 of the minimum probability that a link is lossy while many nodes are late
-_WEATHER_INTERVALS: Final = 5
-_WEATHER_NODES_MIN: Final = 2
-_WEATHER_SHARE: Final = 0.05
+_LOSSY_IF_CORRELATED: Final = -4.0  # log10 of the minimum probability that a link is lossy while many nodes are late
+_CORRELATION_INTERVALS: Final = 5
+_CORRELATION_NODES_MIN: Final = 2
+_CORRELATION_SHARE: Final = 0.05
 _UNKNOWN: Final = math.log10(0.5)
 _UNKNOWN_LIGHT: Final = math.log10(0.01)  # such links are rare, and a node wrongly suspected on one returns at once
 _BACKLOG_WINDOW_MS: Final = 500
@@ -115,10 +115,10 @@ class Arrivals:
     def _share(self) -> float:
         return min(max(self._lost / self._seen, LOSS_PRESUMED), 0.9)
 
-    def patience_ms(self, *, interval_ms: int, misses_min: int, misses_max: int, bad_weather: bool = False) -> int:
+    def patience_ms(self, *, interval_ms: int, misses_min: int, misses_max: int, correlated: bool = False) -> int:
         """The node's timeout: the number of missed heartbeats at which `phi` reaches `PHI`, within the bounds, plus
-        slack for the last one. With `bad_weather`, no link counts as clean."""
-        lossy = max(self._lossy, _BAD_WEATHER) if bad_weather else self._lossy
+        slack for the last one. With `correlated`, no link counts as clean."""
+        lossy = max(self._lossy, _LOSSY_IF_CORRELATED) if correlated else self._lossy
         share = self._share()
         per_heartbeat = _PER_HEARTBEAT_PRESUMED if share == LOSS_PRESUMED else -math.log10(share)
         missed = math.ceil(max((PHI + lossy) / per_heartbeat, (PHI + self._light) / _PER_HEARTBEAT_LIGHT))
@@ -136,7 +136,7 @@ def _slack_ms(interval_ms: int) -> int:
     return max(round(_SLACK * interval_ms), _SLACK_MS_MIN)
 
 
-class Weather:
+class CorrelatedDelays:
     """Detects late heartbeats from many nodes at once, which indicate a shared cause."""
 
     __slots__ = ("_late",)
@@ -148,15 +148,15 @@ class Weather:
         self._late.pop(node_id, None)
         self._late[node_id] = at_ms
 
-    def is_bad(self, *, nodes: int, interval_ms: int, now_ms: int) -> bool:
+    def are_present(self, *, nodes: int, interval_ms: int, now_ms: int) -> bool:
         """`nodes`: how many nodes send heartbeats to this coordinator."""
-        since_ms = now_ms - _WEATHER_INTERVALS * interval_ms
+        since_ms = now_ms - _CORRELATION_INTERVALS * interval_ms
         for node_id in [name for name, at_ms in itertools.takewhile(lambda row: row[1] < since_ms, self._late.items())]:
             del self._late[node_id]
-        return len(self._late) >= max(_WEATHER_NODES_MIN, nodes * _WEATHER_SHARE)
+        return len(self._late) >= max(_CORRELATION_NODES_MIN, nodes * _CORRELATION_SHARE)
 
 
-class Backlog:
+class ReadDelay:
     """Estimates how late this coordinator reads heartbeats, as the median delay of the recent ones.
 
     An overloaded coordinator reads all heartbeats late, so a silence that it observes is out of date by as much. The

@@ -19,7 +19,7 @@ from typing import Final
 SAME_TIME_MS: Final = 1_000  # the precision of session times that coordinators report to each other
 
 
-class Answer(Enum):
+class Resolution(Enum):
     """What becomes of the newcomer."""
 
     ADMITTED = "admitted"
@@ -28,7 +28,7 @@ class Answer(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Claim:
+class SessionClaim:
     """One agent's session. Times are monotonic ms of this coordinator. `spoke_at_ms`: when the agent sent its last
     received message; None if unknown."""
 
@@ -38,28 +38,28 @@ class Claim:
     spoke_at_ms: int | None = None
 
 
-def spoke_at_ms(claim: Claim) -> int:
+def spoke_at_ms(claim: SessionClaim) -> int:
     return claim.heard_at_ms if claim.spoke_at_ms is None else claim.spoke_at_ms
 
 
-def lives(claim: Claim, *, came_at_ms: int, first_at_ms: int, interval_ms: int) -> bool:
+def is_alive(claim: SessionClaim, *, came_at_ms: int, first_at_ms: int, interval_ms: int) -> bool:
     """Whether `claim` is a separate live agent, rather than a previous process of the newcomer that arrived at
     `came_at_ms`. `first_at_ms`: the time of its first message since then."""
     last_at_ms = spoke_at_ms(claim)
     return last_at_ms >= came_at_ms + interval_ms and last_at_ms - first_at_ms >= interval_ms // 2
 
 
-def ask(
-    incumbent: Claim, *, arrived_at_ms: int, interval_ms: int, timeout_ms: int, now_ms: int, first_at_ms: int = 0
-) -> Answer:
+def resolve(
+    incumbent: SessionClaim, *, arrived_at_ms: int, interval_ms: int, timeout_ms: int, now_ms: int, first_at_ms: int = 0
+) -> Resolution:
     """Decides whether to admit a newcomer while a different instance is connected. `timeout_ms`: how long the
-    incumbent's last report is valid. `first_at_ms`: see `lives`."""
-    if lives(incumbent, came_at_ms=arrived_at_ms, first_at_ms=first_at_ms, interval_ms=interval_ms):
-        return Answer.REFUSED
-    return Answer.ADMITTED if now_ms >= incumbent.heard_at_ms + timeout_ms else Answer.WAITS
+    incumbent's last report is valid. `first_at_ms`: see `is_alive`."""
+    if is_alive(incumbent, came_at_ms=arrived_at_ms, first_at_ms=first_at_ms, interval_ms=interval_ms):
+        return Resolution.REFUSED
+    return Resolution.ADMITTED if now_ms >= incumbent.heard_at_ms + timeout_ms else Resolution.WAITS
 
 
-def came_first(one: Claim, other: Claim) -> bool:
+def came_first(one: SessionClaim, other: SessionClaim) -> bool:
     """Whether `one` is the incumbent. Both coordinators reach the same result."""
     if abs(one.began_at_ms - other.began_at_ms) > SAME_TIME_MS:
         return one.began_at_ms < other.began_at_ms

@@ -23,7 +23,7 @@ RETURN_MS_MIN: Final = 12_000
 _BREAK_GRACE_PERCENT: Final = 170  # of the heartbeat interval, where there are several coordinators
 
 
-class Held(Enum):
+class SessionLocation(Enum):
     """Where a node's session is: with the only coordinator, with this one of several, or with another."""
 
     ALONE = auto()
@@ -32,7 +32,7 @@ class Held(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Terms:
+class Timeouts:
     """The failure detector's timeouts in ms, derived from the `session.*` settings.
 
     - `heartbeat_timeout_ms`: how long a node's last report is valid. It is also the timeout of a node without a learned
@@ -52,15 +52,15 @@ class Terms:
     crowded: bool = False
 
     @classmethod
-    def of(cls, *, heartbeat_interval_ms: int, heartbeat_misses: int, node_lease_ms: int) -> Terms:
+    def of(cls, *, heartbeat_interval_ms: int, heartbeat_misses: int, node_lease_ms: int) -> Timeouts:
         timeout_ms = heartbeat_interval_ms * heartbeat_misses
         return_ms = max(3 * timeout_ms, RETURN_MS_MIN)
         return cls(timeout_ms, heartbeat_interval_ms, 2 * heartbeat_interval_ms, return_ms, node_lease_ms)
 
     @classmethod
     def adapted(
-        cls, *, configured_ms: int, fabric_ms: int, node_ms: int, misses: int, lease_ms: int, held: Held
-    ) -> Terms:
+        cls, *, configured_ms: int, fabric_ms: int, node_ms: int, misses: int, lease_ms: int, held: SessionLocation
+    ) -> Timeouts:
         """The timeouts for a node whose heartbeat interval is `node_ms`. The time allowed to reconnect follows the
         fabric's interval instead, because it depends on how many other nodes reconnect."""
         own = cls.of(heartbeat_interval_ms=node_ms, heartbeat_misses=misses, node_lease_ms=lease_ms)
@@ -68,11 +68,11 @@ class Terms:
         terms = replace(
             own, break_grace_ms=fabric_ms, return_grace_ms=fabric.return_grace_ms, crowded=fabric_ms > configured_ms
         )
-        if held is Held.ALONE:
+        if held is SessionLocation.ALONE:
             return terms
         # An agent whose session broke must first find another coordinator, which must then report it.
         terms = replace(terms, break_grace_ms=_BREAK_GRACE_PERCENT * fabric_ms // 100)
-        if held is Held.HERE:
+        if held is SessionLocation.HERE:
             return terms
         # Other coordinators report their sessions once per configured interval.
         return replace(
@@ -104,7 +104,7 @@ NO_CONTACT = Contact()
 
 
 @dataclass(frozen=True, slots=True)
-class Judgement:
+class LivenessDecision:
     """`state`: the state to record, or None for no change. `reason` is human-readable. `again_at_ms`: when to evaluate
     the node again (monotonic ms), or None to wait for an event."""
 
@@ -113,7 +113,7 @@ class Judgement:
     again_at_ms: int | None = None
 
 
-def after_a_return(terms: Terms, *, began_at_ms: int, now_ms: int) -> int:
+def extended_grace_start(terms: Timeouts, *, began_at_ms: int, now_ms: int) -> int:
     """The `began_at_ms` to use after a node's first connection. While many nodes are still reconnecting, the others get
     time for two more attempts, however slowly this coordinator admits them."""
     if not terms.crowded or now_ms >= began_at_ms + terms.return_grace_ms:
@@ -133,12 +133,12 @@ def leased(contact: Contact, recorded: NodeState | None, *, now_ms: int) -> Cont
 def judge(
     recorded: NodeState | None,
     contact: Contact,
-    terms: Terms,
+    terms: Timeouts,
     *,
     began_at_ms: int,
     now_ms: int,
     patience_ms: int | None = None,
-) -> Judgement:
+) -> LivenessDecision:
     """The transition that elapsed time causes for a node. `began_at_ms`: when this coordinator became leader.
     `patience_ms`: the node's timeout, or None for the heartbeat timeout. Never returns READY: only the node's own
     report makes it ready."""
@@ -147,61 +147,65 @@ def judge(
         return _judge_ready(contact, terms, began_at_ms=began_at_ms, now_ms=now_ms, silence_ms=silence_ms)
     if recorded is NodeState.UNREACHABLE:
         if is_heard(contact, terms, now_ms=now_ms):
-            return Judgement(again_at_ms=(contact.heard_at_ms or now_ms) + terms.heartbeat_timeout_ms)
+            return LivenessDecision(again_at_ms=(contact.heard_at_ms or now_ms) + terms.heartbeat_timeout_ms)
         since_ms = contact.unreachable_since_ms
         lost_at_ms = (now_ms if since_ms is None else since_ms) + terms.lease_ms
         if now_ms >= lost_at_ms:
-            return Judgement(NodeState.LOST, f"unreachable for longer than its lease of {terms.lease_ms // 1000} s")
-        return Judgement(again_at_ms=lost_at_ms)
+            return LivenessDecision(
+                NodeState.LOST, f"unreachable for longer than its lease of {terms.lease_ms // 1000} s"
+            )
+        return LivenessDecision(again_at_ms=lost_at_ms)
     if contact.connected:
-        return Judgement(again_at_ms=(contact.heard_at_ms or now_ms) + terms.heartbeat_timeout_ms)
-    return Judgement()
+        return LivenessDecision(again_at_ms=(contact.heard_at_ms or now_ms) + terms.heartbeat_timeout_ms)
+    return LivenessDecision()
 
 
-def _judge_ready(contact: Contact, terms: Terms, *, began_at_ms: int, now_ms: int, silence_ms: int) -> Judgement:
+def _judge_ready(
+    contact: Contact, terms: Timeouts, *, began_at_ms: int, now_ms: int, silence_ms: int
+) -> LivenessDecision:
     if contact.left:
-        return Judgement(NodeState.UNREACHABLE, contact.left)
+        return LivenessDecision(NodeState.UNREACHABLE, contact.left)
     if contact.heard_at_ms is None:
         due_ms, reason = began_at_ms + terms.return_grace_ms, "has not connected since the coordinator started"
     else:
         due_ms = contact.heard_at_ms + silence_ms
         reason = f"no heartbeat for {silence_ms} ms"
-        if contact.broke_at_ms is not None and _tells(contact.broke_at_ms, contact.heard_at_ms, terms):
+        if contact.broke_at_ms is not None and _broke_promptly(contact.broke_at_ms, contact.heard_at_ms, terms):
             broke_due_ms = contact.broke_at_ms + terms.break_grace_ms
             if broke_due_ms <= due_ms:
                 due_ms, reason = broke_due_ms, "its connection broke"
     if terms.crowded:
         due_ms = max(due_ms, began_at_ms + terms.return_grace_ms)
     if now_ms >= due_ms:
-        return Judgement(NodeState.UNREACHABLE, reason)
-    return Judgement(again_at_ms=due_ms)
+        return LivenessDecision(NodeState.UNREACHABLE, reason)
+    return LivenessDecision(again_at_ms=due_ms)
 
 
-def _tells(broke_at_ms: int, heard_at_ms: int, terms: Terms) -> bool:
+def _broke_promptly(broke_at_ms: int, heard_at_ms: int, terms: Timeouts) -> bool:
     """Whether a broken connection is stronger evidence than silence. A process that exits breaks its connection just
     after its last heartbeat. A connection that either side drops after a silence indicates a lossy link, on which
     reconnecting takes longer."""
     return broke_at_ms - heard_at_ms <= terms.prompt_ms
 
 
-def is_heard(contact: Contact, terms: Terms, *, now_ms: int) -> bool:
+def is_heard(contact: Contact, terms: Timeouts, *, now_ms: int) -> bool:
     """Whether the node has a session that is not silent."""
     heard_at_ms = contact.heard_at_ms
     return contact.connected and heard_at_ms is not None and now_ms < heard_at_ms + terms.heartbeat_timeout_ms
 
 
-def news(state: State, node_id: str, reports: Iterable[ReportedReplica]) -> tuple[ReportedReplica, ...]:
+def changed_reports(state: State, node_id: str, reports: Iterable[ReportedReplica]) -> tuple[ReportedReplica, ...]:
     """The reports that would change the state, sorted by replica id. Duplicates, reports on other nodes' replicas, and
     transitions that the lifecycle forbids are not logged."""
     worthwhile = {}
     for report in reports:
         replica = state.replicas.get(report.replica_id)
-        if replica is not None and replica.node_id == node_id and _is_news(replica, report):
+        if replica is not None and replica.node_id == node_id and _is_change(replica, report):
             worthwhile[report.replica_id] = report
     return tuple(worthwhile[replica_id] for replica_id in sorted(worthwhile))
 
 
-def _is_news(replica: Replica, report: ReportedReplica) -> bool:
+def _is_change(replica: Replica, report: ReportedReplica) -> bool:
     if report.gone:
         return replica.stopping
     was, phase = replica.status.phase, report.status.phase

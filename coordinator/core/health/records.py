@@ -13,7 +13,7 @@ from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import ReportNode
 from cloudless.coordinator.core.health import online_hours, reliability
 from cloudless.coordinator.core.health.liveness import LEFT
-from cloudless.coordinator.core.schemas import AUTO_GRACE_SCHEMA, DEVICE_SHARE_SCHEMA, device_of_13
+from cloudless.coordinator.core.schemas import AUTO_GRACE_SCHEMA, DEVICE_SHARE_SCHEMA, device_for_schema_13
 from cloudless.coordinator.core.state import State
 from cloudless.core.model import DeviceInfo, Node, NodeState, ReplicaPhase, ReplicaStatus
 from cloudless.core.replacing import replace
@@ -26,7 +26,7 @@ SKEW_STEP_MS: Final = 1_000  # smaller changes of the clock offset are not recor
 _NOT_STARTED: Final = frozenset({ReplicaPhase.ASSIGNED, ReplicaPhase.PREPARING, ReplicaPhase.STARTING})
 
 
-def is_understood(state: State) -> bool:
+def is_supported(state: State) -> bool:
     """Whether every coordinator supports health records."""
     return versions.schema_of_all(state) >= SCHEMA
 
@@ -38,14 +38,14 @@ def recordable(device: DeviceInfo, state: State) -> DeviceInfo:
         own = {key: value for key, value in device.labels.items() if not key.startswith(RESTRICTED)}
         device = replace(device, labels=own)
     if versions.schema_of_all(state) < DEVICE_SHARE_SCHEMA:
-        device = device_of_13(device)  # the session records the rest when the last coordinator is upgraded
-    return device if device.owner is None or is_understood(state) else replace(device, owner=None)
+        device = device_for_schema_13(device)  # the session records the rest when the last coordinator is upgraded
+    return device if device.owner is None or is_supported(state) else replace(device, owner=None)
 
 
 def with_health(report: ReportNode, state: State, *, now_ms: int, failed_starts: int = 0) -> ReportNode:
     """The report, with the node's records as they are at `now_ms` (wall clock). A node that is not known has none."""
     node = state.nodes.get(report.node_id)
-    if node is None or not is_understood(state):
+    if node is None or not is_supported(state):
         return report
     becomes = report.state or node.state or NodeState.ENROLLING
     fell_silent = node.state is NodeState.READY and becomes is NodeState.UNREACHABLE
@@ -64,7 +64,7 @@ def with_health(report: ReportNode, state: State, *, now_ms: int, failed_starts:
 
 def skew_to_record(node: Node, skew_ms: int, state: State) -> int | None:
     """The node's clock offset, if it has changed enough to be recorded."""
-    return skew_ms if abs(skew_ms - node.clock_skew_ms) > SKEW_STEP_MS and is_understood(state) else None
+    return skew_ms if abs(skew_ms - node.clock_skew_ms) > SKEW_STEP_MS and is_supported(state) else None
 
 
 def failed_to_start(was: ReplicaStatus, status: ReplicaStatus) -> bool:

@@ -15,8 +15,8 @@ from cloudless.coordinator.core.authority import (
     RecordCertificates,
     StartAuthorityRotation,
     authority_of,
+    changes_record,
     is_member,
-    is_news,
     recorded,
 )
 from cloudless.coordinator.core.command_type import CommandType
@@ -74,7 +74,7 @@ def record(t: Transition, command: RecordCertificates) -> ApplyResult:
     authority, changed = authority_of(t.state), "unchanged"
     for certificate in command.certificates:
         root = certificate.root_sha256
-        if (authority.step and not authority.accepts(root)) or not is_news(t.state, certificate):
+        if (authority.step and not authority.accepts(root)) or not changes_record(t.state, certificate):
             continue
         if certificate.member.startswith("user/") and not recorded(
             t.state, certificate.member, certificate.public_key_sha256

@@ -54,7 +54,7 @@ def enroll_node(t: Transition, command: EnrollNode) -> ApplyResult:
         f"admitted {name}, use {token.uses + 1} of {token.max_uses}",
         metadata={"node": name},
     )
-    _tell_certificate(t, resource, command.certificate_serial)
+    _emit_certificate(t, resource, command.certificate_serial)
     again = "" if before is None else " again"
     t.emit("node.enrolled", resource, f"enrolled{again} with join token {token.id}")
     return t.accepted("created" if before is None else "updated")
@@ -112,7 +112,7 @@ def renew_certificate(t: Transition, command: RenewCertificate) -> ApplyResult:
             certificate_expires_at_ms=command.certificate_expires_at_ms,
         )
     )
-    _tell_certificate(t, f"node/{node.id}", command.certificate_serial)
+    _emit_certificate(t, f"node/{node.id}", command.certificate_serial)
     return t.accepted("updated")
 
 
@@ -185,9 +185,9 @@ def report_node(t: Transition, command: ReportNode) -> ApplyResult:
         node = replace(node, state=state, state_reason=command.reason, state_since_ms=t.now_ms)
     t.put_node(node)
     if state is not was:
-        _tell_state(t, node, was)
-    _tell_clock(t, node, before.clock_skew_ms)
-    _evict_what_no_longer_fits(t, node)
+        _emit_state(t, node, was)
+    _emit_clock_skew(t, node, before.clock_skew_ms)
+    _evict_over_capacity(t, node)
     return t.accepted("updated")
 
 
@@ -211,7 +211,7 @@ def _with_records(node: Node, command: ReportNode) -> Node:
     return node
 
 
-def _tell_clock(t: Transition, node: Node, was_ms: int) -> None:
+def _emit_clock_skew(t: Transition, node: Node, was_ms: int) -> None:
     """Emits a warning when the clock offset first exceeds the limit, and again when it jumps."""
     skew_ms = node.clock_skew_ms
     jumped = abs(was_ms) <= SKEW_MS_MAX or abs(skew_ms - was_ms) > SKEW_MS_MAX
@@ -226,7 +226,7 @@ def _tell_clock(t: Transition, node: Node, was_ms: int) -> None:
     )
 
 
-def _tell_state(t: Transition, node: Node, was: NodeState) -> None:
+def _emit_state(t: Transition, node: Node, was: NodeState) -> None:
     resource, reason = f"node/{node.id}", node.state_reason
     if node.state is NodeState.READY:
         if was is not NodeState.ENROLLING:
@@ -238,7 +238,7 @@ def _tell_state(t: Transition, node: Node, was: NodeState) -> None:
         t.emit("node.lost", resource, reason or "gone for longer than its lease", severity=Severity.ERROR)
 
 
-def _evict_what_no_longer_fits(t: Transition, node: Node) -> None:
+def _evict_over_capacity(t: Transition, node: Node) -> None:
     """Evicts replicas until their reservations fit a device whose capacity (its owner's limits) has shrunk.
 
     The lowest priority goes first, and within it the newest. Evicted replicas keep their fragment until they have
@@ -310,7 +310,7 @@ def _node(t: Transition, node_id: str) -> Node:
     return node
 
 
-def _tell_certificate(t: Transition, resource: str, serial: str) -> None:
+def _emit_certificate(t: Transition, resource: str, serial: str) -> None:
     t.emit("security.cert_issued", resource, f"certificate {serial}", metadata={"serial": serial})
 
 

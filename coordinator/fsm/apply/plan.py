@@ -21,7 +21,7 @@ from cloudless.coordinator.fsm.apply.runs import check_stops, expire, may_place,
 from cloudless.coordinator.volumes.core import fencing
 from cloudless.coordinator.volumes.core.attachments import attach, attach_obstacle
 from cloudless.coordinator.volumes.core.inventory import has_volumes
-from cloudless.coordinator.workloads.core.disruption_budgets import Allowance
+from cloudless.coordinator.workloads.core.disruption_budgets import AllowedDisruptions
 from cloudless.coordinator.workloads.core.rebalance import may_replace
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.records.port_sharing import can_share, may_share
@@ -55,14 +55,14 @@ def apply_plan(t: Transition, command: ApplyPlan) -> ApplyResult:
         raise NotFound(f"workload {command.namespace}/{command.workload} does not exist", reason="WorkloadUnknown")
     before = t.state
     for replica_id in command.lost:
-        _give_up(t, record, replica_id)
-    if not _planned_on_another(record, command):
+        _mark_lost(t, record, replica_id)
+    if not _is_outdated(record, command):
         _carry_out(t, record, command)
     changed = t.state is not before
     return t.accepted("updated" if changed else "unchanged", revision=None if changed else record.revision)
 
 
-def _planned_on_another(record: WorkloadRecord, command: ApplyPlan) -> bool:
+def _is_outdated(record: WorkloadRecord, command: ApplyPlan) -> bool:
     """Whether a user changed the workload (spec, replica count, pause) after the plan was made. That change has
     triggered a new plan. Workloads without a rollout or runs skip the check, as on members of schema 2."""
     known = record.rollout is not None or record.spec.type in RUN_TYPES
@@ -150,7 +150,7 @@ def _place(
     if decision.node_id:
         _assign(t, attach(t, replica, spec, decision.node_id), decision, fragment)
         if planned.replaces:
-            _tell_of_move(t, replica, decision)
+            _emit_move(t, replica, decision)
     elif planned.replaces:
         return  # the replica that it would replace stays
     elif existing is None or existing.placement.summary != decision.summary:
@@ -228,7 +228,7 @@ def _assign(t: Transition, replica: Replica, decision: PlacementDecision, fragme
     )
 
 
-def _tell_of_move(t: Transition, replica: Replica, decision: PlacementDecision) -> None:
+def _emit_move(t: Transition, replica: Replica, decision: PlacementDecision) -> None:
     replaced = t.state.replicas[replica.replaces]
     t.emit(
         "scheduling.rebalanced",
@@ -295,7 +295,7 @@ def _serving_since(t: Transition, record: WorkloadRecord, command: ApplyPlan) ->
 def _stop(t: Transition, record: WorkloadRecord, command: ApplyPlan, left_out: frozenset[str]) -> None:
     namespace, name = record.metadata.namespace, record.metadata.name
     stale = command.stops and lost_availability_since(t, record, command.planned_at_index)
-    allowance = Allowance(t.state)
+    allowance = AllowedDisruptions(t.state)
     for planned in command.stops:
         replica = t.state.replicas.get(planned.replica_id)
         if replica is None or (replica.namespace, replica.workload) != (namespace, name) or replica.stopping:
@@ -378,7 +378,7 @@ def lost_availability_since(
 # -- lost replicas ----------------------------------------------------------------------------------------
 
 
-def _give_up(t: Transition, record: WorkloadRecord, replica_id: str) -> None:
+def _mark_lost(t: Transition, record: WorkloadRecord, replica_id: str) -> None:
     """Marks a replica on an unreachable node as lost, and frees its reservation. The record stays, so that the node is
     told to stop it if it returns. If the workload is being deleted the record is removed, and the node stops the
     replica as unassigned."""

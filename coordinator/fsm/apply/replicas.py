@@ -58,7 +58,7 @@ def _report(t: Transition, node_id: str, report: ReportedReplica) -> str:
             fragment=resources.NOTHING if finished or (replica.run and phase in runs.ENDED) else replica.fragment,
         )
     )
-    _tell(t, replica, report.status)
+    _emit(t, replica, report.status)
     return ""
 
 
@@ -76,7 +76,7 @@ def _gone(t: Transition, replica: Replica) -> str:
     return ""
 
 
-def _tell(t: Transition, replica: Replica, status: ReplicaStatus) -> None:
+def _emit(t: Transition, replica: Replica, status: ReplicaStatus) -> None:
     was, now = replica.status, status
     resource, node = f"replica/{replica.id}", replica.node_id
     if now.restart_count > was.restart_count:

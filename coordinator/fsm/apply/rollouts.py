@@ -48,18 +48,18 @@ def record_progress(t: Transition, record: WorkloadRecord, progress: RolloutProg
         newest = replace(newest, completed_at_ms=t.now_ms)
     t.note_workload(replace(record, rollout=progress, history=(*record.history[:-1], newest)))
     if completes and record.generation > 1:
-        _tell(t, record, "complete", f"all replicas are of generation {progress.generation}", progress)
+        _emit(t, record, "complete", f"all replicas are of generation {progress.generation}", progress)
     elif before is None or before.generation != progress.generation or completes:
         pass  # the command that started it emitted the event; a first version's replicas report its completion
     elif progress.phase is not before.phase and progress.phase is RolloutPhase.FAILED:
-        _tell(t, record, "failed", progress.message, progress, severity=Severity.ERROR)
+        _emit(t, record, "failed", progress.message, progress, severity=Severity.ERROR)
     elif progress.phase is not before.phase and progress.phase in (
         RolloutPhase.PAUSED,
         RolloutPhase.AWAITING_PROMOTION,
     ):
-        _tell(t, record, "waiting", progress.message, progress)
+        _emit(t, record, "waiting", progress.message, progress)
     elif progress.step != before.step:
-        _tell(t, record, "step", progress.message, progress)
+        _emit(t, record, "step", progress.message, progress)
     return t.state.workloads[record.metadata.namespace, record.metadata.name]
 
 
@@ -73,7 +73,7 @@ def roll_back(t: Transition, record: WorkloadRecord, progress: RolloutProgress) 
         return
     cause = f"rolled back to {stable.generation}: {progress.message}"
     after = _reverted(t, record, stable, progress, phase=RolloutPhase.ROLLED_BACK, cause=cause)
-    _tell(
+    _emit(
         t,
         after,
         "rolled_back",
@@ -140,7 +140,7 @@ def control_rollout(t: Transition, command: ControlRollout) -> ApplyResult:
             raise InvalidArgument("a rollout is paused, resumed, promoted or undone", reason="ActionMissing")
     t.put_workload(replace(record, rollout=after, updated_at_ms=t.now_ms))
     word = {RolloutAction.PAUSE: "paused", RolloutAction.RESUME: "resumed", RolloutAction.PROMOTE: "promoted"}
-    _tell(t, record, word[command.action], after.message, after)
+    _emit(t, record, word[command.action], after.message, after)
     return t.accepted("updated")
 
 
@@ -208,7 +208,7 @@ def _undo(t: Transition, record: WorkloadRecord, progress: RolloutProgress, to_g
         raise NotFound(what, reason="RevisionUnknown", remedy="see which there are: cloudlessctl rollout history")
     cause = f"undone to {target.generation}"
     after = _reverted(t, record, target, progress, phase=RolloutPhase.PROGRESSING, cause=cause)
-    _tell(t, after, "undone", f"generation {record.generation} gives way to that of {target.generation}", progress)
+    _emit(t, after, "undone", f"generation {record.generation} gives way to that of {target.generation}", progress)
 
 
 # -- events -----------------------------------------------------------------------------------------------
@@ -218,7 +218,7 @@ def _name(record: WorkloadRecord) -> str:
     return f"workload {record.metadata.namespace}/{record.metadata.name}"
 
 
-def _tell(
+def _emit(
     t: Transition,
     record: WorkloadRecord,
     word: str,

@@ -55,7 +55,7 @@ def start_run(t: Transition, command: StartRun) -> ApplyResult:
     number = record.last_run + 1
     run = JobRun(number, record.generation, phase=RunPhase.RUNNING, manual=True)
     t.put_workload(replace(record, runs=runs.kept(record, (*record.runs, run)), last_run=number))
-    _tell(t, record, None, run)
+    _emit(t, record, None, run)
     return replace(t.accepted("created"), message=str(number))
 
 
@@ -84,7 +84,7 @@ def take_runs(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> Work
             last = run.number
         known[run.number] = run
         if before is None or (before.phase, before.started_at_ms > 0) != (run.phase, run.started_at_ms > 0):
-            _tell(t, record, before, run)
+            _emit(t, record, before, run)
     until_ms = command.scheduled_until_ms
     after = replace(
         record,
@@ -199,7 +199,7 @@ def _outdated(record: WorkloadRecord, why: str) -> Conflict:
     return Conflict(f"the plan for {what} is of another state: {why}", reason="RunsChanged")
 
 
-def _tell(t: Transition, record: WorkloadRecord, before: JobRun | None, run: JobRun) -> None:
+def _emit(t: Transition, record: WorkloadRecord, before: JobRun | None, run: JobRun) -> None:
     namespace, name = record.metadata.namespace, record.metadata.name
     severity, word, text = Severity.INFO, "", ""
     if run.phase is RunPhase.SKIPPED:

@@ -24,7 +24,7 @@ def put_user(t: Transition, command: PutUser) -> ApplyResult:
     before = t.state.users.get(user.name)
     if before is None:
         t.put_user(User(user.name, user.bindings, created_at_ms=t.now_ms))
-        _tell(t, "security.user_created", user)
+        _emit(t, "security.user_created", user)
         return t.accepted("created")
     if before.revoked:
         # The revoked user's certificates may still exist, and must not become valid again.
@@ -36,7 +36,7 @@ def put_user(t: Transition, command: PutUser) -> ApplyResult:
     after = replace(before, bindings=user.bindings)
     _keep_an_admin(t, before, after)
     t.put_user(after)
-    _tell(t, "security.user_updated", user)
+    _emit(t, "security.user_updated", user)
     return t.accepted("updated")
 
 
@@ -65,7 +65,7 @@ def _keep_an_admin(t: Transition, before: User, after: User) -> None:
         )
 
 
-def _tell(t: Transition, event_type: str, user: User) -> None:
+def _emit(t: Transition, event_type: str, user: User) -> None:
     roles = ", ".join(f"{binding.role} in {binding.namespace}" for binding in user.bindings) or "no roles"
     t.emit(event_type, f"user/{user.name}", roles)
 

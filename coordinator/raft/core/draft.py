@@ -10,12 +10,12 @@ from cloudless.coordinator.raft.core.messages import Message
 from cloudless.coordinator.raft.core.model import (
     Configuration,
     ForwardedRead,
-    HandOver,
+    IncomingSnapshot,
+    LeadershipTransfer,
     LogShape,
     PendingChange,
     Progress,
-    Reads,
-    Receiving,
+    ReadQueue,
     Role,
     State,
     Timing,
@@ -24,7 +24,7 @@ from cloudless.coordinator.wal.record import HardState, LogEntry
 
 
 @dataclass
-class Draft:
+class MutableState:
     """A mutable copy of the fields of `State`, which documents them."""
 
     id: str
@@ -53,7 +53,7 @@ class Draft:
     leader_commit: int
     forwarded: tuple[ForwardedRead, ...]
     read_serial: int
-    receiving: Receiving | None
+    receiving: IncomingSnapshot | None
     votes: tuple[str, ...]
     progress: Mapping[str, Progress]
     round: int
@@ -61,12 +61,12 @@ class Draft:
     term_start: int
     deferred: tuple[str, ...]
     resume_ms: float
-    reads: Reads
+    reads: ReadQueue
     changes: tuple[PendingChange, ...]
-    hand_over: HandOver | None
+    hand_over: LeadershipTransfer | None
 
 
-class Step(Draft):
+class Step(MutableState):
     """One step: the draft, the time, and the effects for the shell.
 
     Every message causes a step, so fields are not copied one by one: the draft copies the state's `__dict__` and hands
@@ -198,4 +198,6 @@ class Step(Draft):
         return after, tuple(todo)
 
 
-assert {field.name for field in fields(Draft)} == {field.name for field in fields(State)}, "they have the same fields"
+assert {field.name for field in fields(MutableState)} == {field.name for field in fields(State)}, (
+    "they have the same fields"
+)

@@ -6,7 +6,7 @@ from cloudless.coordinator.raft.core.draft import Step
 from cloudless.coordinator.raft.core.effects import ChangeAnswered
 from cloudless.coordinator.raft.core.events import Transfer
 from cloudless.coordinator.raft.core.messages import TimeoutNow
-from cloudless.coordinator.raft.core.model import HandOver, Role
+from cloudless.coordinator.raft.core.model import LeadershipTransfer, Role
 from cloudless.coordinator.raft.core.sending import resume
 
 
@@ -21,7 +21,7 @@ def transfer(step: Step, event: Transfer) -> None:
     if not target:
         step.effects.append(ChangeAnswered(event.id, "TransferFailed"))
         return
-    step.hand_over = HandOver(event.id, target, not event.member, step.now_ms + step.election_ms)
+    step.hand_over = LeadershipTransfer(event.id, target, not event.member, step.now_ms + step.election_ms)
     resume(step)
     caught_up(step)
 

@@ -235,7 +235,7 @@ class PendingRead:
 
 
 @dataclass(frozen=True, slots=True)
-class Reads:
+class ReadQueue:
     """A leader's reads (§6.4). `asked` is ordered by round, and `round` is its oldest (0 if it is empty). `waiting`
     joins the next round."""
 
@@ -262,7 +262,7 @@ class PendingChange:
 
 
 @dataclass(frozen=True, slots=True)
-class HandOver:
+class LeadershipTransfer:
     """A leadership transfer in progress (§3.10). `any`: the caller named no target, so this member chose one."""
 
     id: int
@@ -272,7 +272,7 @@ class HandOver:
 
 
 @dataclass(frozen=True, slots=True)
-class Receiving:
+class IncomingSnapshot:
     """An incoming snapshot. `end`: bytes passed to the shell. `stored`: bytes that the shell has stored. `installing`:
     the shell has every chunk; unless `keep_log` is set, the log must not change until the shell responds."""
 
@@ -293,7 +293,7 @@ class Receiving:
         return self.leader, self.term, self.index, self.last_term, self.total
 
 
-NO_READS: Final = Reads()
+NO_READS: Final = ReadQueue()
 
 
 @dataclass(unsafe_hash=True)
@@ -338,7 +338,7 @@ class State:
     leader_commit: int = 0
     forwarded: tuple[ForwardedRead, ...] = ()
     read_serial: int = 0
-    receiving: Receiving | None = None
+    receiving: IncomingSnapshot | None = None
     # A candidate.
     votes: tuple[str, ...] = ()
     # A leader. `progress`: by member, sorted by id; includes a removed member until its removal is committed.
@@ -349,9 +349,9 @@ class State:
     term_start: int = 0
     deferred: tuple[str, ...] = ()
     resume_ms: float = 0.0
-    reads: Reads = NO_READS
+    reads: ReadQueue = NO_READS
     changes: tuple[PendingChange, ...] = ()
-    hand_over: HandOver | None = None  # kept after stepping down, until a new leader is known
+    hand_over: LeadershipTransfer | None = None  # kept after stepping down, until a new leader is known
 
     def configuration_at(self, index: int) -> Configuration:
         """The newest configuration at or below `index`, for a snapshot of that index. `index` must not be below the

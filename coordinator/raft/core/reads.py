@@ -8,7 +8,7 @@ from cloudless.coordinator.raft.core.draft import Step
 from cloudless.coordinator.raft.core.effects import ReadAnswered
 from cloudless.coordinator.raft.core.events import Read
 from cloudless.coordinator.raft.core.messages import ReadRequest, ReadResponse
-from cloudless.coordinator.raft.core.model import NO_READS, ForwardedRead, PendingRead, Reads, Role
+from cloudless.coordinator.raft.core.model import NO_READS, ForwardedRead, PendingRead, ReadQueue, Role
 from cloudless.coordinator.raft.core.roles import refuse_read
 from cloudless.coordinator.raft.core.sending import broadcast
 from cloudless.coordinator.raft.core.timing import read_timeout_ms
@@ -61,7 +61,7 @@ def join_round(step: Step) -> None:
     reads = step.reads
     if reads.waiting:
         joined = [replace(pending, round=step.round, index=step.commit_index) for pending in reads.waiting]
-        step.reads = Reads(reads.round or step.round, (*reads.asked, *joined))
+        step.reads = ReadQueue(reads.round or step.round, (*reads.asked, *joined))
 
 
 def confirm(step: Step) -> None:
@@ -98,14 +98,14 @@ def expire(step: Step) -> None:
 def _ask(step: Step, origin: str, read_id: int) -> None:
     reads = step.reads
     pending = PendingRead(origin, read_id, step.now_ms + read_timeout_ms(step))
-    step.reads = Reads(reads.round, reads.asked, (*reads.waiting, pending))
+    step.reads = ReadQueue(reads.round, reads.asked, (*reads.waiting, pending))
     # A new leader does not know what is committed before an entry of its own term is (§6.4, step 1).
     if not reads.round and step.commit_index >= step.term_start:
         begin_round(step)
 
 
-def _reads(asked: tuple[PendingRead, ...], waiting: tuple[PendingRead, ...]) -> Reads:
-    return Reads(asked[0].round if asked else 0, asked, waiting) if asked or waiting else NO_READS
+def _reads(asked: tuple[PendingRead, ...], waiting: tuple[PendingRead, ...]) -> ReadQueue:
+    return ReadQueue(asked[0].round if asked else 0, asked, waiting) if asked or waiting else NO_READS
 
 
 def _is_answered(step: Step, round_: int) -> bool:

@@ -12,9 +12,9 @@ from cloudless.coordinator.raft.core.events import Compacted, SnapshotInstalled,
 from cloudless.coordinator.raft.core.messages import AppendResponse, SnapshotChunk, SnapshotResponse
 from cloudless.coordinator.raft.core.model import (
     Configuration,
+    IncomingSnapshot,
     LogShape,
     Mode,
-    Receiving,
     Role,
     decode_configuration,
 )
@@ -97,7 +97,7 @@ def snapshot_chunk(step: Step, sender: str, message: SnapshotChunk) -> None:
     if index <= step.commit_index:
         _answer_installed(step, sender, index, message.total, message.round)
         return
-    fresh = Receiving(sender, message.term, index, message.last_term, message.total)
+    fresh = IncomingSnapshot(sender, message.term, index, message.last_term, message.total)
     if receiving is None or receiving.name != fresh.name:
         receiving = fresh
     end = message.offset + len(message.data)

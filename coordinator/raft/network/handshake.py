@@ -61,7 +61,7 @@ class Refused(Exception):
         self.reason, self.detail = reason, detail
 
 
-class Greeter:
+class Handshaker:
     """Presents this member's identity and verifies its peers'. `cluster_id` returns "" while it is unknown."""
 
     def __init__(

@@ -8,7 +8,7 @@ import socket
 from cloudless.aio.waiting import outcome
 
 
-class Lookup:
+class Resolver:
     """Reuses a pending lookup instead of starting another. Each unanswered lookup blocks one of the few resolver
     threads, and the rest must stay free for the other members' names."""
 

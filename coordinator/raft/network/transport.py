@@ -31,7 +31,7 @@ from cloudless.coordinator.raft.link import AnyMessage
 from cloudless.coordinator.raft.network import wire
 from cloudless.coordinator.raft.network.frames import FrameConnection, FrameError
 from cloudless.coordinator.raft.network.handshake import (
-    Greeter,
+    Handshaker,
     Refusal,
     Refused,
     TransportTiming,
@@ -41,7 +41,7 @@ from cloudless.coordinator.raft.network.handshake import (
     failure,
     tune,
 )
-from cloudless.coordinator.raft.network.name_resolution import Lookup
+from cloudless.coordinator.raft.network.name_resolution import Resolver
 from cloudless.errors import InvalidArgument
 from cloudless.identity.channel import ServerCertificate
 from cloudless.identity.csr import CertificateInfo
@@ -85,7 +85,7 @@ class TlsTransport:
         timing: TransportTiming | None = None,
         random_float: Callable[[], float] = random.random,
     ) -> None:
-        self.greeter = Greeter(member_id, identity=identity, trust_domain=trust_domain, cluster_id=cluster_id)
+        self.handshaker = Handshaker(member_id, identity=identity, trust_domain=trust_domain, cluster_id=cluster_id)
         self.clock = clock
         self.timing = timing or TransportTiming()
         self.random_float = random_float
@@ -93,9 +93,9 @@ class TlsTransport:
         self._on_refused = on_refused
         self._on_message: Callable[[str, AnyMessage], None] | None = None
         self._on_lost: Callable[[str], None] | None = None
-        self._peers: dict[str, _Peer] = {}
-        self._callers: dict[str, _Caller] = {}  # the newest inbound connection per verified member id
-        self._pending: dict[asyncio.Task[None], _Caller] = {}  # connections without a hello yet, oldest first
+        self._peers: dict[str, _Outbound] = {}
+        self._callers: dict[str, _Inbound] = {}  # the newest inbound connection per verified member id
+        self._pending: dict[asyncio.Task[None], _Inbound] = {}  # connections without a hello yet, oldest first
         self._tasks = TaskSet()
         self._socket = bind(listen)
         host, port = self._socket.getsockname()[:2]
@@ -117,14 +117,14 @@ class TlsTransport:
             if was_connected and member in members:  # it moved
                 asyncio.get_running_loop().call_soon(self.lost, member)
         for member, address in members.items():
-            if member != self.greeter.member_id and member not in self._peers:
-                self._peers[member] = peer = _Peer(self, member, address)
+            if member != self.handshaker.member_id and member not in self._peers:
+                self._peers[member] = peer = _Outbound(self, member, address)
                 if self._on_message is not None and not self.closing:
                     peer.start()
         self.count_connections()
 
     def refuse(self, members: frozenset[str]) -> None:
-        self.greeter.removed = members
+        self.handshaker.removed = members
         for member in sorted(members):
             detail = f"{member} was removed from the cluster"
             if member in self._peers:
@@ -217,7 +217,7 @@ class TlsTransport:
                 slowest.evicted = True
                 del self._pending[task]
                 task.cancel()
-            caller = _Caller(self, _joined(*address[:2]))
+            caller = _Inbound(self, _joined(*address[:2]))
             task = self.spawn(caller.enter(accepted), "raft.caller")
             self._pending[task] = caller
             task.add_done_callback(self._entered)
@@ -225,7 +225,7 @@ class TlsTransport:
     def _entered(self, task: asyncio.Task[None]) -> None:
         self._pending.pop(task, None)
 
-    def admit(self, caller: _Caller) -> None:
+    def admit(self, caller: _Inbound) -> None:
         """Replaces the member's previous connection: it would not have dialled again if that one still worked."""
         before = self._callers.get(caller.member)
         self._callers[caller.member] = caller
@@ -236,13 +236,13 @@ class TlsTransport:
         if peer is not None:
             peer.wake()
 
-    def leave(self, caller: _Caller) -> None:
+    def leave(self, caller: _Inbound) -> None:
         if self._callers.get(caller.member) is caller:
             del self._callers[caller.member]
         self.count_connections()
 
 
-class _Caller:
+class _Inbound:
     """An inbound connection. It carries the messages of `member` once that is authenticated."""
 
     def __init__(self, transport: TlsTransport, address: str) -> None:
@@ -264,7 +264,7 @@ class _Caller:
                 await self._greet()
         except Refused as refused:
             self.report(refused.reason, refused.detail)
-            self.connection.send(self._transport.greeter.refusal(refused))
+            self.connection.send(self._transport.handshaker.refusal(refused))
             await self.connection.finish(timeout_s=_CLOSE_S)
         except (OSError, EOFError, FrameError, TimeoutError) as error:
             self.connection.abort()
@@ -287,7 +287,7 @@ class _Caller:
         timing = self._transport.timing
         try:
             tune(accepted, timing)
-            context = self._transport.greeter.contexts().accepting
+            context = self._transport.handshaker.contexts().accepting
         except BaseException:
             accepted.close()
             raise
@@ -301,11 +301,11 @@ class _Caller:
 
     async def _greet(self) -> None:
         transport = self._transport
-        self._info = info = transport.greeter.identify(self.connection)
-        transport.greeter.check_coordinator(info)
+        self._info = info = transport.handshaker.identify(self.connection)
+        transport.handshaker.check_coordinator(info)
         frame = await self.connection.first_frame()
         self._claimed = claimed_id(frame)
-        self.member, welcome = transport.greeter.check_hello(frame, info)
+        self.member, welcome = transport.handshaker.check_hello(frame, info)
         self.connection.send(welcome)
         transport.admit(self)
         log.info("raft.member_connected", member=self.member, peer=self._address, direction="in")
@@ -328,7 +328,7 @@ class _Caller:
         self._transport.lost(self.member)
 
 
-class _Peer:
+class _Outbound:
     """The outbound connection to one member, which is redialled whenever it breaks."""
 
     def __init__(self, transport: TlsTransport, member: str, address: str) -> None:
@@ -338,7 +338,7 @@ class _Peer:
         self._member = member
         self._info: CertificateInfo | None = None
         self._task: asyncio.Task[None] | None = None
-        self._lookup = Lookup()
+        self._lookup = Resolver()
         self._awake = asyncio.Event()
         self._broken = asyncio.Event()
         self._stopped = False
@@ -369,7 +369,7 @@ class _Peer:
         backoff = Backoff(first_s=timing.retry_s_min, max_s=timing.retry_s_max)
         while True:
             self._awake.clear()
-            if self._member not in transport.greeter.removed and await self._dial():
+            if self._member not in transport.handshaker.removed and await self._dial():
                 backoff.reset()
                 await self._broken.wait()
                 self._awake.clear()
@@ -411,12 +411,12 @@ class _Peer:
         transport.count_connections()
         log.info("raft.member_connected", member=self._member, peer=self.address, direction="out")
         self._watch_expiry()
-        connection.listen(_heard_nothing, frame_bytes_max=0)
+        connection.listen(_reject_frame, frame_bytes_max=0)
         return True
 
     async def _connect(self, connection: FrameConnection) -> None:
         """Connects to the first of the member's addresses that responds. Raises OSError, InvalidArgument."""
-        greeter, timing = self._transport.greeter, self._transport.timing
+        handshaker, timing = self._transport.handshaker, self._transport.timing
         host, port = split_address(self.address)
         *others, last = await self._lookup.find(host, port)
         for address in (*others, last):
@@ -425,8 +425,8 @@ class _Peer:
                     lambda: connection,
                     address,
                     port,
-                    ssl=greeter.contexts().dialling,
-                    server_hostname=greeter.server_name,
+                    ssl=handshaker.contexts().dialling,
+                    server_hostname=handshaker.server_name,
                     ssl_handshake_timeout=timing.hello_s,
                     ssl_shutdown_timeout=_CLOSE_S,
                 )
@@ -436,11 +436,11 @@ class _Peer:
                     raise
 
     async def _greet(self, connection: FrameConnection) -> None:
-        greeter = self._transport.greeter
-        self._info = greeter.identify(connection)
-        greeter.check_dialled(self._member, self._info)
-        connection.send(greeter.hello(self._member))
-        greeter.check_welcome(self._member, await connection.first_frame())
+        handshaker = self._transport.handshaker
+        self._info = handshaker.identify(connection)
+        handshaker.check_dialled(self._member, self._info)
+        connection.send(handshaker.hello(self._member))
+        handshaker.check_welcome(self._member, await connection.first_frame())
 
     def _report(self, reason: str, detail: str) -> None:
         self._log_failure(reason, detail)
@@ -469,7 +469,7 @@ class _Peer:
             self._transport.lost(self._member)
 
 
-def _heard_nothing(frame: bytes) -> None:
+def _reject_frame(frame: bytes) -> None:
     raise ValueError("unexpected message on an outbound connection")
 
 

@@ -20,13 +20,13 @@ from cloudless.coordinator.raft.link import (
     ChangeRequest,
     ChangeResponse,
     Forward,
-    Forwarded,
+    ForwardResponse,
     ForwardResult,
 )
 from cloudless.coordinator.wal.record import LogEntry
 
 
-def gives_up(*_: Any) -> Any:
+def no_codec(*_: Any) -> Any:
     """Stands in for the C functions, which return None to fall back to protobuf."""
     return None
 
@@ -34,7 +34,7 @@ def gives_up(*_: Any) -> Any:
 try:
     from cloudless.api.v1._codec import read_append, write_append, write_response
 except ImportError:  # the installation had no compiler or no Python headers
-    read_append = write_append = write_response = gives_up
+    read_append = write_append = write_response = no_codec
 
 MESSAGE_BYTES_MAX: Final = 32 * 2**20
 ENTRIES_MAX: Final = 65_536  # per message
@@ -234,7 +234,7 @@ def _decode_forward(inner: pb.RaftForward) -> Forward:
     return Forward(inner.id, tuple(inner.entries))
 
 
-def _encode_forwarded(message: Forwarded) -> bytes:
+def _encode_forwarded(message: ForwardResponse) -> bytes:
     _check_count(len(message.results))
     results = [
         pb.RaftForwardResult(
@@ -250,9 +250,9 @@ def _encode_forwarded(message: Forwarded) -> bytes:
     return _wrapped(forwarded=pb.RaftForwarded(id=message.id, results=results))
 
 
-def _decode_forwarded(inner: pb.RaftForwarded) -> Forwarded:
+def _decode_forwarded(inner: pb.RaftForwarded) -> ForwardResponse:
     _check_count(len(inner.results))
-    return Forwarded(
+    return ForwardResponse(
         inner.id,
         tuple(
             ForwardResult(r.index, r.term, _text(r.code), _text(r.reason), _text(r.message), _text(r.remedy))
@@ -288,7 +288,7 @@ _ENCODERS: Final[dict[type[Any], Callable[[Any], bytes]]] = {
     m.AppendEntries: _encode_append,
     m.SnapshotChunk: _encode_chunk,
     Forward: _encode_forward,
-    Forwarded: _encode_forwarded,
+    ForwardResponse: _encode_forwarded,
 }
 _DECODERS: Final[dict[str, Callable[[Any], AnyMessage]]] = {
     "append_entries": _decode_append,

@@ -13,7 +13,7 @@ from cloudless.api.v1.convert import from_proto, to_proto
 from cloudless.coordinator.core.commands import Command, PutWorkload
 from cloudless.coordinator.core.health.online_hours import likely_online
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.fsm.dry_run import Forecast, WhatIf
+from cloudless.coordinator.fsm.dry_run import DryRun, DryRunResult
 from cloudless.coordinator.fsm.registry import COMMANDS
 from cloudless.coordinator.rpc import listing
 from cloudless.coordinator.rpc.access import (
@@ -59,8 +59,8 @@ class _Inputs:
     weights: Weights
     usage: Mapping[str, NodeUsage]
 
-    def what_if(self, *, at_ms: int = 0) -> WhatIf:
-        return WhatIf(self.state, index=self.index, now_ms=at_ms or self.now_ms, weights=self.weights, usage=self.usage)
+    def what_if(self, *, at_ms: int = 0) -> DryRun:
+        return DryRun(self.state, index=self.index, now_ms=at_ms or self.now_ms, weights=self.weights, usage=self.usage)
 
 
 class Planning:
@@ -156,7 +156,7 @@ def _in_plan(request: pb.PlanWorkloadsRequest) -> set[str]:
     return {*in_workloads(request), *(namespace_or_default(each.metadata.namespace) for each in request.volumes)}
 
 
-def _plan(inputs: _Inputs, volumes: list[Command], puts: list[PutWorkload]) -> Forecast:
+def _plan(inputs: _Inputs, volumes: list[Command], puts: list[PutWorkload]) -> DryRunResult:
     what_if = inputs.what_if()
     for volume in volumes:
         what_if.apply(volume)
@@ -166,7 +166,7 @@ def _plan(inputs: _Inputs, volumes: list[Command], puts: list[PutWorkload]) -> F
     return what_if.forecast()
 
 
-def _without(inputs: _Inputs, away: set[str], at_ms: int) -> Forecast:
+def _without(inputs: _Inputs, away: set[str], at_ms: int) -> DryRunResult:
     what_if = inputs.what_if(at_ms=at_ms)
     what_if.drop_nodes(away)
     return what_if.forecast()
@@ -196,7 +196,7 @@ def _usually_away(node: Node, at_ms: int) -> bool:
     return share is not None and share < AWAY_BELOW
 
 
-def _changes(forecast: Forecast) -> list[pb.PlannedChange]:
+def _changes(forecast: DryRunResult) -> list[pb.PlannedChange]:
     return [
         pb.PlannedChange(
             namespace=step.namespace,
@@ -215,7 +215,7 @@ def _data(stakes: Sequence[at_stake.Stake]) -> list[pb.DataAtStake]:
     return [pb.DataAtStake(**asdict(stake)) for stake in stakes]
 
 
-def _outlooks(forecast: Forecast, stakes: Sequence[at_stake.Stake]) -> list[pb.WorkloadOutlook]:
+def _outlooks(forecast: DryRunResult, stakes: Sequence[at_stake.Stake]) -> list[pb.WorkloadOutlook]:
     losses = at_stake.warnings(stakes)
     return [
         pb.WorkloadOutlook(

@@ -28,7 +28,7 @@ from cloudless.coordinator.rpc.services.channels import (
 from cloudless.coordinator.rpc.services.users import ISSUED
 from cloudless.coordinator.rpc.streams import GrpcMessageStream
 from cloudless.coordinator.sessions.channels import Channel
-from cloudless.coordinator.sessions.image_peers import Neighbours
+from cloudless.coordinator.sessions.image_peers import ImagePeers
 from cloudless.errors import CloudlessError, ResourceExhausted, Unavailable
 from cloudless.identity.spiffe import NODE, SpiffeId
 
@@ -48,7 +48,7 @@ class Sessions:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._tunnels: Count[str] = Count()  # connections to replicas on other nodes, by node
-        self._neighbours = Neighbours(
+        self._neighbours = ImagePeers(
             backend.hub,
             lambda: backend.state,
             backend.clock,

@@ -9,7 +9,7 @@ from typing import Any, Final
 from cloudless.api.v1 import session_pb2
 from cloudless.coordinator.core import commands
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.fsm.dry_run import Forecast, WhatIf
+from cloudless.coordinator.fsm.dry_run import DryRun, DryRunResult
 from cloudless.coordinator.fsm.registry import TABLES
 from cloudless.coordinator.rpc.backend import Backend
 from cloudless.coordinator.rpc.services.usage import ask_nodes
@@ -27,7 +27,9 @@ _PATH_MAX: Final = 1024
 _STORAGE_HEALTH: Final[Any] = next(table.record for table in TABLES if table.record.__name__ == "StorageHealth")
 
 
-async def forecast_stakes(backend: Backend, before: State, forecast: Forecast, *, away: Collection[str]) -> list[Stake]:
+async def forecast_stakes(
+    backend: Backend, before: State, forecast: DryRunResult, *, away: Collection[str]
+) -> list[Stake]:
     ended = await asyncio.to_thread(at_stake.ended, before, forecast.after or before)
     return await asyncio.to_thread(_listed, before, forecast, await _reports(backend, before, ended), away)
 
@@ -45,7 +47,7 @@ async def stakes_of(backend: Backend, command: Any) -> list[Stake]:
     if not protected and not any(map(reports.sole_chunks.get, away)):
         return []
     weights, now_ms = weights_of(backend.config.scheduler), backend.store.now_ms()
-    what_if = WhatIf(state, index=snapshot.index, now_ms=now_ms, weights=weights, usage=backend.hub.usages())
+    what_if = DryRun(state, index=snapshot.index, now_ms=now_ms, weights=weights, usage=backend.hub.usages())
 
     def predict() -> list[Stake]:
         try:
@@ -86,7 +88,7 @@ def _exposed(state: State, command: Any) -> Iterable[Replica]:
     return ()
 
 
-def _listed(before: State, forecast: Forecast, reports: NodeReports, away: Collection[str]) -> list[Stake]:
+def _listed(before: State, forecast: DryRunResult, reports: NodeReports, away: Collection[str]) -> list[Stake]:
     concerned = {(step.namespace, step.workload) for step in forecast.steps}
     return at_stake.at_stake(before, forecast.after or before, reports, concerned=concerned, away=away)
 

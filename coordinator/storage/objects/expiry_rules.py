@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from cloudless.api.v1.object_pb2 import ObjectAttributes
-from cloudless.coordinator.core.fabric_time import Steadiness
+from cloudless.coordinator.core.fabric_time import ClockStability
 from cloudless.coordinator.storage.objects import records, uploads, writes
 from cloudless.coordinator.storage.objects.commands import StoredUpload, StoredVersion
 from cloudless.coordinator.storage.objects.draft import ObjectEdits
@@ -20,7 +20,7 @@ SETTLE_MS: Final = 3_600_000  # after the clock has jumped
 CATCH_UP: Final = 10  # the trusted time advances by at most so many times the time that was seen to pass
 
 
-def clock_doubt(now_ms: int, steadiness: Steadiness, nodes: Iterable[Node]) -> str:
+def clock_doubt(now_ms: int, steadiness: ClockStability, nodes: Iterable[Node]) -> str:
     """Why nothing may expire now, or ""."""
     if now_ms < CREDIBLE_MS:
         return "the clock is not set"

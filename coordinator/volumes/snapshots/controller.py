@@ -6,7 +6,7 @@ import random
 from collections.abc import Iterable, Iterator
 
 from cloudless.coordinator.controllers.runner import ReconcileLoop
-from cloudless.coordinator.core.fabric_time import Steadiness
+from cloudless.coordinator.core.fabric_time import ClockStability
 from cloudless.coordinator.core.outcome import Change
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.core.state import State
@@ -31,7 +31,7 @@ _SNAPSHOTS, _TRANSFERS, _REPOSITORY = "snapshots", "transfers", "repository"
 _PLANNERS = {_SNAPSHOTS: plan_snapshots, _REPOSITORY: plan_repository}
 
 
-def reconcile(state: State, subject: Subject, *, index: int, now_ms: int, steadiness: Steadiness) -> Plan:
+def reconcile(state: State, subject: Subject, *, index: int, now_ms: int, steadiness: ClockStability) -> Plan:
     if schema_of_all(state) < TRANSFER_SCHEMA:
         return Plan()
     deadlines = Deadlines(now_ms, steadiness)

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.volumes.core.inventory import holders
 from cloudless.coordinator.volumes.core.transfers import undecided
-from cloudless.coordinator.workloads.core.disruption_budgets import Allowance
+from cloudless.coordinator.workloads.core.disruption_budgets import AllowedDisruptions
 from cloudless.core.model import NodeState, Replica, ReplicaPhase
 from cloudless.core.syntax.quantity import format_duration
 from cloudless.errors import FailedPrecondition
@@ -60,7 +60,7 @@ def is_available(state: State, volume: PersistentVolume) -> bool:
 
 def stop_obstacle(state: State, members: Members) -> str:
     """Why a move must not stop the replicas now; empty if it may. The rules are those of a drain."""
-    allowance, replicas = Allowance(state), [each for each in attached(state, members) if not each.stopping]
+    allowance, replicas = AllowedDisruptions(state), [each for each in attached(state, members) if not each.stopping]
     for replica in replicas:
         if replica.run:
             return f"waits for {replica.id} to complete"

@@ -17,7 +17,7 @@ from cloudless.coordinator.volumes.snapshots.rules import Members, attached
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES
 from cloudless.coordinator.workloads.core.scheduler.nominations import CLAIMED
-from cloudless.coordinator.workloads.core.scheduler.plan import Board
+from cloudless.coordinator.workloads.core.scheduler.plan import Planner
 from cloudless.coordinator.workloads.core.scheduler.relations import selects
 from cloudless.coordinator.workloads.core.scheduler.volumes import instability
 from cloudless.coordinator.workloads.core.scheduler.weights import weights_of
@@ -74,7 +74,7 @@ class TargetRequirements:
         self._users = list(_users(state, members))
         names, namespace = [each.metadata.name for each in members], members[0].metadata.namespace
         self._everyone = {each.metadata.name: each for name in names for each in mounts.users(state, namespace, name)}
-        self._boards: dict[str, Board] = {}
+        self._boards: dict[str, Planner] = {}
 
     def space_obstacle(self, node: Node) -> str:
         size_bytes, owner = sum(each.status.size_bytes for each in self._members), node.device.owner
@@ -127,7 +127,7 @@ class TargetRequirements:
             if name != record.metadata.name
         )
 
-    def _board(self, record: WorkloadRecord) -> Board:
+    def _board(self, record: WorkloadRecord) -> Planner:
         """Without the persistent volumes, which would pin the workload to their present node, and without an
         affinity to other users of the volumes, which move with it."""
         if record.metadata.name not in self._boards:
@@ -135,7 +135,7 @@ class TargetRequirements:
             affinity = tuple(term for term in spec.placement.affinity if not self._comes_along(record, term))
             spec = replace(spec, placement=replace(spec.placement, affinity=affinity))
             going = {each.id for each in attached(self._state, self._members)}
-            self._boards[record.metadata.name] = Board(
+            self._boards[record.metadata.name] = Planner(
                 self._state, replace(record, spec=spec), weights=_WEIGHTS, usage={}, now_ms=0, ignoring=going
             )
         return self._boards[record.metadata.name]

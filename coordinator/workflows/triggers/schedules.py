@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from cloudless.coordinator.core.fabric_time import FAR_MS, Steadiness
+from cloudless.coordinator.core.fabric_time import FAR_MS, ClockStability
 from cloudless.coordinator.workflows.core.records import WorkflowVersion, current_version
 from cloudless.coordinator.workflows.runs import starts
 from cloudless.coordinator.workflows.runs.decoding import graph_of
@@ -68,7 +68,7 @@ def set_paused(transaction: Transaction, current: WorkflowVersion, actor: str, *
     return True
 
 
-def clock_was_wrong(stored_ms: int, now_ms: int, steadiness: Steadiness) -> bool:
+def clock_was_wrong(stored_ms: int, now_ms: int, steadiness: ClockStability) -> bool:
     """Whether a stored time lies far ahead of a clock that has run long enough to be trusted."""
     return stored_ms > now_ms + FAR_MS and 0 < steadiness.since_ms <= now_ms - rules.SURE_MS
 
@@ -89,7 +89,7 @@ async def work(engine: RunEngine, catalog: Catalog, subject: Subject) -> int | N
 
 
 def _decide(
-    transaction: Transaction, catalog: Catalog, subject: Subject, steadiness: Steadiness
+    transaction: Transaction, catalog: Catalog, subject: Subject, steadiness: ClockStability
 ) -> tuple[int | None, WorkflowVersion | None, tuple[int, ...]]:
     """When to look again, and the due times whose runs can start."""
     current, now_ms = current_version(transaction.state, subject.namespace, subject.name), transaction.now_ms

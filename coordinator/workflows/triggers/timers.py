@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.coordinator.core.fabric_time import FAR_MS, Steadiness
+from cloudless.coordinator.core.fabric_time import FAR_MS, ClockStability
 from cloudless.coordinator.workflows.core.records import WorkflowVersion, current_version
 from cloudless.coordinator.workflows.runs import starts
 from cloudless.coordinator.workflows.runs.transaction import Transaction
@@ -21,7 +21,7 @@ from cloudless.workflow.expressions.context import ExpressionError
 INTERVAL_MIN_MS: Final = 1000  # between two runs of one timer
 
 
-def decide(transaction: Transaction, subject: Subject, steadiness: Steadiness) -> int | None:
+def decide(transaction: Transaction, subject: Subject, steadiness: ClockStability) -> int | None:
     current, now_ms = current_version(transaction.state, subject.namespace, subject.name), transaction.now_ms
     if current is None:
         return None

@@ -47,7 +47,7 @@ def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
                 workload=replica.workload,
                 namespace=replica.namespace,
                 generation=replica.generation,
-                spec=_told(spec),
+                spec=_spec_for_node(spec),
                 stopping=replica.stopping,
                 stop_reason=replica.stop_reason,
                 signatures=_signatures(state, replica, spec),
@@ -61,7 +61,7 @@ def assignments_for(state: State, node_id: str) -> tuple[Assignment, ...]:
 
 
 @remembered  # the replicas of a generation then share one spec, which is compared and encoded once
-def _told(spec: WorkloadSpec) -> WorkloadSpec:
+def _spec_for_node(spec: WorkloadSpec) -> WorkloadSpec:
     return replace(spec, replicas=0, rollout=Rollout(), ordinals=spec.ordinals and Ordinals())
 
 
@@ -106,7 +106,7 @@ def _secrets(
     }
 
 
-def nodes_to_tell(before: State, after: State, changes: Sequence[Change]) -> tuple[str, ...]:
+def nodes_to_notify(before: State, after: State, changes: Sequence[Change]) -> tuple[str, ...]:
     """The nodes, by id, whose assignments may differ between two states. Status reports change no assignments."""
     nodes = nodes_with_new_tasks(before, after, changes)
     config_maps: dict[str, set[str]] = {}  # by namespace
@@ -139,7 +139,7 @@ def same_for_nodes(before: State, after: State, key: WorkloadKey) -> bool:
     specs = ((each.spec, spec_of_generation(new, each.generation)) for each in old.history)
     if after.table(Policy):  # a policy may require signatures based on any field
         return all(now is None or now == was for was, now in specs)
-    return all(now is None or now is was or _told(now) == _told(was) for was, now in specs)
+    return all(now is None or now is was or _spec_for_node(now) == _spec_for_node(was) for was, now in specs)
 
 
 def _signatures_change(before: State, after: State, change: Change) -> bool:

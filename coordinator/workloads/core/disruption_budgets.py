@@ -39,7 +39,7 @@ def budget_status(state: State, budget: DisruptionBudget) -> DisruptionBudgetSta
     return DisruptionBudgetStatus(expected, len(healthy), required, allowed, tuple(held[:_HELD_MAX]))
 
 
-class Allowance:
+class AllowedDisruptions:
     """The disruptions that the budgets of one state still allow, while one plan uses them up."""
 
     def __init__(self, state: State) -> None:

@@ -66,7 +66,7 @@ def run_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
         running=sum(r.status.phase in _GO_ON for r in kept),
         pending=sum(not r.node_id for r in kept),
         updated=sum(r.generation == record.generation for r in kept),
-        message="; ".join(filter(None, (_message(record, shown, kept), *map(failing.in_words, troubled)))),
+        message="; ".join(filter(None, (_message(record, shown, kept), *map(failing.describe_failure, troubled)))),
         reason=failing.failing_reason(troubled[0]) if troubled else "",
     )
 

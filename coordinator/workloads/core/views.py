@@ -89,7 +89,7 @@ def workload_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
     failed = [replica for replica in finished if replica.status.phase is ReplicaPhase.FAILED]
     completed = len(finished) - len(failed)
     troubled = [] if record.deleting else failing.failing(state, replicas)
-    rollout, why = _rollout(record), failing.in_words(troubled[0]) if troubled else _message(state, replicas)
+    rollout, why = _rollout(record), failing.describe_failure(troubled[0]) if troubled else _message(state, replicas)
     overall = _phase(record, replicas, steady, desired=desired, ready=ready + completed, updated=updated)
     if overall is WorkloadPhase.FAILED:
         troubled, why = [], _message(state, replicas)

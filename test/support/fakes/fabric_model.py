@@ -20,7 +20,7 @@ from cloudless.coordinator.core.commands import (
     ReportNode,
     ReportReplicas,
 )
-from cloudless.coordinator.core.fabric_time import Steadiness
+from cloudless.coordinator.core.fabric_time import ClockStability
 from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.core.state import State, WorkloadKey
 from cloudless.coordinator.fsm import machine
@@ -106,7 +106,7 @@ class Fabric:
         self.state = State.empty("test.local")
         self.log: list[bytes] = []
         self.now_ms = START_MS
-        self.steadiness = Steadiness()  # of the clock that `now_ms` is from
+        self.steadiness = ClockStability()  # of the clock that `now_ms` is from
         self.dirty: set[WorkloadKey] = set()
         self.wake_at_ms: dict[WorkloadKey, int] = {}
         self.usage: dict[str, NodeUsage] = {}  # what nodes say live, by id
@@ -146,7 +146,7 @@ class Fabric:
     def set_clock(self, jump_ms: int) -> None:
         """The coordinator's clock jumps, and the coordinator sees it."""
         before_ms, self.now_ms = self.now_ms, self.now_ms + jump_ms
-        self.steadiness = Steadiness(self.now_ms, (self.steadiness.since_ms or START_MS, before_ms))
+        self.steadiness = ClockStability(self.now_ms, (self.steadiness.since_ms or START_MS, before_ms))
         self.wake_at_ms.clear()
         self.dirty |= set(self.state.workloads)
 

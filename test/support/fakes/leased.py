@@ -1,6 +1,6 @@
 """A test node that runs signed assignments on virtual time, across agent restarts and device reboots.
 
-The coordinator's side is the real `Granting`; there is no stream between the two.
+The coordinator's side is the real `AssignmentSigner`; there is no stream between the two.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from cloudless.agent.supervisor.leases import Tenure
 from cloudless.agent.supervisor.supervisor import Supervisor
 from cloudless.aio.clock import Clock
 from cloudless.api.v1 import session_pb2 as pb
-from cloudless.coordinator.sessions.assignment_signer import Granting
+from cloudless.coordinator.sessions.assignment_signer import AssignmentSigner
 from cloudless.core.model import AssignedVolume, Assignment
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Disruption
@@ -43,7 +43,7 @@ class Coordinator:
         self.clock = clock
         credentials = fabric.member(kind, name, ttl_ms=ttl_ms, issued_ago_ms=issued_ago_ms)
         self.signer = Signer(ServerCertificate(credentials))
-        self.granting = Granting(self.signer, node, clock)
+        self.granting = AssignmentSigner(self.signer, node, clock)
 
     def grant(
         self, revision: int, *assignments: Assignment, volumes: Iterable[AssignedVolume] = ()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import strategies as st
 
 from cloudless.coordinator.raft.core import messages as m
-from cloudless.coordinator.raft.link import ChangeRequest, ChangeResponse, Forward, Forwarded, ForwardResult
+from cloudless.coordinator.raft.link import ChangeRequest, ChangeResponse, Forward, ForwardResponse, ForwardResult
 from cloudless.coordinator.wal.record import LogEntry
 
 _numbers = st.one_of(st.integers(0, 300), st.integers(0, 2**64 - 1))
@@ -48,7 +48,7 @@ any_message = st.one_of(
     st.builds(m.ReadResponse, _numbers, _numbers, _numbers),
     st.builds(Forward, _numbers, st.lists(_data, max_size=5).map(tuple)),
     st.builds(
-        Forwarded,
+        ForwardResponse,
         _numbers,
         st.lists(st.builds(ForwardResult, _numbers, _numbers, _texts, _texts, _texts, _texts), max_size=4).map(tuple),
     ),

@@ -16,7 +16,7 @@ from cloudless.coordinator.core.state import State, WorkloadKey
 from cloudless.coordinator.core.versions import schema_of_all
 from cloudless.coordinator.workloads.core.records import port_sharing, resources
 from cloudless.coordinator.workloads.core.scheduler import attributes, filters, nominations, score
-from cloudless.coordinator.workloads.core.scheduler.affinity import Term, company
+from cloudless.coordinator.workloads.core.scheduler.affinity import Term, affinity_terms
 from cloudless.coordinator.workloads.core.scheduler.explain import obstacles
 from cloudless.coordinator.workloads.core.scheduler.plan import CANDIDATES_SHOWN
 from cloudless.coordinator.workloads.core.scheduler.preferences import node_preferences
@@ -38,7 +38,7 @@ Failing = tuple[tuple[str, str], ...]  # (filter, reason), in the filters' order
 
 
 class Looked:
-    """What `company` asks about workloads, found by looking at all of them."""
+    """What `affinity_terms` asks about workloads, found by looking at all of them."""
 
     def __init__(self, state: State) -> None:
         self._state = state
@@ -74,7 +74,7 @@ class Candidate:
 
 
 class PlainBoard:
-    """As `scheduler.plan.Board`."""
+    """As `scheduler.plan.Planner`."""
 
     def __init__(
         self,
@@ -94,7 +94,7 @@ class PlainBoard:
         self._ports = resources.host_ports_of(record.spec)
         self._all_know = schema_of_all(state) >= port_sharing.SCHEMA
         me = (record.metadata.namespace, record.metadata.name)
-        around = company(state, record, Looked(state), ignoring=ignoring)
+        around = affinity_terms(state, record, Looked(state), ignoring=ignoring)
         self._failed_on = around.failed_on
         self._claimed = around.claimed
         self._candidates = [
@@ -110,7 +110,7 @@ class PlainBoard:
         self._volumes = volume_needs(state, record, ordinal)
         own = filters.static_filters(record.spec, me[0], features=filters.imposed_features(state, record))
         self._static = (*self._volumes.filters, *own)
-        self._rooms = filters.rooms(self._fragment)
+        self._rooms = filters.capacity_filters(self._fragment)
         self._eligible = [c.node for c in self._candidates if all(self._objection(f, c) is None for f in self._static)]
         self._terms = [(term, self._by_place(state, term)) for term in around.terms]
         self._places = {

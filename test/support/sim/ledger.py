@@ -319,7 +319,7 @@ class Ledger:
 def _hears(coordinator: SimCoordinator, other: str) -> bool:
     if coordinator.hub is None:
         return False
-    observations = coordinator.hub._observations
+    observations = coordinator.hub._remote_sessions
     return other in observations._tables and not observations.is_lost(other)
 
 

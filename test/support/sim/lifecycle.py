@@ -17,10 +17,10 @@ from typing import Final
 
 from cloudless.config import SchedulerConfig
 from cloudless.coordinator.core import commands
-from cloudless.coordinator.core.state import State, WorkloadKey, makes_room
+from cloudless.coordinator.core.state import State, WorkloadKey, is_preempted
 from cloudless.coordinator.workloads.core import replica_deletion
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import must_leave
-from cloudless.coordinator.workloads.core.reconcile.rollout import step_of, stepwise, weighed
+from cloudless.coordinator.workloads.core.reconcile.rollout import canary_replicas, step_of, stepwise
 from cloudless.coordinator.workloads.core.reconcile.targets import bounds
 from cloudless.coordinator.workloads.core.records import resources, rollouts
 from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_nodes
@@ -247,7 +247,7 @@ class Lifecycle:
                 assert not replaced, f"{_name(key)}: {replaced} are replaced by a rollout that is paused"
         step = step_of(record.spec.rollout, progress)
         if not progress.paused and step is not None and stepwise(record, progress):
-            most = max(had, weighed(step, record.spec.replicas) + beside)
+            most = max(had, canary_replicas(step, record.spec.replicas) + beside)
             assert new <= most, f"{_name(key)}: {new} replicas are new at a step of {step.weight} %"
 
     # -- type system --------------------------------------------------------------------------------------
@@ -328,7 +328,7 @@ class Lifecycle:
             if self._pressed(replica.node_id):
                 continue
             here = planned_on.replicas_on(replica.node_id)
-            if ahead and any(other.stopping and not makes_room(other) for other in here):
+            if ahead and any(other.stopping and not is_preempted(other) for other in here):
                 continue  # nothing is preempted where something else has to stop first
             without = planned_on
             for gone in (replica.id, *leaving):

@@ -82,7 +82,7 @@ MUTANTS: Final = (
         "the floor is ignored where old replicas are retired",
         "ready replicas, and",
         _RETIRING + "retire",
-        (("may_lose(replica, floor=aim.floor)", "may_lose(replica, floor=0)"),),
+        (("may_lose(replica, floor=target.floor)", "may_lose(replica, floor=0)"),),
         first=1,
     ),
     Mutant(
@@ -95,13 +95,13 @@ MUTANTS: Final = (
         "a canary's weight is ignored",
         "replicas are new at a step of",
         _TARGETS + "targets",
-        (("new = weighed(step, desired)", "new = desired"),),
+        (("new = canary_replicas(step, desired)", "new = desired"),),
     ),
     Mutant(
         "a pause is ignored",
         "paused",
         _TARGETS + "targets",
-        (("    if course.holds:\n", "    if course.holds and not desired:\n"),),
+        (("    if position.holds:\n", "    if position.holds and not desired:\n"),),
         first=1,
     ),
     Mutant(
@@ -324,7 +324,7 @@ MUTANTS: Final = (
     Mutant(
         "a replica that has finished with a failure is replaced",
         "runs again",
-        "coordinator.workloads.core.reconcile.replica_groups:take",
+        "coordinator.workloads.core.reconcile.replica_groups:group_replicas",
         (("elif replica.finished and not replica.stopping:", "elif False:"),),
         profile=_CHAIN,
     ),

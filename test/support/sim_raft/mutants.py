@@ -279,9 +279,10 @@ MUTANTS = (
         "coordinator.raft.core.reads:_ask",
         (
             (
-                "Reads(reads.round, reads.asked, (*reads.waiting, pending))",
-                "Reads(reads.round, (*reads.asked, replace(pending, round=reads.round, index=reads.asked[0].index)), "
-                "reads.waiting) if reads.round else Reads(reads.round, reads.asked, (*reads.waiting, pending))",
+                "ReadQueue(reads.round, reads.asked, (*reads.waiting, pending))",
+                "ReadQueue(reads.round, (*reads.asked, replace(pending, round=reads.round, "
+                "index=reads.asked[0].index)), reads.waiting) "
+                "if reads.round else ReadQueue(reads.round, reads.asked, (*reads.waiting, pending))",
             ),
         ),
         READERS,
@@ -347,7 +348,7 @@ MUTANTS = (
     ),
     Mutant(
         "a snapshot is installed without its tables",
-        "coordinator.raft.snapshots:Receiving._store",
+        "coordinator.raft.snapshots:SnapshotReceiver._store",
         (
             (
                 "await self._tables.install(await self._run_blocking(table_part.copy.finish))",

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from cloudless.config import RaftConfig, StoreConfig
-from cloudless.coordinator.engine.interface import Engine, EngineParts, StateHost
+from cloudless.coordinator.engine.interface import ConsensusEngine, EngineParts, StateHost
 from cloudless.coordinator.raft.core.model import Configuration, Member, encode_configuration
 from cloudless.coordinator.raft.engine import open_raft
 from cloudless.coordinator.raft.link import Transport
@@ -153,7 +153,7 @@ class SimMember:
         self.cache_lies = False  # a sync failed since the machine was started
         self.process: Process | None = None
         self.store: Store[Registers] | None = None
-        self.engine: Engine | None = None
+        self.engine: ConsensusEngine | None = None
         self.options = RaftOptions(address=name)
         self.rng = rng
         profile = world.profile
@@ -192,9 +192,9 @@ class SimMember:
 
     async def _run(self, process: Process, transport: Transport) -> None:
         world = self._world
-        opened: list[Engine] = []
+        opened: list[ConsensusEngine] = []
 
-        async def open_engine(parts: EngineParts, host: StateHost) -> Engine:
+        async def open_engine(parts: EngineParts, host: StateHost) -> ConsensusEngine:
             watched = _WatchedHost(world.oracle, process, host)
             engine = await open_raft(parts, watched, transport=transport, options=self.options)
             opened.append(engine)

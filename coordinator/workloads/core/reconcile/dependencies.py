@@ -36,7 +36,7 @@ def waits_for(state: State, record: WorkloadRecord, *, assume_success: bool = Fa
         shown = cycle if len(cycle) <= _CYCLE_SHOWN else [*cycle[: _CYCLE_SHOWN - 2], "...", cycle[-1]]
         return f"{WAITS}{cycle[1]}, in the cycle {' -> '.join(shown)}; remove one of these from dependsOn"
     for dependency in unmet:
-        if why := _hopeless(state, record, dependency):
+        if why := _why_unsatisfiable(state, record, dependency):
             return f"{WAITS}{dependency.workload}, which {why}"
     if not unmet or assume_success:
         return ""
@@ -114,7 +114,7 @@ def _has_failed(state: State, record: WorkloadRecord) -> bool:
     return any(replica.finished and replica.status.phase is ReplicaPhase.FAILED for replica in _newest(state, record))
 
 
-def _hopeless(state: State, record: WorkloadRecord, dependency: Dependency) -> str:
+def _why_unsatisfiable(state: State, record: WorkloadRecord, dependency: Dependency) -> str:
     other = _target(state, record, dependency)
     if other is None:
         return "does not exist; apply it, or make the dependency optional"

@@ -24,7 +24,7 @@ from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.schemas import SET_BACK_SCHEMA
 from cloudless.coordinator.core.state import spec_of_generation
 from cloudless.coordinator.workloads.core.reconcile.cron import SURE_MS, due_runs
-from cloudless.coordinator.workloads.core.reconcile.plan_builder import ENTRIES_MAX, Draft
+from cloudless.coordinator.workloads.core.reconcile.plan_builder import ENTRIES_MAX, PlanBuilder
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import (
     Deadlines,
     evicts,
@@ -34,7 +34,7 @@ from cloudless.coordinator.workloads.core.reconcile.replica_groups import (
 )
 from cloudless.coordinator.workloads.core.records import runs as of_runs
 from cloudless.coordinator.workloads.core.records.rollouts import revision_of
-from cloudless.coordinator.workloads.core.scheduler.plan import Board
+from cloudless.coordinator.workloads.core.scheduler.plan import Planner
 from cloudless.core.model import JobRun, Node, NodeState, Replica, ReplicaPhase, RunPhase
 from cloudless.core.replacing import replace
 from cloudless.core.spec import ConcurrencyPolicy, ReconnectRule, WorkloadType
@@ -42,27 +42,27 @@ from cloudless.core.spec import ConcurrencyPolicy, ReconnectRule, WorkloadType
 RESULTS_KEPT: Final = 10  # the newest terminated replicas kept per run
 
 
-def plan_runs(draft: Draft, deadlines: Deadlines) -> None:
+def plan_runs(builder: PlanBuilder, deadlines: Deadlines) -> None:
     """Plans all runs of the workload and their replicas."""
-    _Runs(draft, deadlines).plan()
+    _Runs(builder, deadlines).plan()
 
 
 class _Runs:
     """A working copy of the workload's runs while the plan is built."""
 
-    def __init__(self, draft: Draft, deadlines: Deadlines) -> None:
-        self._draft, self._deadlines = draft, deadlines
-        self._state, self._record, self._now_ms = draft.state, draft.record, draft.now_ms
-        self._spec = draft.record.spec
+    def __init__(self, builder: PlanBuilder, deadlines: Deadlines) -> None:
+        self._builder, self._deadlines = builder, deadlines
+        self._state, self._record, self._now_ms = builder.state, builder.record, builder.now_ms
+        self._spec = builder.record.spec
         self._completion = of_runs.completion_of(self._spec)
         self._ends_with_its_time = self._spec.type is WorkloadType.JOB and self._completion.ttl_after_finished_ms > 0
-        self._runs: dict[int, JobRun] = {run.number: self._restamped(run) for run in draft.record.runs}
+        self._runs: dict[int, JobRun] = {run.number: self._restamped(run) for run in builder.record.runs}
         self._until_ms = 0
         # by run: the replicas that stay or await placement
         self._held: defaultdict[int, list[Replica]] = defaultdict(list)
         self._stopping: list[Replica] = []  # stopped earlier or by this plan
         self._stops = 0
-        self._boards: dict[int, Board] = {}  # by generation
+        self._planners: dict[int, Planner] = {}  # by generation
 
     def plan(self) -> None:
         self._sort()
@@ -78,7 +78,7 @@ class _Runs:
                 self._clear(number)
         before = {run.number: run for run in self._record.runs}
         changed = [run for number, run in sorted(self._runs.items()) if run != before.get(number)]
-        self._draft.note_runs(changed, scheduled_until_ms=self._until_ms, expired=not changed and self._expired())
+        self._builder.note_runs(changed, scheduled_until_ms=self._until_ms, expired=not changed and self._expired())
 
     def _restamped(self, run: JobRun) -> JobRun:
         """The run with corrected start and end times, if a wrong clock wrote them and a deadline depends on them. As
@@ -87,8 +87,8 @@ class _Runs:
         of_interest = of_runs.is_unfinished(run) or self._ends_with_its_time
         if not of_interest or not versions.mend_times(self._state):
             return run
-        ended_ms = self._deadlines.anew(run.finished_at_ms)
-        started_ms = min(run.started_at_ms, ended_ms) if ended_ms else self._deadlines.anew(run.started_at_ms)
+        ended_ms = self._deadlines.restamped(run.finished_at_ms)
+        started_ms = min(run.started_at_ms, ended_ms) if ended_ms else self._deadlines.restamped(run.started_at_ms)
         mended = replace(run, started_at_ms=started_ms, finished_at_ms=ended_ms)
         steady_since_ms = self._deadlines.steadiness.since_ms
         if mended == run or not steady_since_ms or not self._deadlines.passed(steady_since_ms + SURE_MS):
@@ -121,7 +121,7 @@ class _Runs:
         if self._stops >= ENTRIES_MAX:
             return False
         self._stops += 1
-        self._draft.stop(replica, reason)
+        self._builder.stop(replica, reason)
         if replica.node_id:
             self._stopping.append(replica)
         if replica in self._held[replica.run]:
@@ -283,7 +283,7 @@ class _Runs:
     def _remove_surplus(self, held: list[Replica], surplus: int) -> None:
         """Stops surplus replicas, after a node returned with replaced ones or fewer became needed."""
         nodes = self._state.nodes
-        if any(r.id in self._draft.census.unsettled and nodes[r.node_id].state is NodeState.READY for r in held):
+        if any(r.id in self._builder.groups.unsettled and nodes[r.node_id].state is NodeState.READY for r in held):
             return  # its next report may say that it has finished
         keep_newest = self._spec.disruption.on_reconnect is ReconnectRule.KEEP_NEWEST
 
@@ -305,20 +305,20 @@ class _Runs:
         free = wanted - held - still
         generation = self._generation_of(number)
         for replica in pending[: max(0, free)]:
-            if self._draft.room <= 0:
+            if self._builder.room <= 0:
                 return
-            self._draft.place_pending(replica, self._board_of(generation).place())
+            self._builder.place_pending(replica, self._planner_for(generation).place())
         missing = max(0, free - len(pending))
         for attempt in [*attempts, *([0] * missing)][:missing]:
-            if self._draft.room <= 0:
+            if self._builder.room <= 0:
                 return
-            self._draft.place_new(self._board_of(generation).place(), attempt, generation=generation, run=number)
+            self._builder.place_new(self._planner_for(generation).place(), attempt, generation=generation, run=number)
 
-    def _board_of(self, generation: int) -> Board:
-        if generation not in self._boards:
+    def _planner_for(self, generation: int) -> Planner:
+        if generation not in self._planners:
             earlier = None if generation == self._record.generation else revision_of(self._record, generation)
-            self._boards[generation] = self._draft.board_of(earlier, ())
-        return self._boards[generation]
+            self._planners[generation] = self._builder.planner_for(earlier, ())
+        return self._planners[generation]
 
     def _clear(self, number: int) -> None:
         """Stops what a finished run left, except for its results."""

@@ -10,14 +10,14 @@ from cloudless.coordinator.access.core.quotas.placement import Headroom
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.commands import ApplyPlan, PlannedReplica, PlannedStop
 from cloudless.coordinator.core.state import State, spec_of_generation
-from cloudless.coordinator.workloads.core.disruption_budgets import Allowance
+from cloudless.coordinator.workloads.core.disruption_budgets import AllowedDisruptions
 from cloudless.coordinator.workloads.core.reconcile.ids import new_ids
-from cloudless.coordinator.workloads.core.reconcile.replica_groups import Census
+from cloudless.coordinator.workloads.core.reconcile.replica_groups import ReplicaGroups
 from cloudless.coordinator.workloads.core.records import port_sharing
 from cloudless.coordinator.workloads.core.records.priority import PREEMPTED, PRIORITY_GAP
 from cloudless.coordinator.workloads.core.records.start_order import DEPENDENCY
-from cloudless.coordinator.workloads.core.scheduler.explain import Abridger, compact
-from cloudless.coordinator.workloads.core.scheduler.plan import Board
+from cloudless.coordinator.workloads.core.scheduler.explain import DecisionCompactor, compact
+from cloudless.coordinator.workloads.core.scheduler.plan import Planner
 from cloudless.coordinator.workloads.core.scheduler.preemption import preemptions
 from cloudless.coordinator.workloads.core.scheduler.rebalance import better_place
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
@@ -41,14 +41,14 @@ PREEMPTIONS_MAX: Final = 4  # replicas per plan for which others may be preempte
 _SCHEMA_OF_PREEMPTIONS: Final = 3
 
 
-class Draft:
+class PlanBuilder:
     """What one call of `reconcile` has decided so far."""
 
     def __init__(
         self,
         state: State,
         record: WorkloadRecord,
-        census: Census,
+        groups: ReplicaGroups,
         *,
         weights: Weights,
         usage: Mapping[str, NodeUsage],
@@ -58,27 +58,27 @@ class Draft:
     ) -> None:
         self.waits = waits  # why no replica of the present generation may be placed yet (`dependencies`)
         self.withheld: set[str] = set()  # ids of the replicas that a disruption budget keeps from stopping
-        self._allowance = Allowance(state)
+        self._allowance = AllowedDisruptions(state)
         self._headroom = Headroom(state, record)
         self.state = state
         self.record = record
-        self.census = census
+        self.groups = groups
         self.now_ms = now_ms
         self._weights = weights
         self._usage = usage
         self._id_seed = id_seed
         self._ids = self._new_ids(record.metadata.name)
         self._placed: list[PlannedReplica] = []
-        self._abridger = Abridger()
+        self._compactor = DecisionCompactor()
         self._stops: dict[str, PlannedStop] = {}
         self._lost: list[str] = []
         self._rollout: RolloutProgress | None = None
         self._roll_back = False
         self._preemptions: list[PlannedStop] = []
         self._unplaced: Counter[tuple[int, int | None]] = Counter()  # unschedulable replicas, by generation and ordinal
-        self._ordinal: int | None = None  # of the newest board
-        self._cramped: dict[int, frozenset[str]] = {}  # by generation: the only nodes on which those may be placed
-        self._ignoring: dict[int, frozenset[str]] = {}  # by generation: the replicas that its newest board ignores
+        self._ordinal: int | None = None  # of the newest planner
+        self._full_nodes: dict[int, frozenset[str]] = {}  # by generation: the only nodes on which those may be placed
+        self._ignoring: dict[int, frozenset[str]] = {}  # by generation: the replicas that its newest planner ignores
         self._runs: tuple[JobRun, ...] = ()
         self._scheduled_until_ms = 0
         self._expired = False
@@ -87,7 +87,7 @@ class Draft:
     def _new_ids(self, name: str) -> Iterator[str]:
         return new_ids(self.state.replicas, namespace=self.record.metadata.namespace, name=name, seed=self._id_seed)
 
-    def give_up(self, replicas: Iterable[Replica]) -> None:
+    def mark_lost(self, replicas: Iterable[Replica]) -> None:
         self._lost += [replica.id for replica in replicas]
 
     def stop(self, replica: Replica, reason: str) -> bool:
@@ -113,17 +113,17 @@ class Draft:
         """Records new or changed runs, the time up to which due runs are decided, and whether the job has expired."""
         self._runs, self._scheduled_until_ms, self._expired = tuple(runs), scheduled_until_ms, expired
 
-    def board_of(
+    def planner_for(
         self, revision: WorkloadRevision | None, ignoring: Iterable[Replica], *, ordinal: int | None = None
-    ) -> Board:
+    ) -> Planner:
         """A working copy of the nodes for replicas of an earlier revision; None: of the present generation. With an
-        `ordinal` it is only for that replica, which must be placed before the next board is made."""
+        `ordinal` it is only for that replica, which must be placed before the next planner is made."""
         self._ordinal = ordinal
         record = self.record
         if revision is not None:
             record = replace(record, spec=revision.spec, generation=revision.generation)
         ignored = self._ignoring[record.generation] = frozenset(replica.id for replica in ignoring)
-        board = Board(
+        planner = Planner(
             self.state,
             record,
             weights=self._weights,
@@ -131,12 +131,12 @@ class Draft:
             now_ms=self.now_ms,
             ignoring=ignored,
             ordinal=ordinal,
-            counted=self.census.own,
+            counted=self.groups.own,
         )
         if self.waits and record.generation == self.record.generation:
-            board.deny(self.waits, (FilterRejection(DEPENDENCY, self.waits),))
-        self._denied = self._denied or bool(board.denied)
-        return board
+            planner.deny(self.waits, (FilterRejection(DEPENDENCY, self.waits),))
+        self._denied = self._denied or bool(planner.denied)
+        return planner
 
     @property
     def room(self) -> int:
@@ -198,14 +198,14 @@ class Draft:
             and port_sharing.can_share(node)
             and versions.schema_of_all(self.state) >= port_sharing.SCHEMA
         )
-        stored = compact(decision) if len(self._placed) < EXPLAINED_MAX else self._abridger.brief(decision)
+        stored = compact(decision) if len(self._placed) < EXPLAINED_MAX else self._compactor.brief(decision)
         self._placed.append(PlannedReplica(replica_id, generation, stored, attempt, run, shares, replaces, ordinal))
 
-    def note_cramped(self, generation: int, node_ids: Iterable[str]) -> None:
+    def note_full_nodes(self, generation: int, node_ids: Iterable[str]) -> None:
         """Records the nodes that each need their own replica of this generation, but cannot take it."""
-        self._cramped[generation] = frozenset(node_ids)
+        self._full_nodes[generation] = frozenset(node_ids)
 
-    def make_room(self) -> None:
+    def preempt(self) -> None:
         """Preempts replicas of clearly lower priority for the unschedulable ones, a few at a time. The freed capacity
         triggers the next plan."""
         if not self._unplaced or versions.schema_of_all(self.state) < _SCHEMA_OF_PREEMPTIONS:
@@ -223,7 +223,7 @@ class Draft:
                 self.state,
                 replace(self.record, spec=spec, generation=generation),
                 min(count, left),
-                only_on=self._cramped.get(generation),
+                only_on=self._full_nodes.get(generation),
                 weights=self._weights,
                 usage=self._usage,
                 now_ms=self.now_ms,
@@ -247,16 +247,16 @@ class Draft:
         if not pending and not attempts:
             return
         generation = self.record.generation if revision is None else revision.generation
-        board = self.board_of(revision, ignoring)
+        planner = self.planner_for(revision, ignoring)
         for replica in pending:
             if self.room <= 0:
                 return
-            self.place_pending(replica, self._decide(board))
+            self.place_pending(replica, self._decide(planner))
         for attempt in attempts[: max(0, self.room)]:
-            self.place_new(self._decide(board), attempt, generation=generation)
+            self.place_new(self._decide(planner), attempt, generation=generation)
 
-    def _decide(self, board: Board) -> PlacementDecision:
-        return board.place() if len(self._placed) < EXPLAINED_MAX else board.place(shown=1)
+    def _decide(self, planner: Planner) -> PlacementDecision:
+        return planner.place() if len(self._placed) < EXPLAINED_MAX else planner.place(shown=1)
 
     def command(self) -> ApplyPlan:
         """The plan as a command. If it places replicas of an older generation it carries the rollout, because apply

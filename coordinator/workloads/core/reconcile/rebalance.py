@@ -13,8 +13,8 @@ from zlib import crc32
 
 from cloudless.aio.backoff import exponential_delay
 from cloudless.coordinator.core import versions
-from cloudless.coordinator.workloads.core.reconcile.plan_builder import Draft
-from cloudless.coordinator.workloads.core.reconcile.replica_groups import Census, Deadlines
+from cloudless.coordinator.workloads.core.reconcile.plan_builder import PlanBuilder
+from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines, ReplicaGroups
 from cloudless.coordinator.workloads.core.reconcile.targets import bounds
 from cloudless.coordinator.workloads.core.records import rollouts
 from cloudless.core.model import NodeState, Replica, RolloutProgress, WorkloadRecord
@@ -34,55 +34,55 @@ _FAILURES_MAX: Final = 6  # further failures do not lengthen the backoff
 _PAUSE_MS_MAX: Final = 3_600_000  # maximum backoff after failed moves
 
 
-def rebalance(draft: Draft, deadlines: Deadlines) -> None:
-    """Starts a move if one is due and worthwhile. Call it with a draft that plans nothing else."""
-    record = draft.record
+def rebalance(builder: PlanBuilder, deadlines: Deadlines) -> None:
+    """Starts a move if one is due and worthwhile. Call it with a builder that plans nothing else."""
+    record = builder.record
     progress = _progress(record)
-    if progress is None or not _may_move(draft, progress):
+    if progress is None or not _may_move(builder, progress):
         return
     now_ms = deadlines.now_ms
     shifted_ms = now_ms + crc32("/".join((record.metadata.namespace, record.metadata.name)).encode()) % LOOK_EVERY_MS
     look, into_ms = divmod(shifted_ms, LOOK_EVERY_MS)
     deadlines.passed(now_ms - into_ms + LOOK_EVERY_MS)
-    settled = sorted(draft.census.current, key=lambda r: r.id)
+    settled = sorted(builder.groups.current, key=lambda r: r.id)
     changed_ms = max(max(deadlines.since(r.assigned_at_ms), deadlines.since(r.phase_since_ms)) for r in settled)
     if into_ms >= _LOOK_WITHIN_MS or now_ms < max(changed_ms + QUIET_MS, _retry_at_ms(progress, deadlines)):
         return
-    if versions.schema_of_all(draft.state) < SCHEMA:
+    if versions.schema_of_all(builder.state) < SCHEMA:
         return  # retried next minute: the last member's upgrade triggers no reconcile
     replica = settled[look % len(settled)]
     if not replica.replaces or now_ms >= deadlines.since(replica.assigned_at_ms) + STAYS_MS:
-        draft.move_if_better(replica)
+        builder.move_if_better(replica)
 
 
-def note_failures(draft: Draft, deadlines: Deadlines) -> None:
+def note_failures(builder: PlanBuilder, deadlines: Deadlines) -> None:
     """Counts failed moves, and aborts one whose new replica does not become ready in time."""
-    census = draft.census
-    failed = [r for r in census.failed if r.replaces and r.generation == draft.record.generation]
+    groups = builder.groups
+    failed = [r for r in groups.failed if r.replaces and r.generation == builder.record.generation]
     if failed:
-        there = {replica.id for replica in census.current}
+        there = {replica.id for replica in groups.current}
         failed = [replica for replica in failed if replica.replaces in there]
-    limit_ms = draft.record.spec.rollout.progress_deadline_ms or DEADLINE_MS
+    limit_ms = builder.record.spec.rollout.progress_deadline_ms or DEADLINE_MS
     overdue = [
         successor
-        for successor in census.moves.values()
-        if successor.id not in census.ready
-        and successor.id not in census.unsettled
+        for successor in groups.moves.values()
+        if successor.id not in groups.ready
+        and successor.id not in groups.unsettled
         and deadlines.passed(deadlines.since(successor.assigned_at_ms) + limit_ms)
     ]
     for replica in overdue:
-        draft.stop(replica, "NotReadyInTime")
-    progress = _progress(draft.record)
+        builder.stop(replica, "NotReadyInTime")
+    progress = _progress(builder.record)
     if progress is not None and (failed or overdue):
         count = min(progress.moves_failed + 1, _FAILURES_MAX)
-        draft.note_rollout(replace(progress, moves_failed=count, move_failed_at_ms=draft.now_ms))
+        builder.note_rollout(replace(progress, moves_failed=count, move_failed_at_ms=builder.now_ms))
 
 
-def note_success(draft: Draft) -> None:
+def note_success(builder: PlanBuilder) -> None:
     """Resets the failure count after a successful move."""
-    progress = _progress(draft.record)
+    progress = _progress(builder.record)
     if progress is not None and progress.moves_failed:
-        draft.note_rollout(replace(progress, moves_failed=0, move_failed_at_ms=0))
+        builder.note_rollout(replace(progress, moves_failed=0, move_failed_at_ms=0))
 
 
 def _progress(record: WorkloadRecord) -> RolloutProgress | None:
@@ -100,29 +100,29 @@ def _retry_at_ms(progress: RolloutProgress, deadlines: Deadlines) -> int:
     return deadlines.since(progress.move_failed_at_ms) + pause_ms
 
 
-def _may_move(draft: Draft, progress: RolloutProgress) -> bool:
-    record = draft.record
+def _may_move(builder: PlanBuilder, progress: RolloutProgress) -> bool:
+    record = builder.record
     if not rebalances(record.metadata) or progress.paused:
         return False
     rollout = record.spec.rollout
     if rollout.strategy is RolloutStrategy.RECREATE or not bounds(rollout, record.spec.replicas)[0]:
         return False  # the rollout settings allow no surge replica
-    return _is_settled(draft, draft.census)
+    return _is_settled(builder, builder.groups)
 
 
-def _is_settled(draft: Draft, census: Census) -> bool:
+def _is_settled(builder: PlanBuilder, groups: ReplicaGroups) -> bool:
     """Whether exactly the desired replicas exist, and all are available and staying on their nodes."""
     others = (
-        *(census.lost, census.stopping, census.pending, census.outdated_pending, census.failed, census.backing_off),
-        *(census.succeeded, census.away, census.leaving, census.outdated, census.outdated_leaving),
-        *(census.outdated_backing_off, census.unsettled),
+        *(groups.lost, groups.stopping, groups.pending, groups.outdated_pending, groups.failed, groups.backing_off),
+        *(groups.succeeded, groups.away, groups.leaving, groups.outdated, groups.outdated_leaving),
+        *(groups.outdated_backing_off, groups.unsettled),
     )
-    wanted = draft.record.spec.replicas
-    if wanted == 0 or any(others) or len(census.current) != wanted:
+    wanted = builder.record.spec.replicas
+    if wanted == 0 or any(others) or len(groups.current) != wanted:
         return False
-    return all(_is_available(draft, replica) for replica in census.current)
+    return all(_is_available(builder, replica) for replica in groups.current)
 
 
-def _is_available(draft: Draft, replica: Replica) -> bool:
-    node = draft.state.nodes[replica.node_id]
-    return replica.id in draft.census.available and node.state is NodeState.READY
+def _is_available(builder: PlanBuilder, replica: Replica) -> bool:
+    node = builder.state.nodes[replica.node_id]
+    return replica.id in builder.groups.available and node.state is NodeState.READY

@@ -8,7 +8,7 @@ from operator import attrgetter
 from typing import Final
 
 from cloudless.aio.backoff import exponential_delay
-from cloudless.coordinator.core.fabric_time import Steadiness
+from cloudless.coordinator.core.fabric_time import ClockStability
 from cloudless.coordinator.core.failing import CRASH_LOOP
 from cloudless.coordinator.core.state import State, spec_of_generation
 from cloudless.coordinator.volumes.core.transfers import awaits_move
@@ -39,7 +39,7 @@ class Deadlines:
     """Collects the earliest time at which a decision may change without any event."""
 
     now_ms: int
-    steadiness: Steadiness = Steadiness()  # of the clock that gave `now_ms`
+    steadiness: ClockStability = ClockStability()  # of the clock that gave `now_ms`
     earliest_ms: int | None = None
 
     def passed(self, at_ms: int) -> bool:
@@ -60,7 +60,7 @@ class Deadlines:
         """Whether a wait from this stamp is over, and stays over while the clock runs on."""
         return max(stamp_ms, self.steadiness.corrected(stamp_ms, now_ms=self.now_ms)) + wait_ms <= self.now_ms
 
-    def anew(self, stamp_ms: int) -> int:
+    def restamped(self, stamp_ms: int) -> int:
         """The corrected value to store for a timestamp from a wrong clock. A later leader has not seen the jump, so its
         deadline or pause would otherwise end early or never. The timestamp stays unchanged if the corrected one would
         still look like a time before the jump: each reconcile would then advance it and restart the wait."""
@@ -69,7 +69,7 @@ class Deadlines:
 
 
 @dataclass(slots=True)
-class Census:
+class ReplicaGroups:
     """Each replica of the workload is in exactly one of the lists; each list is ordered by id."""
 
     lost: list[Replica] = field(default_factory=list)  # on a lost node; to be marked as lost
@@ -100,7 +100,7 @@ class Census:
         return sum(replica.generation == generation for replica in done)
 
 
-def take(state: State, record: WorkloadRecord, deadlines: Deadlines) -> Census:
+def group_replicas(state: State, record: WorkloadRecord, deadlines: Deadlines) -> ReplicaGroups:
     with _index.partition(
         state,
         (record.metadata.namespace, record.metadata.name),
@@ -109,33 +109,33 @@ def take(state: State, record: WorkloadRecord, deadlines: Deadlines) -> Census:
         now_ms=deadlines.now_ms,
     ) as found:
         steady, others = list(found.steady), found.others
-        census = Census(ready=set(found.ready), available=set(found.ready))
-        census.own = OwnReplicas(record.generation, dict(found.by_node), others)
+        groups = ReplicaGroups(ready=set(found.ready), available=set(found.ready))
+        groups.own = OwnReplicas(record.generation, dict(found.by_node), others)
     for replica in others:
         node = state.nodes.get(replica.node_id)
         if replica.status.phase is ReplicaPhase.LOST:
-            census.given_up.append(replica)
+            groups.given_up.append(replica)
         elif replica.finished and not replica.stopping:
-            census.succeeded.append(replica)  # even on a lost node: its work is done
+            groups.succeeded.append(replica)  # even on a lost node: its work is done
         elif node is not None and node.state is NodeState.LOST:
-            census.lost.append(replica)
+            groups.lost.append(replica)
         elif replica.stopping:
-            census.stopping.append(replica)
+            groups.stopping.append(replica)
         elif node is None:
             current = replica.generation == record.generation
-            (census.pending if current else census.outdated_pending).append(replica)
+            (groups.pending if current else groups.outdated_pending).append(replica)
         else:
-            _placed(census, replica, node, state, record, deadlines)
+            _placed(groups, replica, node, state, record, deadlines)
     # Only beside a healthy older version: a program that exits regularly in every version must remain updatable.
-    older = (*census.outdated, *census.outdated_leaving)
-    if any(replica.id in census.ready and replica.status.reason != CRASH_LOOP for replica in older):
-        census.available -= {r.id for r in census.current if r.id in census.available and _is_unproven(r, deadlines)}
-    successors = [replica for replica in census.current if replica.replaces]
-    for replica in census.current:
+    older = (*groups.outdated, *groups.outdated_leaving)
+    if any(replica.id in groups.ready and replica.status.reason != CRASH_LOOP for replica in older):
+        groups.available -= {r.id for r in groups.current if r.id in groups.available and _is_unproven(r, deadlines)}
+    successors = [replica for replica in groups.current if replica.replaces]
+    for replica in groups.current:
         insort(steady, replica, key=attrgetter("id"))
-    census.current = steady
-    _follow_moves(census, successors)
-    return census
+    groups.current = steady
+    _follow_moves(groups, successors)
+    return groups
 
 
 def _is_steady(replica: Replica, state: State, record: WorkloadRecord, deadlines: Deadlines) -> bool:
@@ -165,17 +165,17 @@ def _is_unproven(ready: Replica, deadlines: Deadlines) -> bool:
     return restarted and not deadlines.passed(deadlines.since(ready.phase_since_ms) + RESTARTED_READY_MS)
 
 
-def _follow_moves(census: Census, successors: list[Replica]) -> None:
+def _follow_moves(groups: ReplicaGroups, successors: list[Replica]) -> None:
     """A replica counts as leaving while its successor is active. If the successor fails or is removed, the replica
     simply counts as current again."""
     if not successors:
         return
-    staying = {replica.id for replica in census.current}
-    census.moves = {r.replaces: r for r in successors if r.replaces in staying}
-    if census.moves:
-        moved = [r for r in census.current if r.id in census.moves]
-        census.current = [r for r in census.current if r.id not in census.moves]
-        census.leaving = sorted((*census.leaving, *moved), key=lambda r: r.id)
+    staying = {replica.id for replica in groups.current}
+    groups.moves = {r.replaces: r for r in successors if r.replaces in staying}
+    if groups.moves:
+        moved = [r for r in groups.current if r.id in groups.moves]
+        groups.current = [r for r in groups.current if r.id not in groups.moves]
+        groups.leaving = sorted((*groups.leaving, *moved), key=lambda r: r.id)
 
 
 def is_past_grace(node: Node, state: State, spec: WorkloadSpec, deadlines: Deadlines) -> bool:
@@ -188,37 +188,37 @@ def is_past_grace(node: Node, state: State, spec: WorkloadSpec, deadlines: Deadl
 
 
 def _placed(
-    census: Census, replica: Replica, node: Node, state: State, record: WorkloadRecord, deadlines: Deadlines
+    groups: ReplicaGroups, replica: Replica, node: Node, state: State, record: WorkloadRecord, deadlines: Deadlines
 ) -> None:
     phase = replica.status.phase
     outdated = replica.generation != record.generation
     if phase is ReplicaPhase.FAILED:
         if may_retry(replica, record, deadlines):
-            census.failed.append(replica)
+            groups.failed.append(replica)
         else:
-            (census.outdated_backing_off if outdated else census.backing_off).append(replica)
+            (groups.outdated_backing_off if outdated else groups.backing_off).append(replica)
         return
     if phase is ReplicaPhase.SUCCEEDED:
-        census.succeeded.append(replica)
+        groups.succeeded.append(replica)
         return
     if node.state is not NodeState.READY:
-        census.unsettled.add(replica.id)
+        groups.unsettled.add(replica.id)
         if is_past_grace(node, state, record.spec, deadlines):
-            census.away.append(replica)
+            groups.away.append(replica)
             return
     elif replica.assigned_at_ms < node.state_since_ms and not deadlines.passed(
         deadlines.since(node.state_since_ms) + SETTLE_MS
     ):
-        census.unsettled.add(replica.id)
+        groups.unsettled.add(replica.id)
     elif phase is ReplicaPhase.READY:
-        census.ready.add(replica.id)
+        groups.ready.add(replica.id)
         if deadlines.passed(deadlines.since(replica.phase_since_ms) + record.spec.rollout.min_ready_ms):
-            census.available.add(replica.id)
+            groups.available.add(replica.id)
     spec = spec_of_generation(record, replica.generation) or record.spec
     if must_leave(node, spec) and (evicts(node, spec) or not awaits_move(state, replica)):
-        (census.outdated_leaving if outdated else census.leaving).append(replica)
+        (groups.outdated_leaving if outdated else groups.leaving).append(replica)
     else:
-        (census.outdated if outdated else census.current).append(replica)
+        (groups.outdated if outdated else groups.current).append(replica)
 
 
 def owner_evicts(node: Node) -> bool:

@@ -16,7 +16,7 @@ from typing import Final
 
 from cloudless.coordinator.core import versions
 from cloudless.coordinator.workloads.core.reconcile.dependencies import WAITS
-from cloudless.coordinator.workloads.core.reconcile.plan_builder import Draft
+from cloudless.coordinator.workloads.core.reconcile.plan_builder import PlanBuilder
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.coordinator.workloads.core.records import rollouts
 from cloudless.core.model import ReplicaPhase, RolloutPhase, RolloutProgress, WorkloadRecord, WorkloadRevision
@@ -25,12 +25,12 @@ from cloudless.core.spec import MANUAL, CanaryStep, Rollout, RolloutStrategy
 
 SCHEMA: Final = 3  # the log schema that introduced rollouts
 _NOTED_EVERY_MS: Final = 1_000  # progress is recorded at most this often
-_SAID_MAX: Final = 200  # characters
+_REASON_MAX: Final = 200  # characters
 _WAITING: Final = (RolloutPhase.PAUSED, RolloutPhase.AWAITING_PROMOTION)
 
 
 @dataclass(frozen=True, slots=True)
-class Course:
+class RolloutPosition:
     """A rollout's current position. `stable` is the revision in which replicas of older generations are recreated
     meanwhile, if any. `rolls_back`: this plan abandons the generation."""
 
@@ -45,47 +45,51 @@ class Course:
         return (self.progress.paused or self.waits) and self.stable is not None
 
 
-def follow(draft: Draft, deadlines: Deadlines, *, desired: int, available: int, outdated: int) -> Course:
-    """Advances the rollout to match the replicas, and records its progress in the draft.
+def advance_rollout(
+    builder: PlanBuilder, deadlines: Deadlines, *, desired: int, available: int, outdated: int
+) -> RolloutPosition:
+    """Advances the rollout to match the replicas, and records its progress in the builder.
 
     `desired` is the wanted replica count, `available` the available replicas of the current generation, and `outdated`
     those of older generations that are not stopping yet. While an older coordinator is a member, no progress is
     recorded, so there are no deadlines, steps or automatic rollbacks.
     """
-    record = draft.record
-    if versions.schema_of_all(draft.state) < SCHEMA:
-        return Course(RolloutProgress(generation=record.generation, phase=RolloutPhase.PROGRESSING))
+    record = builder.record
+    if versions.schema_of_all(builder.state) < SCHEMA:
+        return RolloutPosition(RolloutProgress(generation=record.generation, phase=RolloutPhase.PROGRESSING))
     unknown = record.rollout is None
-    replicas = draft.state.replicas_of(record.metadata.namespace, record.metadata.name) if unknown else ()
-    before = rollouts.progress_of(record, replicas, now_ms=draft.now_ms)
+    replicas = builder.state.replicas_of(record.metadata.namespace, record.metadata.name) if unknown else ()
+    before = rollouts.progress_of(record, replicas, now_ms=builder.now_ms)
     if unknown and desired == 0 and not replicas:
-        return Course(before)  # a workload that never ran needs no record
-    if draft.waits and desired:
-        waiting = before if before.paused else replace(before, message=draft.waits)
-        draft.note_rollout(waiting)
-        return Course(waiting, rollouts.stable_revision(record, waiting), waits=True)
+        return RolloutPosition(before)  # a workload that never ran needs no record
+    if builder.waits and desired:
+        waiting = before if before.paused else replace(before, message=builder.waits)
+        builder.note_rollout(waiting)
+        return RolloutPosition(waiting, rollouts.stable_revision(record, waiting), waits=True)
     if before.message.startswith(WAITS):
-        before = replace(before, progressed_at_ms=draft.now_ms, message="")  # the deadline runs from here
-    available += draft.census.completed(record.generation)
+        before = replace(before, progressed_at_ms=builder.now_ms, message="")  # the deadline runs from here
+    available += builder.groups.completed(record.generation)
     progress, rolls_back = _advanced(record, before, deadlines, desired=desired, available=available, outdated=outdated)
     if progress.message != before.message and (rolls_back or progress.phase is RolloutPhase.FAILED):
-        progress = replace(progress, message=progress.message + _said_by_one(draft))
+        progress = replace(progress, message=progress.message + _unready_suffix(builder))
     if rolls_back or before is not record.rollout or progress != before:
-        draft.note_rollout(progress, roll_back=rolls_back)
+        builder.note_rollout(progress, roll_back=rolls_back)
     if record.spec.restart_policy.keep_finished and not progress.paused:
-        return Course(progress, None, rolls_back)  # restoring the old version would repeat work that it has finished
-    return Course(progress, rollouts.stable_revision(record, progress), rolls_back)
+        return RolloutPosition(
+            progress, None, rolls_back
+        )  # restoring the old version would repeat work that it has finished
+    return RolloutPosition(progress, rollouts.stable_revision(record, progress), rolls_back)
 
 
-def _said_by_one(draft: Draft) -> str:
+def _unready_suffix(builder: PlanBuilder) -> str:
     """A message suffix with the reason why one new replica is not ready. The replica may be gone when a user looks."""
-    record = draft.record
-    for replica in draft.state.replicas_of(record.metadata.namespace, record.metadata.name):
+    record = builder.record
+    for replica in builder.state.replicas_of(record.metadata.namespace, record.metadata.name):
         status = replica.status
         if replica.generation == record.generation and not replica.stopping and status.phase is not ReplicaPhase.READY:
             said = (status.message or status.reason) if replica.node_id else replica.placement.summary
             if said:
-                return f"; {replica.id}: {said[:_SAID_MAX]}"
+                return f"; {replica.id}: {said[:_REASON_MAX]}"
     return ""
 
 
@@ -126,8 +130,8 @@ def _advanced(
 def _restamped(progress: RolloutProgress, deadlines: Deadlines) -> RolloutProgress:
     return replace(
         progress,
-        progressed_at_ms=deadlines.anew(progress.progressed_at_ms),
-        step_since_ms=deadlines.anew(progress.step_since_ms),
+        progressed_at_ms=deadlines.restamped(progress.progressed_at_ms),
+        step_since_ms=deadlines.restamped(progress.step_since_ms),
     )
 
 
@@ -150,18 +154,18 @@ def _overdue(record: WorkloadRecord, progress: RolloutProgress, deadlines: Deadl
     """Fails the rollout if its deadline has passed. Returns the progress, and whether to roll back."""
     deadline_ms = record.spec.rollout.progress_deadline_ms
     if not deadline_ms or progress.phase in (RolloutPhase.ROLLED_BACK, RolloutPhase.FAILED):
-        back = _goes_back(record, progress) and progress.phase is RolloutPhase.FAILED
+        back = _rolls_back(record, progress) and progress.phase is RolloutPhase.FAILED
         return progress, back
     if not deadlines.passed(deadlines.since(progress.progressed_at_ms) + deadline_ms):
         return progress, False
     why = f"no new replica became available for {_duration(deadline_ms)}"
-    if _goes_back(record, progress):
+    if _rolls_back(record, progress):
         return replace(progress, message=why), True
     told = why if rollouts.stable_revision(record, progress) is None else f"{why}; the version before goes on serving"
     return replace(progress, phase=RolloutPhase.FAILED, message=told), False
 
 
-def _goes_back(record: WorkloadRecord, progress: RolloutProgress) -> bool:
+def _rolls_back(record: WorkloadRecord, progress: RolloutProgress) -> bool:
     return record.spec.rollout.auto_rollback and rollouts.stable_revision(record, progress) is not None
 
 
@@ -190,7 +194,7 @@ def step_of(rollout: Rollout, progress: RolloutProgress) -> CanaryStep | None:
     return steps[progress.step] if 0 <= progress.step < len(steps) else None
 
 
-def weighed(step: CanaryStep, desired: int) -> int:
+def canary_replicas(step: CanaryStep, desired: int) -> int:
     """How many of `desired` replicas are new at this step: its percentage, rounded up."""
     return -(-step.weight * desired // 100)
 
@@ -200,7 +204,7 @@ def _stepped(
 ) -> RolloutProgress:
     now_ms = deadlines.now_ms
     while (step := step_of(record.spec.rollout, progress)) is not None:
-        reached = available >= weighed(step, desired)
+        reached = available >= canary_replicas(step, desired)
         if not progress.step_since_ms:
             if not reached:
                 return progress

@@ -7,10 +7,10 @@ from functools import cached_property
 from heapq import heapify, heappop, heappush
 from typing import Final
 
-from cloudless.coordinator.workloads.core.reconcile.plan_builder import ENTRIES_MAX, Draft
+from cloudless.coordinator.workloads.core.reconcile.plan_builder import ENTRIES_MAX, PlanBuilder
 from cloudless.coordinator.workloads.core.reconcile.rebalance import note_success
-from cloudless.coordinator.workloads.core.reconcile.replica_groups import Census, Deadlines, owner_evicts
-from cloudless.coordinator.workloads.core.reconcile.rollout import Course
+from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines, ReplicaGroups, owner_evicts
+from cloudless.coordinator.workloads.core.reconcile.rollout import RolloutPosition
 from cloudless.coordinator.workloads.core.reconcile.targets import Targets
 from cloudless.core.model import NodeState, Replica, ReplicaPhase
 from cloudless.core.replacing import replace
@@ -24,7 +24,7 @@ _FAILURES_BEFORE: Final = 2  # as many failures as an agent needs to report a cr
 _CRASHES: Final = "the version before crashes again and again where this one needs room; there is no way back to it"
 
 
-class Serving:
+class AvailableReplicas:
     """The serving replicas while a plan is built, excluding those that it stops.
 
     A replica of the current generation counts once it is available, and an outgoing one while it is ready. So nothing
@@ -32,23 +32,23 @@ class Serving:
     stopped only if enough others are ready.
     """
 
-    def __init__(self, census: Census) -> None:
-        self._census = census
+    def __init__(self, groups: ReplicaGroups) -> None:
+        self._groups = groups
 
     # Most plans stop nothing, and need neither set.
 
     @cached_property
     def _ids(self) -> set[str]:
         going = self._going()
-        return (self._census.available - going) | (self._census.ready & going)
+        return (self._groups.available - going) | (self._groups.ready & going)
 
     @cached_property
     def _only_ready(self) -> set[str]:
-        return self._census.ready - self._census.available - self._going()
+        return self._groups.ready - self._groups.available - self._going()
 
     def _going(self) -> set[str]:
-        census = self._census
-        return {r.id for r in (*census.outdated, *census.outdated_leaving, *census.leaving)}
+        groups = self._groups
+        return {r.id for r in (*groups.outdated, *groups.outdated_leaving, *groups.leaving)}
 
     def __contains__(self, replica: Replica) -> bool:
         return replica.id in self._ids
@@ -67,25 +67,27 @@ class Serving:
         self._only_ready.discard(replica.id)
 
 
-def remove_surplus(draft: Draft, serving: Serving, held: list[Replica], surplus: int, *, floor: int) -> None:
+def remove_surplus(
+    builder: PlanBuilder, serving: AvailableReplicas, held: list[Replica], surplus: int, *, floor: int
+) -> None:
     """Stops the least useful replicas first: pending, then terminated, then unready ones. Removes them from `held`.
 
     The reconnect rule breaks ties if one of them is on a node that has returned. Otherwise the newest replica on the
     fullest node is stopped.
     """
-    census = draft.census
-    pending = sorted(census.pending, key=lambda r: (r.created_at_ms, r.id), reverse=True)
+    groups = builder.groups
+    pending = sorted(groups.pending, key=lambda r: (r.created_at_ms, r.id), reverse=True)
     for replica in pending[:surplus]:
-        draft.stop(replica, "Surplus")
+        builder.stop(replica, "Surplus")
     surplus -= min(surplus, len(pending))
     if surplus == 0:
         return
-    if any(r.id in census.unsettled and _node_is_ready(draft, r) for r in held):
+    if any(r.id in groups.unsettled and _node_is_ready(builder, r) for r in held):
         return  # a replica that has just returned may be the copy to keep, so wait for its report
     on_node = Counter(r.node_id for r in held)
-    since_ms = {r.id: draft.state.nodes[r.node_id].state_since_ms for r in held}
+    since_ms = {r.id: builder.state.nodes[r.node_id].state_since_ms for r in held}
     returned = {r.id for r in held if r.assigned_at_ms < since_ms[r.id]}  # their node went away and came back
-    keep_newest = bool(returned) and draft.record.spec.disruption.on_reconnect is ReconnectRule.KEEP_NEWEST
+    keep_newest = bool(returned) and builder.record.spec.disruption.on_reconnect is ReconnectRule.KEEP_NEWEST
 
     def usefulness(replica: Replica) -> tuple[int, int, int, int, str]:
         if replica.finished and replica.status.phase is ReplicaPhase.SUCCEEDED:
@@ -93,7 +95,7 @@ def remove_surplus(draft: Draft, serving: Serving, held: list[Replica], surplus:
         elif replica.status.phase in (ReplicaPhase.FAILED, ReplicaPhase.SUCCEEDED):
             rank = 0
         else:
-            rank = 3 if replica.id in census.available else 2 if replica.id in census.ready else 1
+            rank = 3 if replica.id in groups.available else 2 if replica.id in groups.ready else 1
         age = replica.assigned_at_ms if keep_newest else -replica.assigned_at_ms
         # With KeepNewest, stop the copy that returned last, and never one whose node stayed connected.
         back = -since_ms[replica.id] if keep_newest and replica.id in returned else 0
@@ -116,49 +118,51 @@ def remove_surplus(draft: Draft, serving: Serving, held: list[Replica], surplus:
         gone.add(victim.id)
         on_node[victim.node_id] -= 1
         serving.without(victim)
-        draft.stop(victim, "Surplus")
+        builder.stop(victim, "Surplus")
     held[:] = [replica for replica in held if replica.id not in gone]
 
 
-def _node_is_ready(draft: Draft, replica: Replica) -> bool:
-    node = draft.state.nodes.get(replica.node_id)
+def _node_is_ready(builder: PlanBuilder, replica: Replica) -> bool:
+    node = builder.state.nodes.get(replica.node_id)
     return node is not None and node.state is NodeState.READY
 
 
-def retire(draft: Draft, course: Course, aim: Targets, serving: Serving, old: list[Replica]) -> None:
+def retire(
+    builder: PlanBuilder, position: RolloutPosition, target: Targets, serving: AvailableReplicas, old: list[Replica]
+) -> None:
     """Stops surplus replicas of older generations. Unready ones go first, keeping only as many as would be restored.
     Ready ones follow, as far as the availability floor allows."""
-    census = draft.census
-    stable = course.stable.generation if course.stable is not None else 0
+    groups = builder.groups
+    stable = position.stable.generation if position.stable is not None else 0
     left = len(old)
     # The version that is known to work goes last, and of each version the newest replica goes first.
     order = sorted(old, key=lambda r: (r.generation == stable, r.generation, -r.assigned_at_ms, r.id))
     for replica in order:
-        idle = replica.id not in census.ready and replica.id not in census.unsettled
-        if idle and left > max(aim.keep, aim.old):
-            draft.stop(replica, "Replaced")
+        idle = replica.id not in groups.ready and replica.id not in groups.unsettled
+        if idle and left > max(target.keep, target.old):
+            builder.stop(replica, "Replaced")
             left -= 1
-    left -= sum(replica.id in census.unsettled for replica in old)  # replicas that may not come back do not count
+    left -= sum(replica.id in groups.unsettled for replica in old)  # replicas that may not come back do not count
     for replica in order:
         # Keep replicas that would be restored at once, even while others that are leaving their node still serve.
-        enough = left > max(aim.keep, aim.old)
-        if enough and replica.id in census.ready and serving.may_lose(replica, floor=aim.floor):
-            draft.stop(replica, "Replaced")
+        enough = left > max(target.keep, target.old)
+        if enough and replica.id in groups.ready and serving.may_lose(replica, floor=target.floor):
+            builder.stop(replica, "Replaced")
             serving.without(replica)
             left -= 1
 
 
-def let_go_of_what_crashes(draft: Draft, course: Course) -> None:
+def abandon_crashing_version(builder: PlanBuilder, position: RolloutPosition) -> None:
     """Stops treating the old version as stable if it crashes on every node, and holds the capacity that the new version
     waits for, so that the plan is stuck. Its replicas are then stopped like any unready ones. A rollback is no longer
     possible, but it would only have restored the crashing version."""
-    census = draft.census
-    waits = any(replica.placement.summary for replica in census.pending)
-    if course.stable is None or course.holds or not waits or census.stopping or draft.acts:
+    groups = builder.groups
+    waits = any(replica.placement.summary for replica in groups.pending)
+    if position.stable is None or position.holds or not waits or groups.stopping or builder.acts:
         return
-    left = (*census.outdated, *census.outdated_leaving, *census.outdated_backing_off)
-    if left and all(_crashes(replica) and replica.id not in census.unsettled for replica in left):
-        draft.note_rollout(replace(course.progress, stable_generation=0, message=_CRASHES))
+    left = (*groups.outdated, *groups.outdated_leaving, *groups.outdated_backing_off)
+    if left and all(_crashes(replica) and replica.id not in groups.unsettled for replica in left):
+        builder.note_rollout(replace(position.progress, stable_generation=0, message=_CRASHES))
 
 
 def _crashes(replica: Replica) -> bool:
@@ -167,62 +171,62 @@ def _crashes(replica: Replica) -> bool:
     return replica.attempt >= _FAILURES_BEFORE if ended else replica.status.reason == _CRASH_LOOP
 
 
-def release(draft: Draft, deadlines: Deadlines, aim: Targets, serving: Serving) -> None:
+def release(builder: PlanBuilder, deadlines: Deadlines, target: Targets, serving: AvailableReplicas) -> None:
     """Stops replicas that leave their node, as far as enough others are available.
 
     A drain waits for each replica's replacement. If there is no capacity for one, it continues after
     `DRAIN_PATIENCE_MS`, down to `minAvailable`. An owner's eviction does not wait, because the device stops the
     replicas anyway. During a rollout, a drain may reduce availability as far as the rollout may.
     """
-    census, record = draft.census, draft.record
+    groups, record = builder.groups, builder.record
     desired = record.spec.replicas
     least = min(desired, max(0, record.spec.rollout.min_available))
     # Replicas that keep failing or have finished do not hold up a drain, except for `minAvailable`.
-    floor = max(least, desired - len(census.backing_off) - sum(replica.finished for replica in census.succeeded))
-    if census.outdated or census.outdated_leaving:
-        floor = min(floor, aim.floor)
-    nowhere = _without_room(draft)
+    floor = max(least, desired - len(groups.backing_off) - sum(replica.finished for replica in groups.succeeded))
+    if groups.outdated or groups.outdated_leaving:
+        floor = min(floor, target.floor)
+    nowhere = _unschedulable(builder)
     waited_since_ms = min((deadlines.since(replica.phase_since_ms) for replica in nowhere), default=deadlines.now_ms)
     patient = not nowhere or not deadlines.passed(waited_since_ms + DRAIN_PATIENCE_MS)
-    for replica in (*census.outdated_leaving, *census.leaving):
-        if replica.id in census.moves:
+    for replica in (*groups.outdated_leaving, *groups.leaving):
+        if replica.id in groups.moves:
             continue
-        if replica.id not in census.ready:
-            if replica.id not in census.unsettled:
-                draft.stop(replica, why(draft, replica))  # it is not serving
+        if replica.id not in groups.ready:
+            if replica.id not in groups.unsettled:
+                builder.stop(replica, stop_reason(builder, replica))  # it is not serving
             continue
-        node = draft.state.nodes.get(replica.node_id)
+        node = builder.state.nodes.get(replica.node_id)
         waits = patient and not (nowhere and node is not None and owner_evicts(node))
         spared = serving.may_lose(replica, floor=floor if waits else min(floor, least))
-        if spared and draft.stop(replica, why(draft, replica)):
+        if spared and builder.stop(replica, stop_reason(builder, replica)):
             serving.without(replica)
-    _release_moved(draft, serving, floor=floor)
+    _release_moved(builder, serving, floor=floor)
 
 
-def _release_moved(draft: Draft, serving: Serving, *, floor: int) -> None:
+def _release_moved(builder: PlanBuilder, serving: AvailableReplicas, *, floor: int) -> None:
     """Stops replicas whose successor on a better node is available. Moves are not urgent, so nothing else stops
     them."""
-    census = draft.census
-    for replica in census.leaving:
-        successor = census.moves.get(replica.id)
-        if successor is None or successor.id not in census.available or replica.id in census.unsettled:
+    groups = builder.groups
+    for replica in groups.leaving:
+        successor = groups.moves.get(replica.id)
+        if successor is None or successor.id not in groups.available or replica.id in groups.unsettled:
             continue
-        if serving.may_lose(replica, floor=floor) and draft.stop(replica, why(draft, replica)):
+        if serving.may_lose(replica, floor=floor) and builder.stop(replica, stop_reason(builder, replica)):
             serving.without(replica)
-            note_success(draft)
+            note_success(builder)
 
 
-def _without_room(draft: Draft) -> list[Replica]:
+def _unschedulable(builder: PlanBuilder) -> list[Replica]:
     """The replacements that the scheduler could not place."""
-    waiting = (*draft.census.pending, *draft.census.outdated_pending)
+    waiting = (*builder.groups.pending, *builder.groups.outdated_pending)
     return [replica for replica in waiting if replica.placement.summary]
 
 
-def why(draft: Draft, replica: Replica) -> str:
+def stop_reason(builder: PlanBuilder, replica: Replica) -> str:
     """The CamelCase stop reason for an outgoing replica."""
-    node = draft.state.nodes.get(replica.node_id)
+    node = builder.state.nodes.get(replica.node_id)
     if node is not None and node.draining:
         return "NodeDraining"
-    if replica.generation != draft.record.generation:
+    if replica.generation != builder.record.generation:
         return "Replaced"
-    return REBALANCED if replica.id in draft.census.moves else "Evicted"
+    return REBALANCED if replica.id in builder.groups.moves else "Evicted"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from cloudless.coordinator.core.state import spec_of_generation
 from cloudless.coordinator.volumes.core.inventory import has_volumes
 from cloudless.coordinator.workloads.core.reconcile.ordinals import plan_ordinals
-from cloudless.coordinator.workloads.core.reconcile.plan_builder import Draft
+from cloudless.coordinator.workloads.core.reconcile.plan_builder import PlanBuilder
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines
 from cloudless.coordinator.workloads.core.reconcile.service import plan_service
 from cloudless.core.model import WorkloadRecord
@@ -19,15 +19,15 @@ def is_stateful(record: WorkloadRecord) -> bool:
     return any(spec and (spec.ordinals is not None or has_volumes(spec)) for spec in (record.spec, stable))
 
 
-def plan_stateful(draft: Draft, deadlines: Deadlines) -> None:
+def plan_stateful(builder: PlanBuilder, deadlines: Deadlines) -> None:
     """Without ordinals, the service is recreated whatever its strategy, and waits for an unreachable node."""
-    record, census = draft.record, draft.census
+    record, groups = builder.record, builder.groups
     if record.spec.ordinals is not None:
-        plan_ordinals(draft, deadlines, record.spec.ordinals)
+        plan_ordinals(builder, deadlines, record.spec.ordinals)
         return
-    for replica in census.away:
-        (census.current if replica.generation == record.generation else census.outdated).append(replica)
-    census.away = []
+    for replica in groups.away:
+        (groups.current if replica.generation == record.generation else groups.outdated).append(replica)
+    groups.away = []
     rollout = replace(record.spec.rollout, strategy=RolloutStrategy.RECREATE, min_available=0, canary=None)
-    draft.record = replace(record, spec=replace(record.spec, rollout=rollout))
-    plan_service(draft, deadlines, rebalancing=False)
+    builder.record = replace(record, spec=replace(record.spec, rollout=rollout))
+    plan_service(builder, deadlines, rebalancing=False)

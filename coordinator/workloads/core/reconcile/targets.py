@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from cloudless.coordinator.workloads.core.reconcile.rollout import Course, step_of, stepwise, weighed
+from cloudless.coordinator.workloads.core.reconcile.rollout import RolloutPosition, canary_replicas, step_of, stepwise
 from cloudless.core.model import WorkloadRecord
 from cloudless.core.spec import Rollout, RolloutStrategy
 
@@ -34,13 +34,15 @@ def bounds(rollout: Rollout, desired: int) -> tuple[int, int]:
     return surge, floor
 
 
-def targets(record: WorkloadRecord, course: Course, *, held: int, gone: int, old: int, available: int) -> Targets:
+def targets(
+    record: WorkloadRecord, position: RolloutPosition, *, held: int, gone: int, old: int, available: int
+) -> Targets:
     """`held` is how many replicas of the present generation there are (placed, pending or to be tried again), `gone`
     how many of it were lost and are not replaced yet, and `available` how many have served for long enough. `old` is
     how many of older generations there are."""
     rollout, desired = record.spec.rollout, record.spec.replicas
     surge, floor = bounds(rollout, desired)
-    stable = course.stable
+    stable = position.stable
     if stable is None or desired == 0:
         return Targets(new=desired, old=0, keep=0, total=desired + surge, floor=floor)
     # Restore lost replicas in the stable version until the new one serves in their place, but only up to that version's
@@ -50,17 +52,17 @@ def targets(record: WorkloadRecord, course: Course, *, held: int, gone: int, old
     total = desired + surge
     if colours:
         total = max(total, 2 * desired)
-    if course.holds:
+    if position.holds:
         # Replace each failed replica in its own generation, without increasing the number of new ones. In blue-green,
         # each set is complete on its own, and the old one is no longer restored after promotion.
         new = min(held + gone, desired) if colours else min(max(held, min(held + gone, desired - old)), desired)
-        kept = desired if colours and not course.progress.promoted else desired - new
+        kept = desired if colours and not position.progress.promoted else desired - new
         return Targets(new=new, old=kept, keep=max(0, total - new), total=total, floor=floor)
-    step = step_of(rollout, course.progress)
-    if stepwise(record, course.progress) and step is not None:
-        new = weighed(step, desired)
+    step = step_of(rollout, position.progress)
+    if stepwise(record, position.progress) and step is not None:
+        new = canary_replicas(step, desired)
         return Targets(new=new, old=max(desired - new, restored), keep=desired - new, total=total, floor=floor)
-    if colours and not course.progress.promoted:
+    if colours and not position.progress.promoted:
         return Targets(new=desired, old=desired, keep=desired, total=total, floor=floor)
     if colours and available < desired:
         return Targets(new=desired, old=restored, keep=desired, total=total, floor=floor)

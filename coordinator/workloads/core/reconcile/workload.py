@@ -7,13 +7,13 @@ from dataclasses import dataclass
 from typing import Final
 
 from cloudless.coordinator.core.commands import ApplyPlan, Command
-from cloudless.coordinator.core.fabric_time import Steadiness
+from cloudless.coordinator.core.fabric_time import ClockStability
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.workloads.core.reconcile import replica_groups as censuses
+from cloudless.coordinator.workloads.core.reconcile import replica_groups
 from cloudless.coordinator.workloads.core.reconcile.dependencies import waits_for
 from cloudless.coordinator.workloads.core.reconcile.image_volumes import amendment
 from cloudless.coordinator.workloads.core.reconcile.jobs import plan_runs
-from cloudless.coordinator.workloads.core.reconcile.plan_builder import Draft
+from cloudless.coordinator.workloads.core.reconcile.plan_builder import PlanBuilder
 from cloudless.coordinator.workloads.core.reconcile.service import plan_service
 from cloudless.coordinator.workloads.core.reconcile.stateful import is_stateful, plan_stateful
 from cloudless.coordinator.workloads.core.reconcile.system import plan_system
@@ -24,9 +24,9 @@ from cloudless.core.spec import WorkloadType
 
 # A replica that waits for a device's memory or disk pressure to end is retried after this fraction (1/n) of its wait so
 # far.
-_EASED_PART: Final = 4
-_EASED_MS_MIN: Final = 5_000
-_EASED_MS_MAX: Final = 60_000
+_PRESSURE_POLL_DIVISOR: Final = 4
+_PRESSURE_POLL_MS_MIN: Final = 5_000
+_PRESSURE_POLL_MS_MAX: Final = 60_000
 _BUDGET_POLL_MS: Final = 1_000  # a budget also counts the replicas of other workloads, whose changes mark only those
 
 
@@ -52,7 +52,7 @@ def reconcile(
     id_seed: int,
     rebalancing: bool = True,
     dry_run: bool = False,
-    steadiness: Steadiness = Steadiness(),  # noqa: B008 (frozen)
+    steadiness: ClockStability = ClockStability(),  # noqa: B008 (frozen)
 ) -> Plan:
     """Plans the next step towards the workload's desired state. The plan is empty if there is nothing to do.
 
@@ -68,35 +68,40 @@ def reconcile(
         return Plan()
     if (amended := amendment(state, record)) is not None:
         return Plan((amended,))
-    deadlines = censuses.Deadlines(now_ms, steadiness)
-    census = censuses.take(state, record, deadlines)
+    deadlines = replica_groups.Deadlines(now_ms, steadiness)
+    groups = replica_groups.group_replicas(state, record, deadlines)
     waits = waits_for(state, record, assume_success=dry_run)
-    draft = Draft(state, record, census, weights=weights, usage=usage, now_ms=now_ms, id_seed=id_seed, waits=waits)
-    draft.give_up(replica for replica in census.lost if not is_result(replica))
+    builder = PlanBuilder(
+        state, record, groups, weights=weights, usage=usage, now_ms=now_ms, id_seed=id_seed, waits=waits
+    )
+    builder.mark_lost(replica for replica in groups.lost if not is_result(replica))
     if record.deleting:
-        draft.give_up(census.given_up)
+        builder.mark_lost(groups.given_up)
     elif record.spec.type is WorkloadType.SYSTEM:
-        plan_system(draft, deadlines)
+        plan_system(builder, deadlines)
     elif record.spec.type in (WorkloadType.SERVICE, None) and is_stateful(record):
-        plan_stateful(draft, deadlines)
+        plan_stateful(builder, deadlines)
     elif record.spec.type in (WorkloadType.SERVICE, None):
-        plan_service(draft, deadlines, rebalancing=rebalancing)
+        plan_service(builder, deadlines, rebalancing=rebalancing)
     else:
-        plan_runs(draft, deadlines)
-    draft.make_room()
-    _await_ease(census, deadlines)
-    if draft.withheld and not dry_run:
+        plan_runs(builder, deadlines)
+    builder.preempt()
+    _poll_pressure(groups, deadlines)
+    if builder.withheld and not dry_run:
         deadlines.passed(now_ms + _BUDGET_POLL_MS)
-    command = draft.command()
+    command = builder.command()
     empty = ApplyPlan(namespace=namespace, workload=name)
     return Plan(() if command == empty else (command,), deadlines.earliest_ms)
 
 
-def _await_ease(census: censuses.Census, deadlines: censuses.Deadlines) -> None:
+def _poll_pressure(groups: replica_groups.ReplicaGroups, deadlines: replica_groups.Deadlines) -> None:
     """Polls for replicas that are blocked by node pressure. Unlike all other placement inputs, pressure is not in the
     log, so its end triggers no reconcile."""
-    waiting = (*census.pending, *census.outdated_pending)
+    waiting = (*groups.pending, *groups.outdated_pending)
     kept_out = [r for r in waiting if any(rejection.filter == "pressure" for rejection in r.placement.rejections)]
     if kept_out:
         waited_ms = deadlines.now_ms - max(replica.created_at_ms for replica in kept_out)
-        deadlines.passed(deadlines.now_ms + min(max(waited_ms // _EASED_PART, _EASED_MS_MIN), _EASED_MS_MAX))
+        deadlines.passed(
+            deadlines.now_ms
+            + min(max(waited_ms // _PRESSURE_POLL_DIVISOR, _PRESSURE_POLL_MS_MIN), _PRESSURE_POLL_MS_MAX)
+        )

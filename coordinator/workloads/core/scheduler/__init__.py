@@ -1,8 +1,7 @@
 """The scheduler: selects a node for each replica and explains the decision.
 
-`plan.Board` places replicas one by one on a working copy of the nodes. `filters` and `affinity` exclude nodes, `score`
-ranks the rest by the formula of REQ-021, and `rejections` and `explain` produce the decision that is stored with the
-replica.
+`plan.Planner` places replicas one by one on a working copy of the nodes. `filters` and `affinity` exclude nodes,
+`score` ranks the rest, and `rejections` and `explain` produce the decision that is stored with the replica.
 
 All nodes are evaluated at once, on the columns of a `table` that is derived incrementally from an earlier state's.
 `cloudless.testing.scheduler.plain_scheduler` is the node-by-node reference that tests compare this package with.

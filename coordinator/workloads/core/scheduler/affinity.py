@@ -1,7 +1,7 @@
 """Evaluates a replica's affinity, anti-affinity (in both directions) and spread constraints.
 
-`company` counts, per node, the replicas in the state that match each term. The caller aggregates the counts by each
-term's topology key, and updates them as it places replicas.
+`affinity_terms` counts, per node, the replicas in the state that match each term. The caller aggregates the counts by
+each term's topology key, and updates them as it places replicas.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ FULL_WEIGHT: Final = 100
 _EXPRESSIONS_MAX: Final = 200  # characters in a reason
 
 
-class Related(Protocol):
+class WorkloadLookup(Protocol):
     """Where to look workloads up; `Relations` is one."""
 
     def matching(self, namespace: str, labels: dict[str, str], /) -> list[WorkloadKey]: ...
@@ -46,7 +46,7 @@ class Term:
 
 
 @dataclass(slots=True)
-class Company:
+class AffinityTerms:
     """`own` is how many replicas of the workload stay on each node, `failed_on` the nodes where one failed and is still
     there. Preferences come in the order of `terms`. `claimed` are the nodes whose preempted capacity is reserved for
     other workloads."""
@@ -67,14 +67,14 @@ class OwnReplicas:
     others: Sequence[Replica]
 
 
-def company(
+def affinity_terms(
     state: State,
     record: WorkloadRecord,
-    related: Related,
+    related: WorkloadLookup,
     *,
     ignoring: Collection[str],
     counted: OwnReplicas | None = None,
-) -> Company:
+) -> AffinityTerms:
     """`ignoring` are ids of replicas of the workload that are about to be replaced, and do not count. `counted` saves
     a scan of the workload's replicas."""
     name, placement = record.metadata.name, record.spec.placement
@@ -87,11 +87,11 @@ def company(
         terms.append(Term("spread", over, each.required, 1.0, True, Counter(own), reason, skew))
     for term in placement.anti_affinity:
         counts, itself = _counted(state, record, related, term, own, ignoring, claimed)
-        reason = f"anti-affinity: {_who(term, name)} is in the same {term.topology_key}"
+        reason = f"anti-affinity: {_describe_target(term, name)} is in the same {term.topology_key}"
         terms.append(Term("anti_affinity", term.topology_key, term.required, _weight(term), itself, counts, reason))
     for wish in placement.affinity:
         counts, itself = _counted(state, record, related, wish, own, ignoring, {})
-        reason = f"affinity: {_who(wish, name)} is not in the same {wish.topology_key}"
+        reason = f"affinity: {_describe_target(wish, name)} is not in the same {wish.topology_key}"
         terms.append(Term("affinity", wish.topology_key, wish.required, _weight(wish), itself, counts, reason))
     for key, generation, term in related.repulsions(record):
         there = [r for r in _replicas(state, key) if r.generation == generation and _is_there(r)]
@@ -99,7 +99,7 @@ def company(
             counts = Counter(r.node_id for r in there)
             reason = f"anti-affinity: {key[1]} keeps others out of the same {term.topology_key}"
             terms.append(Term("anti_affinity", term.topology_key, True, 1.0, False, counts, reason))
-    return Company(own, failed, terms, claimed)
+    return AffinityTerms(own, failed, terms, claimed)
 
 
 def _own(
@@ -123,7 +123,7 @@ def _own(
 def _counted(
     state: State,
     record: WorkloadRecord,
-    related: Related,
+    related: WorkloadLookup,
     term: Affinity | AntiAffinity,
     own: Counter[str],
     ignoring: Collection[str],
@@ -180,7 +180,7 @@ def _weight(term: Affinity | AntiAffinity) -> float:
     return (term.weight or FULL_WEIGHT) / FULL_WEIGHT
 
 
-def _who(term: Affinity | AntiAffinity, name: str) -> str:
+def _describe_target(term: Affinity | AntiAffinity, name: str) -> str:
     if not by_labels(term):
         return term.workload or name
     conditions = [f"{key}={value}" for key, value in sorted(term.match_labels.items())]

@@ -17,7 +17,7 @@ _NO_ROWS: Final[Ints] = np.empty(0, np.int64)
 ORDER: Final = ("affinity", "anti_affinity", "spread")  # the filters of this kind
 
 
-class Neighbours:
+class DomainCounts:
     """One term during planning: the number of matching replicas in each topology domain."""
 
     def __init__(self, table: NodeTable, term: Term, *, eligible: Ints) -> None:
@@ -78,7 +78,7 @@ class Neighbours:
         return found
 
 
-def judge(terms: Sequence[Neighbours], *, nodes: int) -> Codes:
+def judge(terms: Sequence[DomainCounts], *, nodes: int) -> Codes:
     """For each node, the first of `terms` that it violates, counted from 1; 0 for none."""
     codes = np.zeros(nodes, np.int32)
     for number, each in enumerate(terms, start=1):
@@ -86,7 +86,7 @@ def judge(terms: Sequence[Neighbours], *, nodes: int) -> Codes:
     return codes
 
 
-def verdicts(terms: Sequence[Neighbours], *, nodes: int) -> list[tuple[Verdict, list[Neighbours]]]:
+def verdicts(terms: Sequence[DomainCounts], *, nodes: int) -> list[tuple[Verdict, list[DomainCounts]]]:
     """The verdicts of the required terms, each with its terms."""
     found = []
     for name in ORDER:

@@ -53,7 +53,7 @@ def compact(decision: PlacementDecision) -> PlacementDecision:
     return replace(decision, rejections=kept)
 
 
-class Abridger:
+class DecisionCompactor:
     """Shortens the decisions of one plan, most of which have the rejections of the one before."""
 
     def __init__(self) -> None:

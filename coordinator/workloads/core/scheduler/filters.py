@@ -47,7 +47,7 @@ Check = Callable[[Any], str | None]
 
 
 @dataclass(frozen=True, slots=True)
-class Part:
+class FacetCheck:
     """`check` returns the reason to reject a value of the facet, or None. With `equals`, it rejects every other value
     with the same reason."""
 
@@ -61,12 +61,12 @@ class Filter:
     """A node fails the filter with the reason of the first part that rejects it."""
 
     name: str
-    parts: tuple[Part, ...]
+    parts: tuple[FacetCheck, ...]
 
 
 def static_filters(spec: WorkloadSpec, namespace: str, *, features: Sequence[str] = ()) -> tuple[Filter, ...]:
     """The filters whose answer does not change while replicas are placed. `features` are needed beside the spec's."""
-    pressure = Filter("pressure", (Part(PRESSURE, _pressure),))
+    pressure = Filter("pressure", (FacetCheck(PRESSURE, _pressure),))
     return (*condition_filters(namespace), pressure, *_kind_filters(spec, features))
 
 
@@ -79,9 +79,9 @@ def condition_filters(namespace: str | None) -> tuple[Filter, ...]:
     """The filters for whether a node accepts new work, according to the log. Without a namespace, owners' namespace
     restrictions are ignored."""
     return (
-        Filter("ready", (Part("state", _ready),)),
-        Filter("cordoned", (Part("cordon", _cordoned),)),
-        Filter("owner", (Part("owner", _owner(namespace)),)),
+        Filter("ready", (FacetCheck("state", _ready),)),
+        Filter("cordoned", (FacetCheck("cordon", _cordoned),)),
+        Filter("owner", (FacetCheck("owner", _owner(namespace)),)),
     )
 
 
@@ -92,25 +92,25 @@ def kind_filters(spec: WorkloadSpec) -> tuple[Filter, ...]:
 
 def _kind_filters(spec: WorkloadSpec, features: Sequence[str] = ()) -> Iterator[Filter]:
     placement = spec.placement
-    yield Filter("taints", (Part("taints", _taints(placement.tolerations)),))
+    yield Filter("taints", (FacetCheck("taints", _taints(placement.tolerations)),))
     if placement.node_selector:
         wanted = sorted(placement.node_selector.items())
-        yield Filter("selector", tuple(Part(VALUE + key, _equals(key, value), value) for key, value in wanted))
+        yield Filter("selector", tuple(FacetCheck(VALUE + key, _equals(key, value), value) for key, value in wanted))
     if terms := [term for term in placement.node_affinity if term.required]:
-        yield Filter("node_affinity", (Part(node_affinity.facet_of(terms), node_affinity.any_of(terms)),))
+        yield Filter("node_affinity", (FacetCheck(node_affinity.facet_of(terms), node_affinity.any_of(terms)),))
     if placement.required and (placement.regions or placement.zones):
-        yield Filter("locality", (Part("place", _locality(placement.regions, placement.zones)),))
+        yield Filter("locality", (FacetCheck("place", _locality(placement.regions, placement.zones)),))
     if schema := spec_schema_of(spec):
-        yield Filter("agent", (Part("spec_schema", _agent(schema)),))
+        yield Filter("agent", (FacetCheck("spec_schema", _agent(schema)),))
     if uses_host(spec):
-        yield Filter("host_access", (Part("host_access", _host_access(spec)),))
-    runtime = [Part("runtimes", _runtime(spec))]
+        yield Filter("host_access", (FacetCheck("host_access", _host_access(spec)),))
+    runtime = [FacetCheck("runtimes", _runtime(spec))]
     if classes := _container_classes(spec):
-        runtime.append(Part("features", _classes(classes)))
+        runtime.append(FacetCheck("features", _classes(classes)))
     yield Filter("runtime", tuple(runtime))
     needed = sorted(_needed_features(spec).union(features))
     if needed:
-        yield Filter("features", (Part("features", _features(needed)),))
+        yield Filter("features", (FacetCheck("features", _features(needed)),))
 
 
 # -- condition --------------------------------------------------------------------------------------------
@@ -352,7 +352,7 @@ FORMAT: Final[dict[str, Callable[[int], str]]] = {
 
 
 @dataclass(frozen=True, slots=True)
-class Room:
+class CapacityFilter:
     """The filter of one resource that a replica asks for."""
 
     resource: str
@@ -378,10 +378,10 @@ class Room:
         return f"insufficient {self.name}: asks {write(self.ask)}, free {least}{write(max(0, free))}"
 
 
-def rooms(fragment: ResourceAmounts) -> tuple[Room, ...]:
+def capacity_filters(fragment: ResourceAmounts) -> tuple[CapacityFilter, ...]:
     """One filter for each resource that a replica asks for."""
     asked = ((name, row, getattr(fragment, name)) for row, name in enumerate(resources.ACCOUNTED))
-    return tuple(Room(name, row, ask) for name, row, ask in asked if ask)
+    return tuple(CapacityFilter(name, row, ask) for name, row, ask in asked if ask)
 
 
 def host_port_reason(taken: Sequence[tuple[int, str]]) -> str:

@@ -20,10 +20,10 @@ from cloudless.coordinator.workloads.core.scheduler import (
     nominations,
     score,
 )
-from cloudless.coordinator.workloads.core.scheduler.affinity import OwnReplicas, Term, company
-from cloudless.coordinator.workloads.core.scheduler.affinity_columns import Neighbours
+from cloudless.coordinator.workloads.core.scheduler.affinity import OwnReplicas, Term, affinity_terms
+from cloudless.coordinator.workloads.core.scheduler.affinity_columns import DomainCounts
 from cloudless.coordinator.workloads.core.scheduler.preferences import node_preferences
-from cloudless.coordinator.workloads.core.scheduler.rejections import Verdict, Verdicts, judge, judge_room
+from cloudless.coordinator.workloads.core.scheduler.rejections import Verdict, Verdicts, judge, judge_capacity
 from cloudless.coordinator.workloads.core.scheduler.relations import relations_of
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
 from cloudless.coordinator.workloads.core.scheduler.table import COST, NETWORK, Bools, Floats, Ints, table_of
@@ -53,18 +53,18 @@ def place(
     replaced: they do not count for spread and affinity (their fragments still do, until they are gone). A decision
     without a node says why in its summary and rejections, which cover every node. Nothing is reserved by this.
     """
-    board = Board(
+    planner = Planner(
         state, record, weights=weights, usage=usage, now_ms=now_ms, ignoring=ignoring, ids_max=None, ordinal=ordinal
     )
-    return [board.place() for _ in range(count)]
+    return [planner.place() for _ in range(count)]
 
 
-class Board:
+class Planner:
     """A working copy of the nodes, with each filter's result and each node's score for this workload.
 
     With `ids_max`, each rejection names that many nodes at most (and counts all); None: every one. `ordinal`
-    selects the per-replica volumes. A board does not account for volumes that its own placements would bind.
-    `counted`: see `affinity.company`.
+    selects the per-replica volumes. A planner does not account for volumes that its own placements would bind.
+    `counted`: see `affinity.affinity_terms`.
     """
 
     def __init__(
@@ -86,26 +86,26 @@ class Board:
         self._fragment = resources.fragment_of(record.spec)
         self._ports = resources.host_ports_of(record.spec)
         self.table = table = table_of(state, usage)
-        around = company(state, record, relations_of(state), ignoring=ignoring, counted=counted)
+        around = affinity_terms(state, record, relations_of(state), ignoring=ignoring, counted=counted)
         self._volumes = volume_needs(state, record, ordinal)
         imposed = filters.imposed_features(state, record)
         own = filters.static_filters(record.spec, record.metadata.namespace, features=imposed)
         static = judge(table, (*self._volumes.filters, *own))
-        self._terms = self._neighbours(around.terms, static)
-        companies = affinity_columns.verdicts(self._terms, nodes=len(table))
-        rooms = [judge_room(table, room) for room in filters.rooms(self._fragment)]
+        self._terms = self._domain_counts(around.terms, static)
+        required_terms = affinity_columns.verdicts(self._terms, nodes=len(table))
+        capacities = [judge_capacity(table, room) for room in filters.capacity_filters(self._fragment)]
         self.me = (record.metadata.namespace, record.metadata.name)
         self._sharing = port_sharing.may_share(record.spec) and schema_of_all(state) >= port_sharing.SCHEMA
         self._port_verdict = self._judge_ports(state)
         ports = [] if self._port_verdict is None else [self._port_verdict]
         claimed = self._judge_claims(around.claimed)
         self.verdicts = Verdicts(
-            table, (*static, *rooms, *ports, *claimed, *(v for v, _ in companies)), ids_max=ids_max
+            table, (*static, *capacities, *ports, *claimed, *(v for v, _ in required_terms)), ids_max=ids_max
         )
         self._blocked: Bools = self.verdicts.blocked()
         self.feasible = len(table) - int(np.count_nonzero(self._blocked))
         # The terms for which a placement also affects other nodes.
-        self._moving_verdicts = [(v, terms) for v, terms in companies if any(t.term.own for t in terms)]
+        self._moving_verdicts = [(v, terms) for v, terms in required_terms if any(t.term.own for t in terms)]
         self._soft = [each for each in self._terms if not each.term.required]
         self._moving_points = any(each.term.own for each in self._soft)
         self._preferences = [*node_preferences(record.spec), *self._volumes.preferences]
@@ -189,14 +189,14 @@ class Board:
 
     # -- set-up -------------------------------------------------------------------------------------------
 
-    def _neighbours(self, terms: list[Term], static: list[Verdict]) -> list[Neighbours]:
+    def _domain_counts(self, terms: list[Term], static: list[Verdict]) -> list[DomainCounts]:
         if not terms:
             return []
         eligible = np.ones(len(self.table), np.bool_)
         for verdict in static:
             eligible &= verdict.codes == 0
         rows = np.flatnonzero(eligible)
-        return [Neighbours(self.table, term, eligible=rows) for term in terms]
+        return [DomainCounts(self.table, term, eligible=rows) for term in terms]
 
     def _judge_ports(self, state: State) -> Verdict | None:
         if not self._ports:

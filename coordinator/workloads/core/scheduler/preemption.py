@@ -10,11 +10,11 @@ from collections.abc import Collection, Mapping
 from itertools import islice
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.workloads.core.scheduler.preemption_search import Preemption, Search
+from cloudless.coordinator.workloads.core.scheduler.preemption_search import Preemption, PreemptionSearch
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
 from cloudless.core.model import NodeUsage, WorkloadRecord
 
-__all__ = ["Preemption", "preemptions", "room_to_come", "victims"]
+__all__ = ["Preemption", "capacity_being_freed", "preemptions", "victims"]
 
 
 def victims(
@@ -34,13 +34,13 @@ def victims(
 
     Victims have a priority that is lower by at least `PRIORITY_GAP`, and are on a node that lacks only capacity or host
     ports. Returns None if preempting all of them would not be enough. Also returns None if stopping replicas will free
-    enough capacity (see `room_to_come`), so that one replica never preempts twice.
+    enough capacity (see `capacity_being_freed`), so that one replica never preempts twice.
 
     `stopping`: ids of replicas that will stop in addition to those that the state shows. `ahead`: how many of the
     workload's replicas get freed capacity before this one. `ignoring`: as for `plan.place`.
     """
-    search = Search(state, record, weights, usage, now_ms, ignoring, stopping, ordinal)
-    return None if search.room_to_come(ahead + 1) else search.least_harm()
+    search = PreemptionSearch(state, record, weights, usage, now_ms, ignoring, stopping, ordinal)
+    return None if search.capacity_being_freed(ahead + 1) else search.least_disruptive()
 
 
 def preemptions(
@@ -61,11 +61,11 @@ def preemptions(
     help, or where capacity is already being freed, do not count."""
     if count <= 0:
         return []
-    search = Search(state, record, weights, usage, now_ms, ignoring, stopping, ordinal)
+    search = PreemptionSearch(state, record, weights, usage, now_ms, ignoring, stopping, ordinal)
     return list(islice(search.for_several(count) if only_on is None else search.for_nodes(only_on), count))
 
 
-def room_to_come(
+def capacity_being_freed(
     state: State,
     record: WorkloadRecord,
     *,
@@ -77,6 +77,6 @@ def room_to_come(
     ahead: int = 0,
 ) -> str:
     """Describes where an unschedulable replica will fit once the stopping replicas are gone; empty if nowhere."""
-    search = Search(state, record, weights, usage, now_ms, ignoring, stopping)
-    nodes = search.room_to_come(ahead + 1)
+    search = PreemptionSearch(state, record, weights, usage, now_ms, ignoring, stopping)
+    nodes = search.capacity_being_freed(ahead + 1)
     return f"waits for replicas that are stopping on {', '.join(nodes)}" if nodes else ""

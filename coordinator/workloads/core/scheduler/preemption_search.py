@@ -10,14 +10,14 @@ from typing import Final
 
 import numpy as np
 
-from cloudless.coordinator.core.state import State, WorkloadKey, makes_room
+from cloudless.coordinator.core.state import State, WorkloadKey, is_preempted
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.records.port_sharing import may_share
 from cloudless.coordinator.workloads.core.records.priority import PRIORITY_GAP
 from cloudless.coordinator.workloads.core.records.runs import is_result
-from cloudless.coordinator.workloads.core.scheduler.filters import rooms
+from cloudless.coordinator.workloads.core.scheduler.filters import capacity_filters
 from cloudless.coordinator.workloads.core.scheduler.nominations import CLAIMED
-from cloudless.coordinator.workloads.core.scheduler.plan import Board
+from cloudless.coordinator.workloads.core.scheduler.plan import Planner
 from cloudless.coordinator.workloads.core.scheduler.relations import label_sets, selects
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
 from cloudless.coordinator.workloads.core.scheduler.table import CAPACITY, Ints
@@ -41,7 +41,7 @@ class Preemption:
     breaks_min_available: tuple[WorkloadKey, ...] = ()
 
 
-class Search:
+class PreemptionSearch:
     """Finds what to stop for a workload that fits nowhere."""
 
     def __init__(
@@ -61,17 +61,19 @@ class Search:
         self._stopping = frozenset(stopping)
         self._fragment = resources.fragment_of(record.spec)
         self._ports = resources.host_ports_of(record.spec)
-        board = Board(state, record, weights=weights, usage=usage, now_ms=now_ms, ignoring=ignoring, ordinal=ordinal)
-        self._shares = board.shares_ports
-        self._table = board.table
-        self._rooms = rooms(self._fragment)
+        planner = Planner(
+            state, record, weights=weights, usage=usage, now_ms=now_ms, ignoring=ignoring, ordinal=ordinal
+        )
+        self._shares = planner.shares_ports
+        self._table = planner.table
+        self._rooms = capacity_filters(self._fragment)
         # The nodes that lack only capacity or host ports.
-        self._rows: Ints = board.verdicts.only("host_ports", CLAIMED, *(room.name for room in self._rooms))
-        self._fits_now = bool(board.feasible)
+        self._rows: Ints = planner.verdicts.only("host_ports", CLAIMED, *(room.name for room in self._rooms))
+        self._fits_now = bool(planner.feasible)
         self._available: dict[WorkloadKey, int] = {}
         self._promised: Counter[int] = Counter()  # by row: how many replicas will use the capacity that is being freed
 
-    def room_to_come(self, count: int) -> list[str]:
+    def capacity_being_freed(self, count: int) -> list[str]:
         """The nodes on which stopping replicas will free enough capacity for `count` replicas; empty if they
         will not."""
         found: list[str] = []
@@ -91,8 +93,8 @@ class Search:
     def for_several(self, count: int) -> Iterator[Preemption]:
         """Yields preemptions for `count` replicas, except those for which capacity is already being freed."""
         for number in range(1, count + 1):
-            if not self.room_to_come(number):
-                found = self.least_harm(at_once=True)
+            if not self.capacity_being_freed(number):
+                found = self.least_disruptive(at_once=True)
                 if found is None:
                     return
                 yield self._decided(found)
@@ -117,7 +119,7 @@ class Search:
         self._available.clear()
         return found
 
-    def least_harm(self, *, at_once: bool = False) -> Preemption | None:
+    def least_disruptive(self, *, at_once: bool = False) -> Preemption | None:
         """The least disruptive preemption. `at_once` excludes nodes that also depend on other stops (`_is_enough`)."""
         lower = self._lower()
         if not lower or self._fits_now:
@@ -130,7 +132,7 @@ class Search:
             chosen = self._choose(row, leaving, removable)
             if not chosen or (at_once and not self._is_enough(row, leaving, chosen)):
                 continue
-            rank = (*self._harm(chosen), node_id)
+            rank = (*self._disruption(chosen), node_id)
             if best is None or rank < best[0]:
                 best = (rank, node_id, chosen)
             weighed += 1
@@ -243,12 +245,12 @@ class Search:
         singles = [[replica] for replica in removable if self._fits(row, [*leaving, replica])]
         unbroken = [single for single in singles if not self._broken(single)]
         if unbroken:
-            return min(unbroken, key=self._harm)
+            return min(unbroken, key=self._disruption)
         pairs: list[list[Replica]] = []
         if len(removable) <= _TRIED_IN_PAIRS:
             pairs = [list(pair) for pair in combinations(removable, 2) if self._fits(row, [*leaving, *pair])]
         spared = self._spared(row, leaving, removable)
-        return min([*singles, *pairs, spared], key=self._harm)
+        return min([*singles, *pairs, spared], key=self._disruption)
 
     def _is_enough(self, row: int, leaving: Iterable[Replica], chosen: Iterable[Replica]) -> bool:
         """Whether the replica fits once `chosen`, and other victims that may have been preempted for it, have stopped.
@@ -257,19 +259,19 @@ class Search:
         placed there and preempted repeatedly.
         """
         highest = self._record.spec.priority - PRIORITY_GAP
-        kept = [r for r in leaving if makes_room(r) or (r.id in self._stopping and _key(r) != self._me)]
+        kept = [r for r in leaving if is_preempted(r) or (r.id in self._stopping and _key(r) != self._me)]
         return self._fits(row, [*(r for r in kept if self._priority(r) <= highest), *chosen])
 
     def _spared(self, row: int, leaving: list[Replica], removable: list[Replica]) -> list[Replica]:
         """Starts from all candidates, and spares each one that is not needed, the most disruptive first."""
         chosen = list(removable)
-        for replica in sorted(removable, key=lambda r: self._harm([r]), reverse=True):
+        for replica in sorted(removable, key=lambda r: self._disruption([r]), reverse=True):
             rest = [other for other in chosen if other is not replica]
             if rest and self._fits(row, [*leaving, *rest]):
                 chosen = rest
         return chosen
 
-    def _harm(self, chosen: Sequence[Replica]) -> tuple[int, int, int, int, int, str]:
+    def _disruption(self, chosen: Sequence[Replica]) -> tuple[int, int, int, int, int, str]:
         priorities = [self._priority(replica) for replica in chosen]
         youngest = -sum(replica.assigned_at_ms for replica in chosen)
         # replicas with volumes cannot move

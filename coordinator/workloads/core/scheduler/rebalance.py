@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.workloads.core.scheduler.plan import Board
+from cloudless.coordinator.workloads.core.scheduler.plan import Planner
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
 from cloudless.core.model import CandidateScore, NodeUsage, PlacementDecision, Replica, WorkloadRecord
 from cloudless.core.replacing import replace
@@ -19,7 +19,7 @@ MARGIN: Final = 0.15
 
 # The placement constraints that a replica's own node may have come to violate. The other filters only decide whether a
 # node accepts more work (cordoned, under pressure, full), and cause no move.
-_WISHES: Final = frozenset({"selector", "node_affinity", "locality", "affinity", "anti_affinity", "spread"})
+_PLACEMENT_FILTERS: Final = frozenset({"selector", "node_affinity", "locality", "affinity", "anti_affinity", "spread"})
 
 
 def better_place(
@@ -38,18 +38,18 @@ def better_place(
     """
     without = state.without_replica(replica.id)
 
-    def board() -> Board:
-        return Board(without, record, weights=weights, usage=usage, now_ms=now_ms)
+    def planner() -> Planner:
+        return Planner(without, record, weights=weights, usage=usage, now_ms=now_ms)
 
-    best = board().place()
+    best = planner().place()
     if best.node_id in ("", replica.node_id):
         return None
     there = best.candidates[0]
     here = next((shown for shown in best.candidates if shown.node_id == replica.node_id), None)
     if here is None:
-        own = board().place_on(replica.node_id)
+        own = planner().place_on(replica.node_id)
         if not own.node_id:
-            broken = [rejected.reason for rejected in own.rejections if rejected.filter in _WISHES]
+            broken = [rejected.reason for rejected in own.rejections if rejected.filter in _PLACEMENT_FILTERS]
             if not broken:
                 return None
             why = f"may not stay on {replica.node_id}: {broken[0]}; {there.node_id} scores {there.total:.3f}"

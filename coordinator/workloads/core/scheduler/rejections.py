@@ -8,7 +8,7 @@ from typing import Final
 import numpy as np
 
 from cloudless.coordinator.workloads.core.scheduler import explain
-from cloudless.coordinator.workloads.core.scheduler.filters import Filter, Part, Room
+from cloudless.coordinator.workloads.core.scheduler.filters import CapacityFilter, FacetCheck, Filter
 from cloudless.coordinator.workloads.core.scheduler.table import CAPACITY, Bools, Codes, Ints, NodeTable
 from cloudless.core.model import FilterRejection
 
@@ -27,7 +27,7 @@ class Verdict:
         self.reasons = reasons
         self.rows: tuple[FilterRejection, ...] | None = None  # a cache; None: must be rebuilt
 
-        self.room: Room | None = None  # set, with `free` and `limited`, for capacity filters
+        self.room: CapacityFilter | None = None  # set, with `free` and `limited`, for capacity filters
         self.free: Ints = _NOTHING
         self.limited: Bools | None = None  # None: every node
 
@@ -51,7 +51,7 @@ def judge(table: NodeTable, filters: Iterable[Filter]) -> list[Verdict]:
     return found
 
 
-def _judge_part(table: NodeTable, part: Part, reasons: list[str]) -> Codes | None:
+def _judge_part(table: NodeTable, part: FacetCheck, reasons: list[str]) -> Codes | None:
     facet = table.facet(part.facet)
     if part.equals is not None:
         against = part.check(None)
@@ -75,7 +75,7 @@ def _judge_part(table: NodeTable, part: Part, reasons: list[str]) -> Codes | Non
     return found
 
 
-def judge_room(table: NodeTable, room: Room) -> Verdict:
+def judge_capacity(table: NodeTable, room: CapacityFilter) -> Verdict:
     capacity = table.facts[CAPACITY][room.row]
     free: Ints = capacity - table.used[room.row]
     lacking = room.ask > free

@@ -1,4 +1,4 @@
-"""Scores a node (REQ-021): S = w_l*locality + w_r*reliability + w_c*cost + w_u*utilization - w_n*network_penalty.
+"""Scores a node: S = w_l*locality + w_r*reliability + w_c*cost + w_u*utilization - w_n*network_penalty.
 
 Every term is between 0 and 1 and computed from current data. Higher is better, except for penalties, and an unknown
 value counts as the midpoint. A spec's soft constraints (spread, preferred affinity and anti-affinity, PreferNoSchedule,

@@ -12,8 +12,8 @@ from cloudless.coordinator.core import topology
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.records import resources as amounts
 from cloudless.coordinator.workloads.core.records.priority import PRIORITY_GAP
-from cloudless.coordinator.workloads.core.scheduler.filters import FORMAT, Room, rooms, untolerated
-from cloudless.coordinator.workloads.core.scheduler.plan import Board
+from cloudless.coordinator.workloads.core.scheduler.filters import FORMAT, CapacityFilter, capacity_filters, untolerated
+from cloudless.coordinator.workloads.core.scheduler.plan import Planner
 from cloudless.coordinator.workloads.core.scheduler.preemption import victims
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
 from cloudless.coordinator.workloads.core.scheduler.volumes import SPACE
@@ -34,7 +34,7 @@ T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class Fit:
+class Suggestion:
     """A human-readable `change` after which a replica would be placed on the node. `path` is the manifest field to
     change; empty if the change is not in the manifest."""
 
@@ -49,7 +49,7 @@ class _Trial:
     path: str = ""
     spec: WorkloadSpec | None = None  # None: unchanged
     node: Node | None = None  # in place of the one with its id
-    at_ease: str = ""  # the id of a node without pressure
+    without_pressure: str = ""  # the id of a node without pressure
 
 
 def would_fit_if(
@@ -60,25 +60,25 @@ def would_fit_if(
     usage: Mapping[str, NodeUsage],
     now_ms: int,
     ordinal: int | None = None,
-) -> tuple[Fit, ...]:
+) -> tuple[Suggestion, ...]:
     """Single changes after which one more replica of the current spec would fit, cheapest first: changes to a node,
     relaxations of the manifest, preemption, then waiting. Empty if it already fits, or if no known change helps. The
     work is bounded to about thirty placements."""
-    board = Board(state, record, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal)
-    if board.feasible:
+    planner = Planner(state, record, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal)
+    if planner.feasible:
         return ()
     found = []
-    for trial in _trials(state, record, board):
+    for trial in _trials(state, record, planner):
         fit = _tried(state, record, trial, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal)
         if fit is not None:
             found.append(fit)
     found += _by_priority(state, record, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal)
-    for trial in _by_waiting(board):
+    for trial in _by_waiting(planner):
         fit = _tried(state, record, trial, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal)
         if fit is not None:
             found.append(fit)
     if not found:
-        for trial in _smaller_in_all(record.spec, board):
+        for trial in _smaller_in_all(record.spec, planner):
             fit = _tried(state, record, trial, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal)
             if fit is not None:
                 found.append(fit)
@@ -94,35 +94,35 @@ def _tried(
     usage: Mapping[str, NodeUsage],
     now_ms: int,
     ordinal: int | None,
-) -> Fit | None:
+) -> Suggestion | None:
     if trial.spec is not None:
         record = replace(record, spec=trial.spec)
     if trial.node is not None:
         state = state.with_node(trial.node)
-    if trial.at_ease:
-        usage = {**usage, trial.at_ease: replace(usage[trial.at_ease], pressure=())}
-    decision = Board(state, record, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal).place()
-    return Fit(trial.change, decision.node_id, trial.path) if decision.node_id else None
+    if trial.without_pressure:
+        usage = {**usage, trial.without_pressure: replace(usage[trial.without_pressure], pressure=())}
+    decision = Planner(state, record, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal).place()
+    return Suggestion(trial.change, decision.node_id, trial.path) if decision.node_id else None
 
 
-def _trials(state: State, record: WorkloadRecord, board: Board) -> Iterator[_Trial]:
+def _trials(state: State, record: WorkloadRecord, planner: Planner) -> Iterator[_Trial]:
     spec = record.spec
-    yield from _uncordoned(board)
-    yield from _upgraded(board)
-    yield from _listed(spec, board)
-    yield from _lending(board)
-    yield from _tolerating(spec, board)
-    yield from _elsewhere(spec, board)
-    yield from _selecting(spec, board)
-    yield from _less_node_affinity(spec, board)
-    yield from _other_ports(state, spec, board)
-    yield from _less_company(spec, board)
-    yield from _smaller(spec, board)
+    yield from _uncordoned(planner)
+    yield from _upgraded(planner)
+    yield from _listed(spec, planner)
+    yield from _lending(planner)
+    yield from _tolerating(spec, planner)
+    yield from _elsewhere(spec, planner)
+    yield from _selecting(spec, planner)
+    yield from _less_node_affinity(spec, planner)
+    yield from _other_ports(state, spec, planner)
+    yield from _relaxed_terms(spec, planner)
+    yield from _smaller(spec, planner)
 
 
-def _nodes(board: Board, filter_name: str) -> Iterator[Node]:
+def _nodes(planner: Planner, filter_name: str) -> Iterator[Node]:
     """The nodes that only this filter rejects."""
-    return (board.table.nodes[row] for row in board.verdicts.only(filter_name).tolist())
+    return (planner.table.nodes[row] for row in planner.verdicts.only(filter_name).tolist())
 
 
 def _most_frequent(items: Iterator[T]) -> list[T]:
@@ -133,49 +133,49 @@ def _most_frequent(items: Iterator[T]) -> list[T]:
 # -- nodes ------------------------------------------------------------------------------------------------
 
 
-def _uncordoned(board: Board) -> Iterator[_Trial]:
-    for node in islice(_nodes(board, "cordoned"), ALTERNATIVES_MAX):
+def _uncordoned(planner: Planner) -> Iterator[_Trial]:
+    for node in islice(_nodes(planner, "cordoned"), ALTERNATIVES_MAX):
         change = f"uncordon {node.id}" + (", which ends its drain" if node.draining else "")
         yield _Trial(change, node=replace(node, cordoned=False, draining=False))
 
 
-def _upgraded(board: Board) -> Iterator[_Trial]:
-    for node in islice(_nodes(board, "agent"), ALTERNATIVES_MAX):
+def _upgraded(planner: Planner) -> Iterator[_Trial]:
+    for node in islice(_nodes(planner, "agent"), ALTERNATIVES_MAX):
         device = replace(node.device, spec_schema=SPEC_SCHEMA)
         yield _Trial(f"upgrade the agent of {node.id}", node=replace(node, device=device))
 
 
-def _listed(spec: WorkloadSpec, board: Board) -> Iterator[_Trial]:
+def _listed(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
     paths = tuple(
         volume.host_path.path + ("" if is_written(spec, volume) else READ_ONLY_SUFFIX)
         for volume in spec.volumes
         if volume.host_path is not None
     )
     devices = tuple(dict.fromkeys(device_names(spec)))
-    for node in islice(_nodes(board, "host_access"), ALTERNATIVES_MAX):
+    for node in islice(_nodes(planner, "host_access"), ALTERNATIVES_MAX):
         terms = replace(node.device.owner or OwnerTerms(accepting=True), host_paths=paths, devices=devices)
         change = f"ask the owner of {node.id} to list {', '.join((*paths, *devices))}"
         yield _Trial(change, node=replace(node, device=replace(node.device, owner=terms)))
 
 
-def _lending(board: Board) -> Iterator[_Trial]:
-    for node in islice(_nodes(board, SPACE), ALTERNATIVES_MAX):
+def _lending(planner: Planner) -> Iterator[_Trial]:
+    for node in islice(_nodes(planner, SPACE), ALTERNATIVES_MAX):
         terms = replace(node.device.owner or OwnerTerms(accepting=True), volume_bytes=_PLENTY_BYTES)
         change = f"ask the owner of {node.id} to lend more disk space for volumes"
         yield _Trial(change, node=replace(node, device=replace(node.device, owner=terms)))
 
 
-def _by_waiting(board: Board) -> Iterator[_Trial]:
-    for node in islice(_nodes(board, "ready"), ALTERNATIVES_MAX):
+def _by_waiting(planner: Planner) -> Iterator[_Trial]:
+    for node in islice(_nodes(planner, "ready"), ALTERNATIVES_MAX):
         if node.state in (NodeState.UNREACHABLE, NodeState.LOST):
             yield _Trial(f"wait until {node.id} is back", node=replace(node, state=NodeState.READY))
-    for node in islice(_nodes(board, "owner"), ALTERNATIVES_MAX):
+    for node in islice(_nodes(planner, "owner"), ALTERNATIVES_MAX):
         terms = node.device.owner
         if terms is not None and not terms.accepting:
             open_again = replace(node.device, owner=replace(terms, accepting=True))
             yield _Trial(f"wait until the owner of {node.id} admits work", node=replace(node, device=open_again))
-    for node in islice(_nodes(board, "pressure"), ALTERNATIVES_MAX):
-        yield _Trial(f"wait until {node.id} is not under pressure", at_ease=node.id)
+    for node in islice(_nodes(planner, "pressure"), ALTERNATIVES_MAX):
+        yield _Trial(f"wait until {node.id} is not under pressure", without_pressure=node.id)
 
 
 # -- kind -------------------------------------------------------------------------------------------------
@@ -185,11 +185,11 @@ def _placed(spec: WorkloadSpec, placement: Placement) -> WorkloadSpec:
     return replace(spec, placement=placement)
 
 
-def _tolerating(spec: WorkloadSpec, board: Board) -> Iterator[_Trial]:
+def _tolerating(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
     placement = spec.placement
 
     def lone_taints() -> Iterator[Taint]:
-        for node in _nodes(board, "taints"):
+        for node in _nodes(planner, "taints"):
             taints = untolerated(placement.tolerations, node.taints)
             if len(taints) == 1:
                 yield taints[0]
@@ -204,12 +204,12 @@ def _tolerating(spec: WorkloadSpec, board: Board) -> Iterator[_Trial]:
         )
 
 
-def _selecting(spec: WorkloadSpec, board: Board) -> Iterator[_Trial]:
+def _selecting(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
     placement = spec.placement
     wanted = dict(placement.node_selector)
 
     def lone_mismatches() -> Iterator[tuple[str, str | None]]:
-        for node in _nodes(board, "selector"):
+        for node in _nodes(planner, "selector"):
             there = [(key, topology.value_of(node, key)) for key in sorted(wanted)]
             differing = [(key, value) for key, value in there if value != wanted[key]]
             if len(differing) == 1:
@@ -228,15 +228,15 @@ def _selecting(spec: WorkloadSpec, board: Board) -> Iterator[_Trial]:
         yield _Trial(change, path, _placed(spec, replace(placement, node_selector={})))
 
 
-def _less_node_affinity(spec: WorkloadSpec, board: Board) -> Iterator[_Trial]:
-    if len(board.verdicts.only("node_affinity")):
+def _less_node_affinity(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
+    if len(planner.verdicts.only("node_affinity")):
         terms = tuple(replace(term, required=False) for term in spec.placement.node_affinity)
         relaxed = _placed(spec, replace(spec.placement, node_affinity=terms))
         yield _Trial("prefer the node affinity instead of requiring it", "spec.placement.nodeAffinity", relaxed)
 
 
-def _elsewhere(spec: WorkloadSpec, board: Board) -> Iterator[_Trial]:
-    if len(board.verdicts.only("locality")):
+def _elsewhere(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
+    if len(planner.verdicts.only("locality")):
         relaxed = replace(spec.placement, required=False)
         change = "prefer the regions and zones instead of requiring them"
         yield _Trial(change, "spec.placement.required", _placed(spec, relaxed))
@@ -245,23 +245,23 @@ def _elsewhere(spec: WorkloadSpec, board: Board) -> Iterator[_Trial]:
 # -- affinity and ports -----------------------------------------------------------------------------------
 
 
-def _less_company(spec: WorkloadSpec, board: Board) -> Iterator[_Trial]:
+def _relaxed_terms(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
     placement = spec.placement
-    if len(board.verdicts.only("spread")):
+    if len(planner.verdicts.only("spread")):
         for index, constraint in enumerate(placement.spread):
             if constraint.required:
                 relaxed = _at(placement.spread, index, replace(constraint, required=False))
                 change = f"prefer the spread over {constraint.topology_key} instead of requiring it"
                 path = f"spec.placement.spread[{index}].required"
                 yield _Trial(change, path, _placed(spec, replace(placement, spread=relaxed)))
-    if len(board.verdicts.only("anti_affinity")):
+    if len(planner.verdicts.only("anti_affinity")):
         for index, term in enumerate(placement.anti_affinity):
             if term.required:
                 apart = _at(placement.anti_affinity, index, replace(term, required=False))
                 change = f"prefer the anti-affinity by {term.topology_key} instead of requiring it"
                 path = f"spec.placement.antiAffinity[{index}].required"
                 yield _Trial(change, path, _placed(spec, replace(placement, anti_affinity=apart)))
-    if len(board.verdicts.only("affinity")):
+    if len(planner.verdicts.only("affinity")):
         for index, wish in enumerate(placement.affinity):
             if wish.required:
                 near = _at(placement.affinity, index, replace(wish, required=False))
@@ -274,10 +274,10 @@ def _at(items: tuple[T, ...], index: int, item: T) -> tuple[T, ...]:
     return (*items[:index], item, *items[index + 1 :])
 
 
-def _other_ports(state: State, spec: WorkloadSpec, board: Board) -> Iterator[_Trial]:
+def _other_ports(state: State, spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
     asked = amounts.host_ports_of(spec)
-    for node in islice(_nodes(board, "host_ports"), ALTERNATIVES_MAX):
-        taken = state.host_ports_on(node.id, sharing=board.me if board.shares_ports(node.id) else None)
+    for node in islice(_nodes(planner, "host_ports"), ALTERNATIVES_MAX):
+        taken = state.host_ports_on(node.id, sharing=planner.me if planner.shares_ports(node.id) else None)
         conflicts = [
             (c, p)
             for c, container in enumerate(spec.containers)
@@ -304,19 +304,19 @@ def _port(spec: WorkloadSpec, container: int, port: int) -> tuple[Container, Con
 # -- capacity ---------------------------------------------------------------------------------------------
 
 
-def _smaller(spec: WorkloadSpec, board: Board) -> Iterator[_Trial]:
-    for room in rooms(amounts.fragment_of(spec)):
-        rows = board.verdicts.only(room.name)
+def _smaller(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
+    for room in capacity_filters(amounts.fragment_of(spec)):
+        rows = planner.verdicts.only(room.name)
         if len(rows):
-            verdict = next(v for v in board.verdicts if v.name == room.name)
+            verdict = next(v for v in planner.verdicts if v.name == room.name)
             yield from _lowered(spec, room, int(verdict.free[rows].max()))
 
 
-def _smaller_in_all(spec: WorkloadSpec, board: Board) -> Iterator[_Trial]:
+def _smaller_in_all(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
     """Lowers all requests at once, to what is free on the node that lacks the least."""
-    asked = rooms(amounts.fragment_of(spec))
-    rows = board.verdicts.only(*(room.name for room in asked)).tolist()
-    said = {verdict.name: verdict for verdict in board.verdicts}
+    asked = capacity_filters(amounts.fragment_of(spec))
+    rows = planner.verdicts.only(*(room.name for room in asked)).tolist()
+    said = {verdict.name: verdict for verdict in planner.verdicts}
 
     def share(row: int) -> float:
         return min(min(1.0, int(said[room.name].free[row]) / room.ask) for room in asked)
@@ -332,7 +332,7 @@ def _smaller_in_all(spec: WorkloadSpec, board: Board) -> Iterator[_Trial]:
         yield _Trial(" and ".join(words), "spec.containers", changed)
 
 
-def _lowered(spec: WorkloadSpec, room: Room, free: int) -> Iterator[_Trial]:
+def _lowered(spec: WorkloadSpec, room: CapacityFilter, free: int) -> Iterator[_Trial]:
     """Lowers the largest container request so that a replica requests at most `free`."""
     if room.resource == "memory_bytes" and free >= _MIB:
         free -= free % _MIB
@@ -372,17 +372,17 @@ def _by_priority(
     usage: Mapping[str, NodeUsage],
     now_ms: int,
     ordinal: int | None,
-) -> Sequence[Fit]:
+) -> Sequence[Suggestion]:
     """Suggests the lowest priority at which preemption would make the replica fit."""
     here = {state.workloads[key].spec.priority + PRIORITY_GAP for key in state.replicas_by_workload}
     higher = sorted(priority for priority in here if record.spec.priority < priority <= PRIORITY_MAX)
 
-    def tried(priority: int) -> Fit | None:
+    def tried(priority: int) -> Suggestion | None:
         raised = replace(record, spec=replace(record.spec, priority=priority))
         found = victims(state, raised, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal)
         if found is None:
             return None
-        return Fit(f"raise the priority to {priority}: {found.summary}", found.node_id, "spec.priority")
+        return Suggestion(f"raise the priority to {priority}: {found.summary}", found.node_id, "spec.priority")
 
     best = tried(higher[-1]) if higher else None
     low, high = 0, len(higher) - 1

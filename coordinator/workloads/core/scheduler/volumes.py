@@ -23,7 +23,7 @@ from cloudless.coordinator.volumes.core.inventory import (
 from cloudless.coordinator.volumes.core.snapshots import origin_of
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.scheduler import attributes, filters, score
-from cloudless.coordinator.workloads.core.scheduler.filters import Filter, Part
+from cloudless.coordinator.workloads.core.scheduler.filters import FacetCheck, Filter
 from cloudless.coordinator.workloads.core.scheduler.preferences import Preference
 from cloudless.core.model import DeviceClass, Node, WorkloadRecord
 from cloudless.core.syntax.quantity import format_bytes
@@ -64,12 +64,14 @@ def volume_needs(state: State, record: WorkloadRecord, ordinal: int | None) -> V
     demand = volume_demand(state, namespace=namespace, workload=name, spec=record.spec, ordinal=ordinal)
     if demand.blocked:
         return VolumeNeeds(demand.blocked)
-    space: tuple[Filter, ...] = (Filter(SPACE, (Part(_NODE_ID, _space(state, demand)),)),) if demand.new_bytes else ()
+    space: tuple[Filter, ...] = (
+        (Filter(SPACE, (FacetCheck(_NODE_ID, _space(state, demand)),)),) if demand.new_bytes else ()
+    )
     if demand.clones:
-        space += (Filter(RULES, (Part(_NODE_ID, _clone_rules(state, record, ordinal)),)),)
+        space += (Filter(RULES, (FacetCheck(_NODE_ID, _clone_rules(state, record, ordinal)),)),)
     if demand.node_id:
         pin = f"volume {demand.pinned_by} is on {demand.node_id}"
-        there = Part(_NODE_ID, lambda node_id: None if node_id == demand.node_id else pin, demand.node_id)
+        there = FacetCheck(_NODE_ID, lambda node_id: None if node_id == demand.node_id else pin, demand.node_id)
         return VolumeNeeds("", pin, (Filter(PINNED, (there,)), *space))
     preferences = [Preference(_NODE_ID, lambda i: STABILITY_WEIGHT * score.points(instability(state.nodes[i])))]
     if others := _sharers(state, record):

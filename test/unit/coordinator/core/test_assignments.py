@@ -8,7 +8,7 @@ from cloudless.coordinator.access.core.policy.signing import refusals
 from cloudless.coordinator.access.policies.state import PutPolicy
 from cloudless.coordinator.core.commands import ReportedReplica
 from cloudless.coordinator.core.outcome import Change
-from cloudless.coordinator.workloads.core.assignments import assignments_for, nodes_to_tell
+from cloudless.coordinator.workloads.core.assignments import assignments_for, nodes_to_notify
 from cloudless.core.model import ContainerStatus, ReplicaPhase, ReplicaStatus, SignatureDemand
 from cloudless.core.policy import (
     PolicyEffect,
@@ -45,21 +45,21 @@ def changed(state, **changes):
 def test_a_report_concerns_no_node(state):
     status = next(iter(state.replicas.values())).status
     after, changes, _ = changed(state, status=dataclasses.replace(status, phase=ReplicaPhase.FAILED), revision=99)
-    assert nodes_to_tell(state, after, changes) == ()
+    assert nodes_to_notify(state, after, changes) == ()
 
 
 @pytest.mark.parametrize("what", [{"stopping": True}, {"stop_reason": "x"}, {"generation": 2}])
 def test_assignment_change_notifies_its_node(state, what):
     after, changes, before = changed(state, **what)
-    assert nodes_to_tell(state, after, changes) == (before.node_id,)
+    assert nodes_to_notify(state, after, changes) == (before.node_id,)
 
 
 def test_a_replica_that_comes_or_goes_concerns_its_node(state):
     gone = next(replica for _, replica in sorted(state.replicas.items()))
     after = state.without_replica(gone.id)
     change = (Change("replica", gone.id, NAMESPACE, deleted=True, workload="web"),)
-    assert nodes_to_tell(state, after, change) == (gone.node_id,)
-    assert nodes_to_tell(after, state, change) == (gone.node_id,)
+    assert nodes_to_notify(state, after, change) == (gone.node_id,)
+    assert nodes_to_notify(after, state, change) == (gone.node_id,)
 
 
 def test_a_pending_replica_concerns_nobody(state):
@@ -69,16 +69,16 @@ def test_a_pending_replica_concerns_nobody(state):
     fabric.settle()
     changes = tuple(Change("replica", r, NAMESPACE, workload="web") for r in fabric.state.replicas)
     assert changes
-    assert nodes_to_tell(before, fabric.state, changes) == ()
+    assert nodes_to_notify(before, fabric.state, changes) == ()
 
 
 def test_a_workload_concerns_the_nodes_of_its_replicas(state):
     nodes = tuple(sorted({replica.node_id for replica in state.replicas.values()}))
     record, changes = state.workloads[NAMESPACE, "web"], (Change("workload", "web", NAMESPACE),)
     labelled = dataclasses.replace(record, metadata=dataclasses.replace(record.metadata, labels={"tier": "front"}))
-    assert nodes_to_tell(state, state.with_workload(labelled), changes) == nodes
-    assert nodes_to_tell(state, state, changes) == ()
-    assert nodes_to_tell(state, state, (Change("node", "n1"), Change("user", "web"))) == ()
+    assert nodes_to_notify(state, state.with_workload(labelled), changes) == nodes
+    assert nodes_to_notify(state, state, changes) == ()
+    assert nodes_to_notify(state, state, (Change("node", "n1"), Change("user", "web"))) == ()
 
 
 def signing(name, *keys, effect=PolicyEffect.DENY, references=(), match=None, namespace=""):
@@ -99,7 +99,7 @@ def test_signature_policy_notifies_nodes_that_run_matching_images():
         state = fabric.state
         changes = fabric.apply(command).changes
         [assignment] = assignments_for(fabric.state, "n1")
-        return nodes_to_tell(state, fabric.state, changes), assignment.signatures
+        return nodes_to_notify(state, fabric.state, changes), assignment.signatures
 
     deny = PolicySpec(rules=(PolicyRule("r", PolicyEffect.DENY, privileged=PrivilegedCondition()),))
     assert put(PutPolicy(Metadata("other"), deny)) == ((), ())

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from cloudless.coordinator.core import bounded_log
 from cloudless.coordinator.core import dedup_cache as module
 from cloudless.coordinator.core.bounded_log import BoundedLog
-from cloudless.coordinator.core.dedup_cache import Answers
+from cloudless.coordinator.core.dedup_cache import DedupCache
 from cloudless.coordinator.core.outcome import RememberedResult
 
 
@@ -21,7 +21,7 @@ def test_cache_versions_are_unaffected_by_later_extensions(limit: int, seed: int
     with_small = (bounded_log._PART, module._KNOWN)
     bounded_log._PART, module._KNOWN = 3, 4  # type: ignore[misc]
     try:
-        versions: list[tuple[Answers, dict[str, RememberedResult]]] = [(Answers(BoundedLog(limit)), {})]
+        versions: list[tuple[DedupCache, dict[str, RememberedResult]]] = [(DedupCache(BoundedLog(limit)), {})]
         index = 0
         for _ in range(60):
             before, model = versions[-1] if rng.random() < 0.8 else rng.choice(versions)

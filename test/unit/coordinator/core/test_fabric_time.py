@@ -10,7 +10,14 @@ from typing import Any
 
 import pytest
 
-from cloudless.coordinator.core.fabric_time import FAR_MS, LEADER_ACTOR, SLEW, FabricTime, Steadiness, is_leaders
+from cloudless.coordinator.core.fabric_time import (
+    FAR_MS,
+    LEADER_ACTOR,
+    SLEW,
+    ClockStability,
+    FabricTime,
+    has_leader_time,
+)
 from cloudless.coordinator.core.persistent import Map
 from cloudless.core.model import Event
 from cloudless.testing.engines import KINDS, Cluster, conformance
@@ -78,11 +85,11 @@ def test_clock_jump_is_distinguished_from_elapsed_time() -> None:
     member.now()
     member.true_ms = 5 * MINUTE
     member.now()
-    assert member.time.steadiness == Steadiness(EPOCH_MS)
+    assert member.time.steadiness == ClockStability(EPOCH_MS)
     member.skew_ms = 180 * MINUTE
     jumped_ms = EPOCH_MS + member.now()
     ahead = member.time.steadiness
-    assert ahead == Steadiness(jumped_ms, (EPOCH_MS, EPOCH_MS + 5 * MINUTE))
+    assert ahead == ClockStability(jumped_ms, (EPOCH_MS, EPOCH_MS + 5 * MINUTE))
     assert ahead.corrected(EPOCH_MS + MINUTE, now_ms=jumped_ms) == jumped_ms - 4 * MINUTE
     for untouched in (0, EPOCH_MS - 1, jumped_ms + 1):
         assert ahead.corrected(untouched, now_ms=jumped_ms + 1) == untouched
@@ -138,11 +145,11 @@ def test_timestamps_beyond_the_bound_are_ignored(sign: int) -> None:
 
 
 def test_only_leader_events_supply_timestamps() -> None:
-    assert is_leaders(Event(actor="system/reconciler", type="replica.created"))
-    assert is_leaders(Event(actor="coordinator/c1", type="node.unreachable"))
-    assert not is_leaders(Event(actor="user/alice", type="workload.created"))
-    assert not is_leaders(Event(actor="coordinator/c2", type="node.ready"))
-    assert not is_leaders(Event(actor="system/bootstrap", type="user.put"))
+    assert has_leader_time(Event(actor="system/reconciler", type="replica.created"))
+    assert has_leader_time(Event(actor="coordinator/c1", type="node.unreachable"))
+    assert not has_leader_time(Event(actor="user/alice", type="workload.created"))
+    assert not has_leader_time(Event(actor="coordinator/c2", type="node.ready"))
+    assert not has_leader_time(Event(actor="system/bootstrap", type="user.put"))
 
 
 class TellingLedger(LedgerMachine):

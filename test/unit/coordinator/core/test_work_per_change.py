@@ -10,7 +10,7 @@ from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.fsm import machine
 from cloudless.coordinator.fsm.log_entry import Entry, encode
 from cloudless.coordinator.fsm.snapshot_builder import StateBuilder
-from cloudless.coordinator.workloads.core.assignments import nodes_to_tell
+from cloudless.coordinator.workloads.core.assignments import nodes_to_notify
 from cloudless.coordinator.workloads.core.reconcile import plan_builder
 from cloudless.coordinator.workloads.core.reconcile.workload import reconcile
 from cloudless.coordinator.workloads.core.scheduler import Weights, columns, place, score
@@ -42,7 +42,7 @@ class Coordinator:
         data = encode(Entry(SCHEMA, "", START_MS, "user/test", command))
         applied = machine.apply(self.state, data, index=self.index, term=1, strict=True)
         assert applied.result.accepted, applied.result
-        self.told.update(nodes_to_tell(self.state, applied.state, applied.changes))
+        self.told.update(nodes_to_notify(self.state, applied.state, applied.changes))
         self.state = applied.state
 
     def settle(self, name):

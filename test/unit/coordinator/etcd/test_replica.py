@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 
 from cloudless.coordinator.etcd.layout import Keys
-from cloudless.coordinator.etcd.replica import Replica
+from cloudless.coordinator.etcd.replica import LogFollower
 from cloudless.errors import Corrupt
 
 
-def replica(applied: int, *, applied_meanwhile: int = 0) -> Replica:
+def replica(applied: int, *, applied_meanwhile: int = 0) -> LogFollower:
     """One whose etcd holds nothing, and whose host has applied so much before and while it is asked."""
     host = SimpleNamespace(applied_index=applied, install=None)
 
@@ -22,7 +22,7 @@ def replica(applied: int, *, applied_meanwhile: int = 0) -> Replica:
 
     client: Any = SimpleNamespace(range=answer)
     nothing: Any = lambda *_: None  # noqa: E731
-    made: Any = Replica(
+    made: Any = LogFollower(
         client,
         SimpleNamespace(head=b"head"),  # type: ignore[arg-type]
         host,  # type: ignore[arg-type]

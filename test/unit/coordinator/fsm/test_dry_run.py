@@ -4,7 +4,7 @@ import pytest
 
 from cloudless.coordinator.core.commands import PutWorkload, UpdateNode
 from cloudless.coordinator.fsm import dry_run
-from cloudless.coordinator.fsm.dry_run import Outlook, WhatIf
+from cloudless.coordinator.fsm.dry_run import DryRun, WorkloadOutlook
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata, Placement, Rollout, RolloutStrategy, SpreadConstraint
@@ -14,8 +14,8 @@ from cloudless.testing.fakes.fabric_model import NAMESPACE, Fabric, device, serv
 SPREAD = Placement(spread=(SpreadConstraint("zone", 1),))
 
 
-def ask(fabric: Fabric) -> WhatIf:
-    return WhatIf(fabric.state, index=len(fabric.log), now_ms=fabric.now_ms, weights=Weights(), usage={})
+def ask(fabric: Fabric) -> DryRun:
+    return DryRun(fabric.state, index=len(fabric.log), now_ms=fabric.now_ms, weights=Weights(), usage={})
 
 
 def put(name: str, spec) -> PutWorkload:
@@ -57,7 +57,7 @@ def test_a_new_version_replaces_each_replica(fabric):
     forecast = asked.forecast()
     assert sorted(step.change for step in forecast.steps) == ["start"] * 3 + ["stop"] * 3
     assert {step.reason for step in forecast.steps if step.change == "stop"} == {"Replaced"}
-    assert forecast.outlooks == (Outlook(NAMESPACE, "web", 3, 3, 3, 0),)
+    assert forecast.outlooks == (WorkloadOutlook(NAMESPACE, "web", 3, 3, 3, 0),)
 
 
 def test_what_happens_when_nodes_go_is_what_then_happens(fabric):
@@ -94,7 +94,7 @@ def test_below_min_available_is_said(fabric):
 def test_a_workload_that_nothing_happens_to_is_told_of_where_it_was_asked_for(fabric):
     asked = ask(fabric)
     asked.ask_for((NAMESPACE, "web"))
-    assert asked.forecast() == dry_run.Forecast((), (Outlook(NAMESPACE, "web", 3, 3, 3, 0),))
+    assert asked.forecast() == dry_run.DryRunResult((), (WorkloadOutlook(NAMESPACE, "web", 3, 3, 3, 0),))
 
 
 def test_a_refused_command_is_refused_here_too(fabric):

@@ -11,7 +11,7 @@ from cloudless.coordinator.raft.batching import (
     PATIENCE_MAX,
     QUIET_S,
     WAIT_S_MAX,
-    Gathering,
+    Batcher,
 )
 
 
@@ -21,7 +21,7 @@ class Rounds:
     def __init__(self, *, resting: bool = False) -> None:
         self._now_s = 0.0
         self._ready: asyncio.Event = asyncio.Event()
-        self._gathering = Gathering(seconds=lambda: self._now_s, ready=self._ready.set, resting=lambda: resting)
+        self._gathering = Batcher(seconds=lambda: self._now_s, ready=self._ready.set, resting=lambda: resting)
 
     async def of(self, round_s: float, *, busy: int, more: int = 1000) -> int:
         """Rounds until a group is ready, where the first `busy` ones take so long and the others no time, and something

@@ -735,7 +735,7 @@ async def test_exception_in_apply_fails_the_member(members: Members):
         raise ZeroDivisionError("a bug")
 
     only.host.apply = bug
-    only.running._driver.applying._host.apply = bug
+    only.running._driver.applier._host.apply = bug
     with pytest.raises(Exception, match="a bug"):
         await only.put("x")
     assert only.failures[0].code == "internal"

@@ -9,16 +9,16 @@ import pytest
 from cloudless.coordinator.engine.interface import Committed
 from cloudless.coordinator.raft import forwarding
 from cloudless.coordinator.raft.cache import ENTRY_OVERHEAD_BYTES, RecentEntries
-from cloudless.coordinator.raft.chunk_size import BYTES_MAX, Pieces
+from cloudless.coordinator.raft.chunk_size import BYTES_MAX, ChunkSizer
 from cloudless.coordinator.raft.connections import INTRODUCTION, STRANGERS_MAX, Connections
 from cloudless.coordinator.raft.core.effects import StoreSnapshot
 from cloudless.coordinator.raft.core.messages import SnapshotChunk
 from cloudless.coordinator.raft.core.model import Configuration, LogShape, Member, State, Timing
-from cloudless.coordinator.raft.forwarding import Forwarding
-from cloudless.coordinator.raft.latency import RoundTrips, Slowness
-from cloudless.coordinator.raft.link import ChangeRequest, Forward, Forwarded, ForwardResult
+from cloudless.coordinator.raft.forwarding import Forwarder
+from cloudless.coordinator.raft.latency import RoundTrips, TailLatency
+from cloudless.coordinator.raft.link import ChangeRequest, Forward, ForwardResponse, ForwardResult
 from cloudless.coordinator.raft.proposals import Proposal, Proposals
-from cloudless.coordinator.raft.snapshots import Receiving
+from cloudless.coordinator.raft.snapshots import SnapshotReceiver
 from cloudless.coordinator.raft.writer import Writer
 from cloudless.coordinator.store.proposer import PROPOSE_TIMEOUT_S
 from cloudless.coordinator.wal.files import OsFilesystem
@@ -240,8 +240,8 @@ class Pair:
         self.leader = Proposals(seconds=loop.time)
         self.to_leader, self.to_follower = [], []
         self.sending = True
-        self.out = Forwarding(self.follower, send=self.send_out, seconds=loop.time, first_id=100)
-        self.back = Forwarding(self.leader, send=self.send_back, seconds=loop.time, first_id=1)
+        self.out = Forwarder(self.follower, send=self.send_out, seconds=loop.time, first_id=100)
+        self.back = Forwarder(self.leader, send=self.send_back, seconds=loop.time, first_id=1)
 
     def send_out(self, to, message):
         if self.sending:
@@ -339,7 +339,7 @@ def test_a_broken_connection_or_silence_leaves_the_outcome_unknown():
             assert caught.value.reason == "OutcomeUnknown"
         # An answer of then says nothing any more, nor does one of somebody else.
         number = pair.to_leader[-1].id
-        assert not pair.out.answered("m3", Forwarded(number, (ForwardResult(1, 1),)), applied_index=0)
+        assert not pair.out.answered("m3", ForwardResponse(number, (ForwardResult(1, 1),)), applied_index=0)
         assert pair.follower.held == 0
 
     simloop.run(main)
@@ -520,7 +520,7 @@ def test_snapshot_transfer_restarts_when_the_leader_rewrites_the_snapshot(tmp_pa
         first, second = (snapshots.save(StoredSnapshot(9, 1, body)) for body in (b"one", b"another one"))
         whole = snapshots.read_part(9, 0, 2**20)
         assert (len(whole), first < second) == (second, True)
-        receiving = Receiving(
+        receiving = SnapshotReceiver(
             SimpleNamespace(incoming=lambda index, total: Incoming(snapshots, index, total), snapshots=snapshots),
             run_blocking=blocking,
             spawn=lambda work: asyncio.ensure_future(work),
@@ -541,12 +541,12 @@ def test_snapshot_transfer_restarts_when_the_leader_rewrites_the_snapshot(tmp_pa
 
 
 def test_slowness_is_a_high_percentile_of_the_newest():
-    slowness = Slowness()
+    slowness = TailLatency()
     assert slowness.value_ms == 0
     for value in range(1000):
         slowness.add(value)
     assert 985 < slowness.value_ms < 999
-    few = Slowness()
+    few = TailLatency()
     for value in (1, 2, 6000, 3):
         few.add(value)
     assert few.value_ms == 3, "somebody who stood still once"
@@ -577,7 +577,7 @@ def test_round_trips_take_one_sample_at_a_time():
     ],
 )
 def test_chunk_size_bounds_the_time_a_link_is_busy(bytes_per_s, way_s, disk_s, busy_s_max, seconds_max):
-    pieces, now_s, offset, count = Pieces(), 0.0, 0, 0
+    pieces, now_s, offset, count = ChunkSizer(), 0.0, 0, 0
     while offset < 20 * 2**20:
         size = pieces.next_size(offset, now_s)
         assert size / bytes_per_s <= busy_s_max
@@ -588,7 +588,7 @@ def test_chunk_size_bounds_the_time_a_link_is_busy(bytes_per_s, way_s, disk_s, b
 
 
 def test_chunk_size_halves_on_each_retry():
-    pieces = Pieces()
+    pieces = ChunkSizer()
     sizes = [pieces.next_size(offset, offset / 1e6) for offset in range(0, 2_000_000, 100_000)]
     assert sizes[-1] == BYTES_MAX
     assert [pieces.next_size(1_900_000, 10.0 + late) for late in range(3)] == [BYTES_MAX // 2**n for n in (1, 2, 3)]

@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from cloudless.coordinator.raft.network.name_resolution import Lookup
+from cloudless.coordinator.raft.network.name_resolution import Resolver
 
 FOUND = [(socket.AF_INET, socket.SOCK_STREAM, 6, "", ("192.0.2.1", 8444))] * 2
 
@@ -31,7 +31,7 @@ async def give_up_on(lookup, name="c2"):
 
 
 async def test_pending_lookup_is_not_repeated(asked):
-    lookup = Lookup()
+    lookup = Resolver()
     for _ in range(5):
         await give_up_on(lookup)
     assert len(asked) == 1
@@ -43,11 +43,11 @@ async def test_pending_lookup_is_not_repeated(asked):
 
 async def test_invalid_host_name_raises_os_error():
     with pytest.raises(OSError, match=r"'c2\.\.lan' is not a valid host name"):
-        await Lookup().find("c2..lan", 8444)
+        await Resolver().find("c2..lan", 8444)
 
 
 async def test_another_name_does_not_wait_for_the_first(asked):
-    lookup = Lookup()
+    lookup = Resolver()
     await give_up_on(lookup)
     await give_up_on(lookup, "c3")
     assert len(asked) == 2
@@ -56,7 +56,7 @@ async def test_another_name_does_not_wait_for_the_first(asked):
 async def test_abandoned_lookup_error_does_not_reach_the_exception_handler(asked):
     told = []
     asyncio.get_running_loop().set_exception_handler(lambda _, context: told.append(context))
-    lookup = Lookup()
+    lookup = Resolver()
     await give_up_on(lookup)
     asked[0].set_exception(socket.gaierror(-3, "Temporary failure in name resolution"))
     await asyncio.sleep(0)

@@ -12,7 +12,7 @@ from cloudless.coordinator.raft.link import (
     ChangeRequest,
     ChangeResponse,
     Forward,
-    Forwarded,
+    ForwardResponse,
     ForwardResult,
 )
 from cloudless.coordinator.raft.network import wire
@@ -25,13 +25,13 @@ from cloudless.testing.raft.messages import any_message
 def way(request):
     """All of it holds with the extension, and where it was not built."""
     if request.param == "in_C":
-        if wire.read_append is wire.gives_up:
+        if wire.read_append is wire.no_codec:
             missing("the converter of messages in C: a C compiler and Python's headers, then scripts/setup")
         yield
         return
     with pytest.MonkeyPatch.context() as patch:
         for name in ("read_append", "write_append", "write_response"):
-            patch.setattr(wire, name, wire.gives_up)
+            patch.setattr(wire, name, wire.no_codec)
         patch.setattr(wire, "_recent", ())
         yield
 
@@ -57,7 +57,7 @@ GOLDEN = [
     (m.ReadResponse(3, 77, 9), "4a06 0803 104d 1809"),
     (Forward(7, (b"a", b"")), "5207 0807 120161 1200"),
     (
-        Forwarded(7, (ForwardResult(9, 3), ForwardResult(code="c", reason="R", message="m", remedy="y"))),
+        ForwardResponse(7, (ForwardResult(9, 3), ForwardResult(code="c", reason="R", message="m", remedy="y"))),
         "5a16 0807 1204 08091003 120c 1a0163 220152 2a016d 320179",
     ),
     (ChangeRequest(7, "add", "c4", "h:1"), "6210 0807 1203616464 1a026334 2203683a31"),
@@ -108,7 +108,7 @@ def test_message_shared_by_followers_is_encoded_once():
         (m.SnapshotChunk(3, 9, 2, 5, 6, b"", b"da"), "a snapshot of 6"),
         (Forward(1, (b"",) * (wire.ENTRIES_MAX + 1)), "more than 65536"),
         (Forward(1, (b"x" * wire.MESSAGE_BYTES_MAX,)), "is more than"),
-        (Forwarded(1, (ForwardResult(message="m" * 5000),)), "longer than 4096"),
+        (ForwardResponse(1, (ForwardResult(message="m" * 5000),)), "longer than 4096"),
         (ChangeRequest(1, "add", "m" * 5000), "longer than 4096"),
         (m.TimeoutNow(-1), "range"),
         (m.TimeoutNow(2**64), "range"),

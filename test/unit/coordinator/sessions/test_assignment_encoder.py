@@ -8,7 +8,7 @@ from cloudless.agent.state.assignment_patches import ReceivedSets
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.api.v1.convert import to_proto
 from cloudless.coordinator.sessions import assignment_encoder
-from cloudless.coordinator.sessions.assignment_signer import Granting
+from cloudless.coordinator.sessions.assignment_signer import AssignmentSigner
 from cloudless.core.model import AssignedVolume, Assignment
 from cloudless.core.spec import Container, WorkloadSpec
 from cloudless.errors import Unauthenticated, Unavailable
@@ -29,7 +29,7 @@ def fabric(tmp_path):
 
 def coordinator_of(fabric, *, patches):
     coordinator = Coordinator(fabric, fabric.clock)
-    coordinator.granting = Granting(coordinator.signer, NAME, fabric.clock, patches=patches)
+    coordinator.granting = AssignmentSigner(coordinator.signer, NAME, fabric.clock, patches=patches)
     return coordinator
 
 

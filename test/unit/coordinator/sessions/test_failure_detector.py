@@ -5,7 +5,7 @@ from pathlib import Path
 
 from cloudless.config import SessionConfig
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.sessions.failure_detector import HERE, Leases
+from cloudless.coordinator.sessions.failure_detector import HERE, FailureDetector
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import JoinToken, NodeState
@@ -32,7 +32,7 @@ class Rig:
         for command in (c.CreateToken(token), c.EnrollNode(token_id="t1", node_id="n1", public_key_sha256="k")):
             await self.store.propose(command, actor="user/test")
         await self.ready()
-        self.leases = Leases(
+        self.leases = FailureDetector(
             self.store,
             self.clock,
             SessionConfig(),

@@ -8,7 +8,7 @@ import pytest
 from cloudless.api.v1 import session_pb2 as pb
 from cloudless.coordinator.network.core import image_access
 from cloudless.coordinator.sessions import image_peers
-from cloudless.coordinator.sessions.image_peers import Neighbours
+from cloudless.coordinator.sessions.image_peers import ImagePeers
 from cloudless.core.model import NodeUsage
 from cloudless.errors import CloudlessError, Unavailable
 from cloudless.testing import simloop
@@ -89,7 +89,7 @@ def story(tell, state, *, at_once=8, **answers):
     async def main(loop):
         hub = FakeHub(**answers)
         hub.by_hand = ["registry.lan/team/app"]
-        await tell(Neighbours(hub, lambda: state, SimClock(loop), at_once=at_once), hub)
+        await tell(ImagePeers(hub, lambda: state, SimClock(loop), at_once=at_once), hub)
         assert hub.open == set()
 
     simloop.run(main)

@@ -19,7 +19,7 @@ from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.schemas import SCHEMA
 from cloudless.coordinator.sessions import dispatcher
 from cloudless.coordinator.sessions.hub import SessionHub
-from cloudless.coordinator.sessions.peer_sessions import Sighting
+from cloudless.coordinator.sessions.peer_sessions import RemoteSession
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
 from cloudless.core.model import (
@@ -295,7 +295,7 @@ async def test_late_end_of_an_old_session_keeps_the_node_ready(rig):
     Agent(rig, "n1", "c2")  # its heartbeats come just after c2 has told c1 of the ones before
     await rig.until_node(NodeState.READY)
     await asyncio.sleep(6)
-    observations = rig.hubs["c1"]._observations
+    observations = rig.hubs["c1"]._remote_sessions
     told = member_pb2.ObserveResponse(partial=True)
     told.nodes.add(node_id="n1", instance_id="i1", heartbeat_age_ms=0, session_age_ms=600_000)
     observations.take("c3", told)
@@ -769,7 +769,7 @@ def test_relayed_usage_matches_the_reported_usage():
         pressure=("disk",),
     )
     assert all(getattr(usage, field.name) != field.default for field in dataclasses.fields(NodeUsage))
-    sighting = Sighting("n1", "c2", 0, 0, 0, "b", "i", to_proto(usage, UsageMessage))
+    sighting = RemoteSession("n1", "c2", 0, 0, 0, "b", "i", to_proto(usage, UsageMessage))
     assert sighting.usage == usage
     assert dataclasses.replace(sighting, reported=None).usage is None
 

@@ -56,13 +56,13 @@ async def receiver() -> AsyncIterator[Tables]:
     await tables.close()
 
 
-def outgoing(directory: Path, tables: Path | None) -> bundle.Outgoing:
+def outgoing(directory: Path, tables: Path | None) -> bundle.OutgoingBundle:
     stored = snapshots.Snapshots(OsFilesystem(), directory)
     stored.save(SNAPSHOT)
-    return bundle.Outgoing(stored, 7, tables and TableCopy.of(OsFilesystem(), tables, index=7))
+    return bundle.OutgoingBundle(stored, 7, tables and TableCopy.of(OsFilesystem(), tables, index=7))
 
 
-def sent(transfer: bundle.Outgoing, chunk_bytes: int) -> list[bytes]:
+def sent(transfer: bundle.OutgoingBundle, chunk_bytes: int) -> list[bytes]:
     chunks: list[bytes] = []
     while (offset := sum(map(len, chunks))) < transfer.total_bytes():
         chunks.append(transfer.read(offset, chunk_bytes))

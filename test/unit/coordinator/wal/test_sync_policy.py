@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from cloudless.coordinator.wal.sync_policy import STALL_S, Pace
+from cloudless.coordinator.wal.sync_policy import STALL_S, SyncPolicy
 
 LIMIT_S = 0.001
 
 
-def after(*syncs_s: float) -> Pace:
-    pace = Pace(LIMIT_S)
+def after(*syncs_s: float) -> SyncPolicy:
+    pace = SyncPolicy(LIMIT_S)
     for _ in range(16):
         pace.took(0.0001)
     for sync_s in syncs_s:
@@ -17,7 +17,7 @@ def after(*syncs_s: float) -> Pace:
 
 
 def test_a_new_disk_is_trusted_after_some_fast_syncs() -> None:
-    pace = Pace(LIMIT_S)
+    pace = SyncPolicy(LIMIT_S)
     assert not pace.quick
     for _ in range(8):
         pace.took(LIMIT_S)

@@ -20,7 +20,7 @@ from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.coordinator.sessions.config_map_transfer import PART_BYTES
 from cloudless.coordinator.workloads.config_maps import state as stored
 from cloudless.coordinator.workloads.config_maps.state import DeleteConfigMap, PutConfigMap
-from cloudless.coordinator.workloads.core.assignments import assignments_for, may_have_data, nodes_to_tell
+from cloudless.coordinator.workloads.core.assignments import assignments_for, may_have_data, nodes_to_notify
 from cloudless.core import spec as s
 from cloudless.core.model import Assignment, ConfigMapData, Node, NodeState, Replica
 from cloudless.core.replacing import replace
@@ -43,7 +43,7 @@ class Log:
         self.index += 1
         entry = log_entry.encode(log_entry.Entry(schemas.SCHEMA, "", 1_000 + self.index, "user/alice", command))
         applied = machine.apply(self.state, entry, index=self.index, term=1, strict=True)
-        self.told = nodes_to_tell(self.state, applied.state, applied.changes)
+        self.told = nodes_to_notify(self.state, applied.state, applied.changes)
         self.state = applied.state
         return applied.result
 

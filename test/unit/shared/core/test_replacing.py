@@ -5,7 +5,7 @@ import dataclasses
 import pytest
 
 from cloudless.coordinator.core import commands, outcome
-from cloudless.coordinator.core.dedup_cache import Answers
+from cloudless.coordinator.core.dedup_cache import DedupCache
 from cloudless.coordinator.core.state import State
 from cloudless.core import model, spec
 from cloudless.core.replacing import replace
@@ -17,7 +17,7 @@ CLASSES = sorted(
         for cls in vars(module).values()
         if isinstance(cls, type) and dataclasses.is_dataclass(cls)
     }
-    | {State, Answers},
+    | {State, DedupCache},
     key=lambda cls: cls.__qualname__,
 )
 

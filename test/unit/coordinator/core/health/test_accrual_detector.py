@@ -5,18 +5,18 @@ import statistics
 
 import pytest
 
-from cloudless.coordinator.core.health.accrual_detector import Arrivals, Backlog, Weather
-from cloudless.coordinator.core.health.liveness import Contact, Terms, judge
+from cloudless.coordinator.core.health.accrual_detector import Arrivals, CorrelatedDelays, ReadDelay
+from cloudless.coordinator.core.health.liveness import Contact, Timeouts, judge
 from cloudless.core.model import NodeState
 from cloudless.testing.soak import repetitions
 
 INTERVAL_MS = 1000
 HALF_AN_HOUR = 1800
-TERMS = Terms.of(heartbeat_interval_ms=INTERVAL_MS, heartbeat_misses=4, node_lease_ms=300_000)
+TERMS = Timeouts.of(heartbeat_interval_ms=INTERVAL_MS, heartbeat_misses=4, node_lease_ms=300_000)
 
 
-def patience_ms(arrivals, **weather):
-    return arrivals.patience_ms(interval_ms=INTERVAL_MS, misses_min=2, misses_max=30, **weather)
+def patience_ms(arrivals, **delays):
+    return arrivals.patience_ms(interval_ms=INTERVAL_MS, misses_min=2, misses_max=30, **delays)
 
 
 def dropped(rng, loss, count, jitter_ms=60):
@@ -155,19 +155,19 @@ def test_the_bounds_hold_for_every_interval(interval_ms):
 
 
 def test_late_heartbeats_on_several_nodes_extend_the_timeout_of_stable_links():
-    weather, steady = Weather(), trusted(random.Random(1))
+    delays, steady = CorrelatedDelays(), trusted(random.Random(1))
     bad = {"nodes": 6, "interval_ms": INTERVAL_MS}
-    assert not weather.is_bad(**bad, now_ms=1_000)
-    weather.late("n1", at_ms=1_000)
-    weather.late("n1", at_ms=1_500)
-    assert not weather.is_bad(**bad, now_ms=2_000)  # that is its own affair
-    weather.late("n2", at_ms=2_000)
-    assert weather.is_bad(**bad, now_ms=2_000)
-    assert not weather.is_bad(nodes=1000, interval_ms=INTERVAL_MS, now_ms=2_000)
-    assert weather.is_bad(**bad, now_ms=6_500)
-    assert not weather.is_bad(**bad, now_ms=7_000)
+    assert not delays.are_present(**bad, now_ms=1_000)
+    delays.late("n1", at_ms=1_000)
+    delays.late("n1", at_ms=1_500)
+    assert not delays.are_present(**bad, now_ms=2_000)  # that is its own affair
+    delays.late("n2", at_ms=2_000)
+    assert delays.are_present(**bad, now_ms=2_000)
+    assert not delays.are_present(nodes=1000, interval_ms=INTERVAL_MS, now_ms=2_000)
+    assert delays.are_present(**bad, now_ms=6_500)
+    assert not delays.are_present(**bad, now_ms=7_000)
     assert patience_ms(steady) == 2_400
-    assert patience_ms(steady, bad_weather=True) >= 8_000
+    assert patience_ms(steady, correlated=True) >= 8_000
 
 
 def test_shared_loss_signal_reduces_false_alarms_when_a_link_degrades():
@@ -184,7 +184,7 @@ def test_shared_loss_signal_reduces_false_alarms_when_a_link_degrades():
 
 
 def _turning_bad(rng, *, with_weather):
-    arrivals, weather = [trusted(rng) for _ in range(6)], Weather()
+    arrivals, delays = [trusted(rng) for _ in range(6)], CorrelatedDelays()
     start_ms = 181_000
     events = []
     for node in range(6):
@@ -194,34 +194,34 @@ def _turning_bad(rng, *, with_weather):
     heard, alarms, queue = [start_ms] * 6, 0, sorted(events)
     given_up = set()
     for at_ms, node in queue:
-        bad = with_weather and weather.is_bad(nodes=6, interval_ms=INTERVAL_MS, now_ms=at_ms)
+        bad = with_weather and delays.are_present(nodes=6, interval_ms=INTERVAL_MS, now_ms=at_ms)
         for other in range(6):
-            if other not in given_up and at_ms - heard[other] > patience_ms(arrivals[other], bad_weather=bad):
+            if other not in given_up and at_ms - heard[other] > patience_ms(arrivals[other], correlated=bad):
                 given_up.add(other)
                 alarms += 1
         heard[node] = at_ms
         given_up.discard(node)
         if arrivals[node].arrived(at_ms=at_ms, interval_ms=INTERVAL_MS):
-            weather.late(f"n{node}", at_ms=at_ms)
+            delays.late(f"n{node}", at_ms=at_ms)
     return alarms
 
 
 def test_backlog_estimate_follows_the_majority_of_read_delays():
-    backlog = Backlog()
+    backlog = ReadDelay()
     for at_ms in range(0, 2_000, 100):
         backlog.read(3_000 if at_ms % 300 else 5, at_ms=at_ms)
     assert backlog.behind_ms(now_ms=2_000) == 3_000
 
 
 def test_a_single_slow_link_does_not_look_like_a_busy_coordinator():
-    backlog = Backlog()
+    backlog = ReadDelay()
     for at_ms in range(0, 2_000, 100):
         backlog.read(5 if at_ms % 300 else 3_000, at_ms=at_ms)
     assert backlog.behind_ms(now_ms=2_000) == 5
 
 
 def test_backlog_estimate_resets_when_no_heartbeats_arrive():
-    backlog = Backlog()
+    backlog = ReadDelay()
     for at_ms in range(0, 1_000, 100):
         backlog.read(3_000, at_ms=at_ms)
     assert backlog.behind_ms(now_ms=1_000) == 3_000

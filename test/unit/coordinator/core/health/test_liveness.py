@@ -4,10 +4,10 @@ import pytest
 
 from cloudless.agent.session import client
 from cloudless.config import SessionConfig
-from cloudless.coordinator.core.health.liveness import Contact, Judgement, Terms, is_heard, judge, leased
+from cloudless.coordinator.core.health.liveness import Contact, LivenessDecision, Timeouts, is_heard, judge, leased
 from cloudless.core.model import NodeState
 
-TERMS = Terms.of(heartbeat_interval_ms=1000, heartbeat_misses=4, node_lease_ms=60_000)
+TERMS = Timeouts.of(heartbeat_interval_ms=1000, heartbeat_misses=4, node_lease_ms=60_000)
 BEGAN_MS = 100_000
 READY, UNREACHABLE, LOST, ENROLLING = NodeState.READY, NodeState.UNREACHABLE, NodeState.LOST, NodeState.ENROLLING
 
@@ -57,7 +57,7 @@ def test_node_state_follows_from_last_contact(recorded, now_ms, contact, state, 
 
 @pytest.mark.parametrize("interval_ms", [200, SessionConfig().heartbeat_interval_ms, 10_000])
 def test_return_grace_covers_the_longest_agent_retry_delay(interval_ms):
-    terms = Terms.of(heartbeat_interval_ms=interval_ms, heartbeat_misses=4, node_lease_ms=60_000)
+    terms = Timeouts.of(heartbeat_interval_ms=interval_ms, heartbeat_misses=4, node_lease_ms=60_000)
     connect_ms = 2_000
     assert terms.return_grace_ms >= client.RETRY_DELAY_S_MAX * 1000 + connect_ms
 
@@ -68,7 +68,7 @@ def test_is_heard_requires_a_recent_heartbeat_and_an_open_session():
     assert not is_heard(Contact(heard_at_ms=1000, broke_at_ms=1001), TERMS, now_ms=1002)
     assert not is_heard(Contact(heard_at_ms=1000, left="left"), TERMS, now_ms=1002)
     assert not is_heard(Contact(), TERMS, now_ms=0)
-    assert Judgement() == Judgement(None, "", None)
+    assert LivenessDecision() == LivenessDecision(None, "", None)
 
 
 @pytest.mark.parametrize(

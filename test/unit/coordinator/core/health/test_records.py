@@ -13,7 +13,7 @@ from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core.health import online_hours, reliability
 from cloudless.coordinator.core.health import records as node_health
 from cloudless.coordinator.fsm.registry import schema_of
-from cloudless.coordinator.sessions.reliability import HealthKeeper
+from cloudless.coordinator.sessions.reliability import ReliabilityRecorder
 from cloudless.core.model import (
     Node,
     NodePresence,
@@ -346,7 +346,7 @@ def test_refresh_of_many_old_records_is_rate_limited():
 
     async def main(loop):
         store = Keeper(loop)
-        keeping = asyncio.ensure_future(HealthKeeper(store, SimClock(loop), actor="coordinator/c1").run())
+        keeping = asyncio.ensure_future(ReliabilityRecorder(store, SimClock(loop), actor="coordinator/c1").run())
         await asyncio.sleep(300)
         keeping.cancel()
         assert len(store.at_s) == 40

@@ -8,7 +8,7 @@ import pytest
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.state import State
-from cloudless.coordinator.fsm.dry_run import WhatIf
+from cloudless.coordinator.fsm.dry_run import DryRun
 from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.coordinator.workloads.core.reconcile import dirty_keys, reconcile
 from cloudless.coordinator.workloads.core.reconcile.rebalance import LOOK_EVERY_MS, STAYS_MS
@@ -434,7 +434,7 @@ def test_forecast_ignores_rebalancing_and_terminates(monkeypatch):
     fabric.settle()
     fabric.join("b", info=device(cpu_millis=10**6, memory_bytes=2**40))
     fabric.settle()
-    asked = WhatIf(fabric.state, index=len(fabric.log), now_ms=fabric.now_ms, weights=Weights(), usage={})
+    asked = DryRun(fabric.state, index=len(fabric.log), now_ms=fabric.now_ms, weights=Weights(), usage={})
     asked.apply(c.PutWorkload(metadata("one-more"), service()))
     steps = asked.forecast().steps
     assert [(s.workload, s.change) for s in steps] == [("one-more", "start")]

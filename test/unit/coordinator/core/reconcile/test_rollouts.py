@@ -6,7 +6,7 @@ import pytest
 
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.workloads.core.reconcile import reconcile
-from cloudless.coordinator.workloads.core.reconcile.rollout import weighed
+from cloudless.coordinator.workloads.core.reconcile.rollout import canary_replicas
 from cloudless.coordinator.workloads.core.records import rollouts
 from cloudless.coordinator.workloads.core.scheduler import Weights
 from cloudless.coordinator.workloads.core.views import workload_view
@@ -164,7 +164,7 @@ def test_serving_generation_is_stable_when_no_rollout_was_recorded():
     [(10, 10, 1), (10, 1, 1), (10, 11, 2), (50, 5, 3), (100, 3, 3), (1, 300, 3), (1, 0, 0)],
 )
 def test_weights_are_rounded_up(weight, desired, new):
-    assert weighed(CanaryStep(weight), desired) == new
+    assert canary_replicas(CanaryStep(weight), desired) == new
 
 
 def test_a_canary_goes_step_by_step():

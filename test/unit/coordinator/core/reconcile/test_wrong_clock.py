@@ -5,7 +5,7 @@ import pytest
 
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
-from cloudless.coordinator.core.fabric_time import Steadiness
+from cloudless.coordinator.core.fabric_time import ClockStability
 from cloudless.coordinator.fsm import log_entry
 from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.coordinator.workloads.core.reconcile.cron import SURE_MS
@@ -26,7 +26,7 @@ def set_back(request):
     def jump(fabric, hours):
         fabric.set_clock(-hours * HOUR)
         if request.param == "not seen":
-            fabric.steadiness = Steadiness(fabric.now_ms)
+            fabric.steadiness = ClockStability(fabric.now_ms)
 
     return jump
 
@@ -125,7 +125,7 @@ def test_job_deadline_ignores_a_clock_jump(jump_ms):
 
 def anew(fabric):
     """Another coordinator leads, which has seen no jump."""
-    fabric.steadiness = Steadiness(fabric.now_ms)
+    fabric.steadiness = ClockStability(fabric.now_ms)
     fabric.dirty |= set(fabric.state.workloads)
     fabric.settle()
 
@@ -201,7 +201,7 @@ def test_run_times_are_not_corrected_while_an_older_coordinator_is_a_member():
     fabric.lasts_ms = lambda replica: 10 * HOUR
     fabric.put("work", job(deadline_ms=HOUR))
     fabric.settle()
-    old = Coordinator("c9", schema=schemas.MENDED_TIMES_SCHEMA - 1)
+    old = Coordinator("c9", schema=schemas.CORRECTED_TIMES_SCHEMA - 1)
     fabric.state = fabric.state.with_coordinator(old)
     fabric.set_clock(-3 * HOUR)
     fabric.advance(SURE_MS)

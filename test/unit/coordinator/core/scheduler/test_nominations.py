@@ -5,7 +5,7 @@ import dataclasses
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.fsm.dry_run import WhatIf
+from cloudless.coordinator.fsm.dry_run import DryRun
 from cloudless.coordinator.workloads.core.scheduler import Weights
 from cloudless.core.model import Feature, ReplicaPhase
 from cloudless.core.spec import (
@@ -225,7 +225,7 @@ def test_forecast_gives_freed_capacity_to_the_preemptor():
     fabric.join("a", info=device(cpu_millis=1000))
     fabric.put("a-low", of(10, service(replicas=2, cpu_millis=300)))
     fabric.settle()
-    asked = WhatIf(fabric.state, index=len(fabric.log), now_ms=fabric.now_ms, weights=Weights(), usage={})
+    asked = DryRun(fabric.state, index=len(fabric.log), now_ms=fabric.now_ms, weights=Weights(), usage={})
     asked.apply(c.PutWorkload(Metadata("high", NAMESPACE), of(90, service(cpu_millis=500))))
     steps = [(step.workload, step.change) for step in asked.forecast().steps]
     assert steps == [("a-low", "preempt"), ("a-low", "pending"), ("high", "start")]

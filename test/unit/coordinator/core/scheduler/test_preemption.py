@@ -7,7 +7,7 @@ import pytest
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.scheduler import Weights, place
-from cloudless.coordinator.workloads.core.scheduler.preemption import Preemption, room_to_come, victims
+from cloudless.coordinator.workloads.core.scheduler.preemption import Preemption, capacity_being_freed, victims
 from cloudless.core.model import Feature, WorkloadRecord, WorkloadRevision
 from cloudless.core.spec import ContainerPort, Metadata, Placement, Protocol, Rollout
 from cloudless.testing.fakes.fabric_model import NAMESPACE, START_MS, Fabric, device, service
@@ -103,9 +103,9 @@ def test_youngest_replica_is_preempted_among_equal_priorities():
 def test_no_second_preemption_while_victims_are_stopping(full):
     spec = prioritised(50)
     first = search(full, spec)
-    assert search(full, spec, room_to_come) == ""
+    assert search(full, spec, capacity_being_freed) == ""
     assert search(full, spec, stopping=first.replica_ids) is None
-    words = search(full, spec, room_to_come, stopping=first.replica_ids)
+    words = search(full, spec, capacity_being_freed, stopping=first.replica_ids)
     assert words == "waits for replicas that are stopping on b"
     second = search(full, spec, stopping=first.replica_ids, ahead=1)
     assert named(full, second) == ("b", ["plain"]), "the room to come is for another one"
@@ -113,7 +113,7 @@ def test_no_second_preemption_while_victims_are_stopping(full):
     replica = full.state.replicas[victim]
     full.state = full.state.with_replica(dataclasses.replace(replica, stopping=True))
     assert search(full, spec) is None
-    assert search(full, spec, room_to_come) == words
+    assert search(full, spec, capacity_being_freed) == words
 
 
 def test_a_host_port_is_made_free():

@@ -6,7 +6,7 @@ import pytest
 
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.workloads.core.scheduler import Weights
-from cloudless.coordinator.workloads.core.scheduler.suggestions import Fit, would_fit_if
+from cloudless.coordinator.workloads.core.scheduler.suggestions import Suggestion, would_fit_if
 from cloudless.core.model import NodeState, NodeUsage, OwnerTerms, Taint, WorkloadRecord, WorkloadRevision
 from cloudless.core.spec import (
     Affinity,
@@ -54,15 +54,15 @@ def test_without_nodes_nothing_helps():
     [
         (
             service(cpu_millis=5000),
-            Fit("lower the cpu request from 5 to 4", "a", "spec.containers[0].resources.requests.cpu"),
+            Suggestion("lower the cpu request from 5 to 4", "a", "spec.containers[0].resources.requests.cpu"),
         ),
         (
             service(memory_bytes=5 * 1024 * MIB),
-            Fit("lower the memory request from 5Gi to 4Gi", "a", "spec.containers[0].resources.requests.memory"),
+            Suggestion("lower the memory request from 5Gi to 4Gi", "a", "spec.containers[0].resources.requests.memory"),
         ),
         (
             service(cpu_millis=5000, memory_bytes=5 * 1024 * MIB),
-            Fit(
+            Suggestion(
                 "lower the cpu request from 5 to 4 and lower the memory request from 5Gi to 4Gi",
                 "a",
                 "spec.containers",
@@ -70,23 +70,25 @@ def test_without_nodes_nothing_helps():
         ),
         (
             service(placement=Placement(node_selector={"arch": "arm64", "zone": "z1"})),
-            Fit("select arch=amd64 instead of arch=arm64", "a", "spec.placement.nodeSelector.arch"),
+            Suggestion("select arch=amd64 instead of arch=arm64", "a", "spec.placement.nodeSelector.arch"),
         ),
         (
             service(placement=Placement(node_selector={"gpu": "yes"})),
-            Fit("drop gpu=yes from the node selector", "a", "spec.placement.nodeSelector.gpu"),
+            Suggestion("drop gpu=yes from the node selector", "a", "spec.placement.nodeSelector.gpu"),
         ),
         (
             service(placement=Placement(node_selector={"gpu": "yes", "arch": "arm64"})),
-            Fit("drop the node selector", "a", "spec.placement.nodeSelector"),
+            Suggestion("drop the node selector", "a", "spec.placement.nodeSelector"),
         ),
         (
             service(placement=Placement(zones=("z2",), required=True)),
-            Fit("prefer the regions and zones instead of requiring them", "a", "spec.placement.required"),
+            Suggestion("prefer the regions and zones instead of requiring them", "a", "spec.placement.required"),
         ),
         (
             service(placement=Placement(affinity=(Affinity("db", topology_key="zone", required=True),))),
-            Fit("prefer the affinity by zone instead of requiring it", "a", "spec.placement.affinity[0].required"),
+            Suggestion(
+                "prefer the affinity by zone instead of requiring it", "a", "spec.placement.affinity[0].required"
+            ),
         ),
     ],
 )
@@ -99,7 +101,7 @@ def test_a_change_of_the_manifest(one, spec, fit):
 def test_a_toleration(one):
     one.apply(c.UpdateNode("a", set_taints=(Taint("gpu", "only", TaintEffect.NO_SCHEDULE),)))
     assert remedies(one, service()) == (
-        Fit("tolerate the taint gpu=only:NoSchedule", "a", "spec.placement.tolerations"),
+        Suggestion("tolerate the taint gpu=only:NoSchedule", "a", "spec.placement.tolerations"),
     )
 
 
@@ -107,7 +109,7 @@ def test_another_host_port(one):
     one.put("db", with_port())
     one.settle()
     found = remedies(one, with_port())
-    assert found[0] == Fit("use host port 8081 instead of 8080", "a", "spec.containers[0].ports[0].hostPort")
+    assert found[0] == Suggestion("use host port 8081 instead of 8080", "a", "spec.containers[0].ports[0].hostPort")
     assert [fit.path for fit in found[1:]] == ["spec.priority"], "what holds the port has a lower priority then"
 
 
@@ -116,7 +118,7 @@ def test_suggests_relaxing_required_anti_affinity(one):
     one.put("web", apart)
     one.settle()
     assert remedies(one, apart) == (
-        Fit(
+        Suggestion(
             "prefer the anti-affinity by node instead of requiring it",
             "a",
             "spec.placement.antiAffinity[0].required",
@@ -131,28 +133,28 @@ def test_suggests_relaxing_a_required_spread():
     spread = service(replicas=2, placement=Placement(spread=(SpreadConstraint("zone", 1, required=True),)))
     fabric.put("web", spread)
     fabric.settle()
-    assert Fit(
+    assert Suggestion(
         "prefer the spread over zone instead of requiring it", "a", "spec.placement.spread[0].required"
     ) in remedies(fabric, spread)
 
 
 def test_suggests_uncordoning(one):
     one.apply(c.UpdateNode("a", cordoned=True))
-    assert remedies(one, service()) == (Fit("uncordon a", "a"),)
+    assert remedies(one, service()) == (Suggestion("uncordon a", "a"),)
     one.apply(c.UpdateNode("a", draining=True))
-    assert remedies(one, service()) == (Fit("uncordon a, which ends its drain", "a"),)
+    assert remedies(one, service()) == (Suggestion("uncordon a, which ends its drain", "a"),)
 
 
 def test_suggests_waiting_for_transient_node_conditions(one):
     assert remedies(one, service(), usage={"a": NodeUsage(pressure=("memory",))}) == (
-        Fit("wait until a is not under pressure", "a"),
+        Suggestion("wait until a is not under pressure", "a"),
     )
     closed = dataclasses.replace(device(), owner=OwnerTerms(not_accepting_reason="OutsideHours"))
     one.apply(c.ReportNode("a", device=closed))
-    assert remedies(one, service()) == (Fit("wait until the owner of a admits work", "a"),)
+    assert remedies(one, service()) == (Suggestion("wait until the owner of a admits work", "a"),)
     one.apply(c.ReportNode("a", device=device()))
     one.apply(c.ReportNode("a", NodeState.UNREACHABLE))
-    assert remedies(one, service()) == (Fit("wait until a is back", "a"),)
+    assert remedies(one, service()) == (Suggestion("wait until a is back", "a"),)
 
 
 def test_a_higher_priority(one):
@@ -163,7 +165,7 @@ def test_a_higher_priority(one):
     (low,) = one.replicas("low")
     assert found[0].node_id == "a"
     assert found == (
-        Fit(
+        Suggestion(
             f"raise the priority to 62: a replica of {low.workload} with priority 52 stops on a "
             "for web with priority 62",
             "a",

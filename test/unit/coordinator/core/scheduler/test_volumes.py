@@ -7,7 +7,7 @@ import pytest
 from cloudless.coordinator.core.persistent import Map
 from cloudless.coordinator.volumes.persistent.state import TABLE
 from cloudless.coordinator.workloads.core.scheduler import Weights
-from cloudless.coordinator.workloads.core.scheduler.plan import Board
+from cloudless.coordinator.workloads.core.scheduler.plan import Planner
 from cloudless.coordinator.workloads.core.scheduler.preemption import victims
 from cloudless.coordinator.workloads.core.scheduler.suggestions import would_fit_if
 from cloudless.core.model import DeviceClass, Feature, OwnerTerms, WorkloadRecord, WorkloadRevision
@@ -48,7 +48,7 @@ def user(name, *volumes, priority=50, **more):
 
 
 def decide(state, record, **more):
-    fast = Board(state, record, ids_max=None, **COMMON, **more).place()
+    fast = Planner(state, record, ids_max=None, **COMMON, **more).place()
     plain = PlainBoard(state, record, **COMMON, **more).place()
     assert (fast.node_id, fast.summary, fast.rejections) == (plain.node_id, plain.summary, plain.rejections)
     return fast

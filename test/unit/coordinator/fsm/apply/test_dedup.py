@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.bounded_log import BoundedLog
-from cloudless.coordinator.core.dedup_cache import Answers
-from cloudless.coordinator.core.dedup_horizon import ON_ITS_WAY_S, Reached
+from cloudless.coordinator.core.dedup_cache import DedupCache
+from cloudless.coordinator.core.dedup_horizon import TRANSIT_S, IndexTimeline
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.wal.machine import FabricMachine
@@ -26,7 +26,7 @@ class Log:
     """Remembers the answers to its last three requests."""
 
     def __init__(self) -> None:
-        self.state = replace(State.empty("test.local"), results=Answers(BoundedLog(3)))
+        self.state = replace(State.empty("test.local"), results=DedupCache(BoundedLog(3)))
         self.index = 0
         self.apply(c.PutWorkload(Metadata("web", "default"), service()), "put")
 
@@ -101,12 +101,12 @@ def test_only_software_that_knows_of_it_reads_since_when_a_request_may_be_there(
 
 
 def test_a_request_stands_behind_what_was_there_when_it_was_sent() -> None:
-    reached = Reached()
+    reached = IndexTimeline()
     assert reached.since(100.0) == 1
     for index in range(1, 101):
         reached.note(index, index / 10)  # ten entries a second
-    assert reached.since(10.0 + ON_ITS_WAY_S) in range(98, 102)
-    assert reached.since(5.0 + ON_ITS_WAY_S) in range(47, 52)
+    assert reached.since(10.0 + TRANSIT_S) in range(98, 102)
+    assert reached.since(5.0 + TRANSIT_S) in range(47, 52)
     assert reached.since(0.0) == 1
 
 
@@ -117,7 +117,7 @@ PAUSES_S = st.integers(0, 2048).map(lambda number: number / 1024)  # which add u
 def test_no_request_is_taken_for_newer_than_it_is(steps: list[tuple[float, int, int]], data: st.DataObject) -> None:
     """However far a coordinator is behind: of each step it knows how long it took, how many entries came into the log,
     and how many were applied here."""
-    reached, now_s, length, applied = Reached(), 0.0, 0, 0
+    reached, now_s, length, applied = IndexTimeline(), 0.0, 0, 0
     sent: list[tuple[float, int]] = []  # when, and where an attempt stands at the earliest
     for pause_s, written, read in steps:
         now_s += pause_s
@@ -127,11 +127,11 @@ def test_no_request_is_taken_for_newer_than_it_is(steps: list[tuple[float, int, 
             applied += 1
             reached.note(applied, now_s)
     sent_s, earliest = data.draw(st.sampled_from(sent))
-    assert 1 <= reached.since(sent_s + ON_ITS_WAY_S) <= earliest
+    assert 1 <= reached.since(sent_s + TRANSIT_S) <= earliest
 
 
 def test_the_last_entry_before_a_silence_counts() -> None:
-    reached = Reached()
+    reached = IndexTimeline()
     for index in range(1, 9):
         reached.note(index, index / 100)
     assert reached.since(60) == 9
@@ -140,9 +140,9 @@ def test_the_last_entry_before_a_silence_counts() -> None:
 def test_a_coordinator_that_has_just_started_goes_by_the_stamps_of_events() -> None:
     def since(*times_ms: int, ago_s: float) -> int:
         events = [Event(index=index, time_ms=at_ms) for index, at_ms in enumerate(times_ms, 1)]
-        reached = Reached.by(reversed(events), now_ms=100_000, at_s=7.0)
+        reached = IndexTimeline.by(reversed(events), now_ms=100_000, at_s=7.0)
         reached.note(len(events), 7.0)
-        return reached.since(7.0 + ON_ITS_WAY_S - ago_s)
+        return reached.since(7.0 + TRANSIT_S - ago_s)
 
     assert since(10_000, 20_000, 90_000, ago_s=0) == 4
     assert since(10_000, 20_000, 90_000, ago_s=9) == 4

@@ -8,7 +8,7 @@ from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.bounded_log import BoundedLog
 from cloudless.coordinator.core.command_type import CommandType
-from cloudless.coordinator.core.dedup_cache import Answers
+from cloudless.coordinator.core.dedup_cache import DedupCache
 from cloudless.coordinator.core.state import State, spec_of_generation
 from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.fsm.apply.workloads import REPLICAS_MAX
@@ -235,7 +235,7 @@ def test_a_refusal_is_remembered_too(fabric):
 
 def test_only_so_many_answers_are_remembered_oldest_first():
     state = State.empty("t")
-    state = dataclasses.replace(state, results=Answers(BoundedLog(3)))
+    state = dataclasses.replace(state, results=DedupCache(BoundedLog(3)))
     for n in range(5):
         data = log_entry.encode(log_entry.Entry(schemas.SCHEMA, f"r{n}", 0, "a", c.NoOp()))
         state = machine.apply(state, data, index=n + 1, term=1).state
