@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from cloudless.coordinator.core.state import State
-from cloudless.core.model import NodeState, Replica, ReplicaPhase
+from cloudless.core.model import Replica, ReplicaPhase
 from cloudless.core.translated import image_volumes
 
 CRASH_LOOP: Final = "CrashLoopBackOff"
@@ -44,11 +44,7 @@ def failing_reason(replica: Replica) -> str:
 
 def failing(state: State, replicas: Iterable[Replica]) -> list[Replica]:
     """The replicas that keep failing, crash loops first. Ignores the stale reports of unreachable nodes."""
-    found = [
-        replica
-        for replica in replicas
-        if failing_reason(replica) and (node := state.nodes.get(replica.node_id)) and node.state is NodeState.READY
-    ]
+    found = [replica for replica in replicas if failing_reason(replica) and state.is_ready(replica.node_id)]
     return sorted(found, key=lambda replica: failing_reason(replica) != CRASH_LOOP)
 
 

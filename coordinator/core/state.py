@@ -25,6 +25,7 @@ from cloudless.core.model import (
     Event,
     JoinToken,
     Node,
+    NodeState,
     Replica,
     ReplicaPhase,
     User,
@@ -177,6 +178,11 @@ class State:
         contents = self.tables.get(record_type)
         return 0 if contents is None else contents.epoch
 
+    def is_ready(self, node_id: str) -> bool:
+        """Whether the node exists and is ready."""
+        node = self.nodes.get(node_id)
+        return node is not None and node.state is NodeState.READY
+
     def replicas_on(self, node_id: str) -> list[Replica]:
         """The replicas of a node, stopping and lost ones too, by id."""
         return [self.replicas[i] for i in sorted(self.replicas_by_node.get(node_id, ()))]
@@ -298,10 +304,6 @@ class State:
             log = log.appended(event)
         results = self.results if remembered is None else self.results.appended(remembered)
         return replace(self, events=log, results=results, rows_index=rows_index or self.rows_index)
-
-    def with_results(self, remembered: Sequence[RememberedResult]) -> State:
-        """Caches results in order. Their request ids must be new and distinct."""
-        return replace(self, results=self.results.extended(remembered))
 
     # -- indexes ------------------------------------------------------------------------------------------
 

@@ -12,6 +12,8 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.core.table import Key, Table
 from cloudless.core.model import Coordinator, Event, JoinToken, Node, Replica, Severity, User, WorkloadRecord
 from cloudless.core.quick import replace
+from cloudless.core.spec import Metadata
+from cloudless.errors import FailedPrecondition, NotFound
 
 R = TypeVar("R")
 
@@ -43,6 +45,26 @@ class Transition:
 
     def accepted(self, changed: str, *, revision: int | None = None) -> ApplyResult:
         return ApplyResult(accepted=True, revision=self.index if revision is None else revision, changed=changed)
+
+    def outcome(self, before: State, *, revision: int) -> ApplyResult:
+        """`updated` if anything was written since `before`, else `unchanged` at the object's `revision`."""
+        return self.accepted("unchanged", revision=revision) if self.state is before else self.accepted("updated")
+
+    def node(self, node_id: str) -> Node:
+        """Raises NotFound (NodeUnknown)."""
+        node = self.state.nodes.get(node_id)
+        if node is None:
+            raise NotFound(f"node {node_id} does not exist", reason="NodeUnknown")
+        return node
+
+    def workload(self, namespace: str, name: str, *, even_if_deleting: bool = False) -> WorkloadRecord:
+        """Raises NotFound (WorkloadUnknown), FailedPrecondition (WorkloadDeleting)."""
+        record = self.state.workloads.get((namespace, name))
+        if record is None:
+            raise NotFound(f"workload {namespace}/{name} does not exist", reason="WorkloadUnknown")
+        if record.deleting and not even_if_deleting:
+            raise FailedPrecondition(f"workload {namespace}/{name} is being deleted", reason="WorkloadDeleting")
+        return record
 
     # -- writes -------------------------------------------------------------------------------------------
 
@@ -160,6 +182,30 @@ class Transition:
                 metadata={key: value[:_METADATA_MAX] for key, value in metadata.items()} if metadata else {},
             )
         )
+
+    def emit_replica(
+        self,
+        event_type: str,
+        replica: Replica,
+        description: str,
+        severity: Severity = Severity.INFO,
+        /,
+        **metadata: str,
+    ) -> None:
+        resource, namespace = f"replica/{replica.id}", replica.namespace
+        self.emit(event_type, resource, description, namespace=namespace, severity=severity, metadata=metadata)
+
+    def emit_workload(
+        self,
+        event_type: str,
+        workload: Metadata,
+        description: str,
+        severity: Severity = Severity.INFO,
+        /,
+        **metadata: str,
+    ) -> None:
+        resource, namespace = f"workload/{workload.namespace}/{workload.name}", workload.namespace
+        self.emit(event_type, resource, description, namespace=namespace, severity=severity, metadata=metadata)
 
     def _touch(self, change: Change) -> None:
         self._changes[change.kind, change.namespace, change.key] = change

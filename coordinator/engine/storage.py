@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 
 import structlog
 
@@ -17,13 +18,13 @@ from cloudless.coordinator.wal.snapshots import Snapshots, StoredSnapshot
 log = structlog.get_logger(__name__)
 
 
+@dataclass(eq=False)
 class Storage:
     """The log and the snapshots of one member, and the state that they lead to. Made by `Storage.open`."""
 
-    def __init__(self, wal: Log, snapshots: Snapshots, start: StoredSnapshot | None) -> None:
-        self.wal = wal
-        self.snapshots = snapshots
-        self.start = start  # the snapshot that the host was given, without its body; None: there was none
+    wal: Log
+    snapshots: Snapshots
+    start: StoredSnapshot | None  # the snapshot that the host was given, without its body; None: there was none
 
     @classmethod
     def open(

@@ -7,12 +7,12 @@ resume. It is therefore delayed, unless snapshots follow each other so fast that
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections import deque
 from typing import Final
 
 import structlog
 
+from cloudless.aio.waiting import wait_for_event
 from cloudless.coordinator.etcd.client import EtcdClient
 from cloudless.errors import CloudlessError, Compacted, PermissionDenied
 
@@ -42,9 +42,7 @@ class Compactor:
 
     async def _compact(self, revision: int, due: asyncio.Event) -> None:
         """A failure is harmless: the compaction after the next snapshot covers this revision too."""
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(HISTORY_S):
-                await due.wait()
+        await wait_for_event(due, HISTORY_S)
         self._due.remove(due)
         try:
             await self._client.compact(revision)

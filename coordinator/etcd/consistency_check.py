@@ -187,7 +187,6 @@ async def _renumber(
             host,
             on_leader=lambda *_: None,
             on_leader_gone=lambda _: None,
-            on_applied=lambda: None,
             tables=TableTransfer.of(parts),
         ).load()
         if own is not None and rebuilt is not None and (own.file.index or host.rows_index):

@@ -17,7 +17,7 @@ from typing import Any, Final
 import structlog
 
 from cloudless.aio.tasks import cancel_all
-from cloudless.aio.waiting import outcome
+from cloudless.aio.waiting import outcome, wait_for_event
 from cloudless.coordinator.engine.interface import (
     Committed,
     EngineParts,
@@ -96,7 +96,6 @@ class EtcdEngine:
             host,
             on_leader=self._leadership.seen,
             on_leader_gone=self._leadership.gone,
-            on_applied=lambda: None,
             tables=TableTransfer.of(parts),
         )
         self._appender = Appender(client, keys, self._replica, self._leadership)
@@ -239,9 +238,7 @@ class EtcdEngine:
             return
         self._closed = True
         self._appender.stop()
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(CLOSE_S):
-                await self._appender.idle.wait()
+        await wait_for_event(self._appender.idle, CLOSE_S)
         running: list[asyncio.Future[Any]] = [
             *self._tasks,
             *filter(None, (self._campaign,)),

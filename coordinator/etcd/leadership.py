@@ -16,7 +16,7 @@ from typing import Final
 
 import structlog
 
-from cloudless.aio.waiting import outcome
+from cloudless.aio.waiting import outcome, wait_for_event
 from cloudless.coordinator.engine.single import LEADER_CHANGES, TERM
 from cloudless.coordinator.etcd.client import EtcdClient, get, if_created_at, put
 from cloudless.coordinator.etcd.layout import Keys
@@ -121,9 +121,7 @@ class Leadership:
                 for pair in answer.responses[0].response_range.kvs:
                     self.seen(pair.value.decode("utf-8", "replace"), pair.create_revision)
                 # The watch reports when the key is released; the timeout covers a disconnected watch.
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(self._ttl_s * 2):
-                        await self._vacant.wait()
+                await wait_for_event(self._vacant, self._ttl_s * 2)
                 return
             self._held_term = answer.header.revision
             self._lost.clear()

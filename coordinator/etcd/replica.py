@@ -48,7 +48,6 @@ class LogFollower:
         *,
         on_leader: Callable[[str, int], None],
         on_leader_gone: Callable[[int], None],
-        on_applied: Callable[[], None],
         tables: TableTransfer | None = None,
     ) -> None:
         self._tables = tables
@@ -57,7 +56,6 @@ class LogFollower:
         self._host = host
         self._on_leader = on_leader
         self._on_leader_gone = on_leader_gone
-        self._on_applied = on_applied
         self._loop = asyncio.get_running_loop()
         self.head = Head()
         self.first_index = 1
@@ -284,7 +282,6 @@ class LogFollower:
         if self._ready:  # drop entries that a snapshot has covered meanwhile
             applied = self._host.applied_index
             self._ready = {index: entry for index, entry in self._ready.items() if index > applied}
-        self._on_applied()
 
     def _end_covered(self) -> None:
         """Fails the waiters of entries that a snapshot replaced: their results are unknown on this member."""

@@ -22,8 +22,6 @@ from cloudless.core.model import Event
 from cloudless.core.quick import quick_frozen
 from cloudless.errors import CloudlessError, FailedPrecondition
 
-__all__ = ["Applied", "ApplyResult", "Change", "apply"]
-
 _MESSAGE_MAX: Final = 2048  # characters
 _REMEDY_MAX: Final = 512
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Final
 
 from cloudless.coordinator.raft.link import AnyMessage, Forward, ForwardResponse, ForwardResult
@@ -22,13 +23,11 @@ REMEMBERED: Final = 4096  # request ids kept per member to detect duplicates
 NOT_ACCEPTED: Final = frozenset({"NotLeader", "NotCommitted"})
 
 
+@dataclass(slots=True)
 class _InFlight:
-    __slots__ = ("leader", "proposals", "until_s")
-
-    def __init__(self, leader: str, proposals: list[Proposal], until_s: float) -> None:
-        self.leader = leader
-        self.proposals = proposals
-        self.until_s = until_s
+    leader: str
+    proposals: list[Proposal]
+    until_s: float
 
 
 class _Received:

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Callable
 from typing import Final
 
+from cloudless.aio.waiting import wait_for_event
 from cloudless.coordinator.raft.core.events import AddLearner, Event, Promote, Remove, Transfer
 from cloudless.coordinator.raft.core.model import Member
 from cloudless.coordinator.raft.link import AnyMessage, ChangeRequest, ChangeResponse
@@ -167,9 +167,7 @@ class MembershipChanges:
 
     async def _pause(self) -> None:
         self._role_changed.clear()
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(PAUSE_S):
-                await self._role_changed.wait()
+        await wait_for_event(self._role_changed, PAUSE_S)
 
     # From the engine
 

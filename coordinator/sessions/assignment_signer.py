@@ -77,7 +77,6 @@ class AssignmentSigner:
         return session_pb2.SignedAssignments(assignments=data, lease=lease, config_maps=contents)
 
     def renewal_due(self) -> bool:
-        """Whether it is time for `renewal`."""
         due = self._lease is not None and self.interval_ms is not None
         return due and self._clock.monotonic_ms() >= self._due_at_ms
 

@@ -11,9 +11,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from abc import abstractmethod
 from collections.abc import Callable
-from types import TracebackType
-from typing import Protocol
+from contextlib import AbstractAsyncContextManager
 
 import structlog
 from prometheus_client import Counter, Gauge
@@ -40,38 +40,32 @@ _DRAIN_S = 5.0  # how long the other coordinator has to read the remaining frame
 RelayServerStream = MessageStream[member_pb2.RelayChannelResponse, member_pb2.RelayChannelRequest]
 
 
-class Channel(Protocol):
+class Channel(AbstractAsyncContextManager["Channel"]):
     """An open channel, wherever its node is connected. One task sends and one receives at a time. Use it as a context
     manager, or close it: the node's call lasts until then."""
 
     node_id: str
 
+    @abstractmethod
     async def send(self, frame: session_pb2.ChannelResponse) -> None:
         """Returns once the transport took the frame. Raises Unavailable when the channel is closed or broke."""
-        ...
 
+    @abstractmethod
     async def receive(self) -> session_pb2.ChannelRequest | None:
         """The next frame; None once the node ended the channel gracefully (its last frame was `end`) or `close` was
         called. Raises Unavailable when it broke."""
-        ...
 
+    @abstractmethod
     async def close(self) -> None:
         """Ends the channel; the node sees the end of the call. Safe to call twice."""
-        ...
 
-    async def __aenter__(self) -> Channel: ...
-
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None: ...
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
 
 
-class NodeChannel:
-    """One open channel, as the coordinator's handlers use it. One task sends and one receives at a time.
-
-    Frames that the node sends wait here, at most 16, so that a slow reader slows the node down. Use it as a context
-    manager, or close it: the node's call lasts until then.
-    """
+class NodeChannel(Channel):
+    """A channel to a node that is connected to this coordinator. At most 16 of the node's frames are buffered, so that
+    a slow reader slows the node down."""
 
     def __init__(self, node_id: str, stream: ChannelStream, request: session_pb2.OpenChannel) -> None:
         self.node_id = node_id
@@ -83,15 +77,12 @@ class NodeChannel:
         self._ended = asyncio.Event()  # nothing more will arrive in _frames
 
     async def send(self, frame: session_pb2.ChannelResponse) -> None:
-        """Returns once the transport took the frame. Raises Unavailable when the channel is closed or broke."""
         if self._ended.is_set():
             self._raise_failure()
             raise _closed(self.node_id)
         await self._stream.send(frame)
 
     async def receive(self) -> session_pb2.ChannelRequest | None:
-        """The next frame; None once the node ended the channel gracefully (its last frame was `end`) or `close` was
-        called. Raises Unavailable when it broke."""
         if self._frames.empty():
             if self._ended.is_set():
                 self._raise_failure()
@@ -111,7 +102,6 @@ class NodeChannel:
         return self._frames.get_nowait()
 
     async def close(self) -> None:
-        """Ends the channel; the node sees the end of the call. Safe to call twice."""
         self.abandon(None)
 
     def abandon(self, failure: CloudlessError | None) -> None:
@@ -157,16 +147,8 @@ class NodeChannel:
         if self._failure is not None:
             raise self._failure.copy()  # a copy, because a raised error would form a reference cycle: see `run`
 
-    async def __aenter__(self) -> NodeChannel:
-        return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        await self.close()
-
-
-class RemoteChannel:
+class RemoteChannel(Channel):
     """A channel to a node that is connected to another coordinator, over one call to that coordinator. It buffers
     nothing: each send waits for the transport."""
 
@@ -237,14 +219,6 @@ class RemoteChannel:
         if not self._closed.is_set():
             self._closed.set()
             await self._stream.close()
-
-    async def __aenter__(self) -> RemoteChannel:
-        return self
-
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        await self.close()
 
 
 async def relay(channel: Channel, stream: RelayServerStream) -> None:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Any, Final, Protocol
+from typing import Any, Final, TypeAlias
 
 import structlog
 from prometheus_client import Counter
@@ -24,6 +24,8 @@ from cloudless.coordinator.core.health.duplicate_identity import (
     resolve,
     spoke_at_ms,
 )
+from cloudless.coordinator.sessions.peer_sessions import RemoteSession
+from cloudless.coordinator.sessions.session import AgentSession
 from cloudless.core.model import Severity
 from cloudless.errors import CloudlessError, FailedPrecondition
 
@@ -36,25 +38,7 @@ _NODES_MAX: Final = 1_000  # nodes whose last event is remembered
 CONFLICTS: Final = Counter("cloudless_identity_conflicts_total", "Agents refused because their identity is in use.")
 
 
-class Contender(Protocol):
-    """An agent's session, either local or as reported by another coordinator."""
-
-    @property
-    def node_id(self) -> str: ...
-    @property
-    def instance_id(self) -> str: ...
-    @property
-    def boot_id(self) -> str: ...
-    @property
-    def address(self) -> str: ...
-    @property
-    def began_at_ms(self) -> int: ...
-    @property
-    def heard_at_ms(self) -> int: ...
-    @property
-    def spoke_at_ms(self) -> int | None: ...
-    @property
-    def interval_ms(self) -> int: ...
+Contender: TypeAlias = AgentSession | RemoteSession
 
 
 class IdentityConflicts:
@@ -66,7 +50,7 @@ class IdentityConflicts:
         clock: Clock,
         config: SessionConfig,
         *,
-        incumbent: Callable[[str, str], tuple[Any, int] | None],
+        incumbent: Callable[[str, str], tuple[Contender, int] | None],
         propose: Callable[[RecordEvent], Any],
     ) -> None:
         self._clock = clock

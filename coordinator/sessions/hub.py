@@ -39,7 +39,7 @@ from cloudless.coordinator.sessions.overlay_map import NetworkMaps
 from cloudless.coordinator.sessions.peer_sessions import Announcer, Observer, Peers, RemoteSession, RemoteSessions
 from cloudless.coordinator.sessions.reliability import ReliabilityRecorder
 from cloudless.coordinator.sessions.service_catalog import Catalogue
-from cloudless.coordinator.sessions.session import AgentSession, SessionStream, broke
+from cloudless.coordinator.sessions.session import AgentSession, SessionStream
 from cloudless.coordinator.sessions.status_recorder import ID_LENGTH_MAX, removed
 from cloudless.coordinator.store.store import Store
 from cloudless.core.model import Node, NodeUsage
@@ -265,7 +265,8 @@ class SessionHub:
             cause = "broke"
             raise
         except CloudlessError as error:
-            cause = "broke" if broke(error) and error.reason != "ShuttingDown" else error.reason
+            # No error can be sent on a broken stream.
+            cause = "broke" if isinstance(error, Unavailable) and error.reason != "ShuttingDown" else error.reason
             if cause != "broke":
                 raise
         finally:

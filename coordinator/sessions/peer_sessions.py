@@ -27,6 +27,7 @@ from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
 from cloudless.aio.streams import MessageStream
 from cloudless.api.v1 import member_pb2, types_pb2
+from cloudless.coordinator.sessions.session import AgentSession
 from cloudless.core.model import NodeUsage
 from cloudless.errors import CloudlessError
 
@@ -311,20 +312,6 @@ async def _cancel(task: asyncio.Task[None]) -> None:
     await asyncio.wait([task])
 
 
-class ObservedSession(Protocol):
-    """The fields of a session that are reported to other coordinators. Times are monotonic ms."""
-
-    node_id: str
-    boot_id: str
-    instance_id: str
-    clock_skew_ms: int
-    heard_at_ms: int
-    began_at_ms: int
-    interval_ms: int
-    reported: types_pb2.NodeUsage | None
-    address: str
-
-
 class _Subscription:
     """One subscribing coordinator, and the updates that are pending for it."""
 
@@ -345,7 +332,7 @@ class Announcer:
 
     def __init__(
         self,
-        sessions: Mapping[str, ObservedSession],
+        sessions: Mapping[str, AgentSession],
         clock: Clock,
         *,
         interval_ms: int,

@@ -8,7 +8,6 @@ the node's reports to the log. The tasks exchange only latest values, so no queu
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections import deque
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any
@@ -20,12 +19,14 @@ from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
 from cloudless.aio.streams import MessageStream
 from cloudless.aio.tasks import cancel_all
+from cloudless.aio.waiting import wait_for_event
 from cloudless.api.v1 import session_pb2, types_pb2
 from cloudless.api.v1.convert import fill, from_proto
 from cloudless.config import SessionConfig
 from cloudless.coordinator.core.authority import authority_of
 from cloudless.coordinator.core.health.heartbeat_interval import node_interval_ms
 from cloudless.coordinator.core.health.liveness import LEFT
+from cloudless.coordinator.core.state import State
 from cloudless.coordinator.sessions.assignment_signer import AssignmentSigner
 from cloudless.coordinator.sessions.ingress_link import IngressFeed, IngressPeer
 from cloudless.coordinator.sessions.overlay_map import NetworkMaps
@@ -34,16 +35,16 @@ from cloudless.coordinator.sessions.status_recorder import (
     ID_LENGTH_MAX,
     LEADERLESS_DELAY_MS_MAX,
     RETRY_DELAY_MS_MIN,
-    ReplicatedStore,
     StatusRecorder,
 )
 from cloudless.coordinator.sessions.tracing import assigning
+from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.volumes.core.inventory import assigned_volumes
 from cloudless.coordinator.volumes.core.tasks import assigned_tasks
 from cloudless.coordinator.workloads.core.assignments import assignments_for
 from cloudless.core.model import AssignedVolume, Assignment, Node, NodeUsage
 from cloudless.core.storage.volume_tasks import VolumeTask
-from cloudless.errors import CloudlessError, InvalidArgument, PermissionDenied, ResourceExhausted, Unavailable
+from cloudless.errors import CloudlessError, InvalidArgument, PermissionDenied, ResourceExhausted
 from cloudless.identity.signing import Signer
 
 log = structlog.get_logger(__name__)
@@ -69,7 +70,7 @@ class AgentSession:
         stream: SessionStream,
         hello: session_pb2.Hello,
         *,
-        store: ReplicatedStore,
+        store: Store[State],
         clock: Clock,
         config: SessionConfig,
         coordinator_id: str,
@@ -351,9 +352,7 @@ class AgentSession:
                 leaderless=self._leaderless(),
             )
         )
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(FIRST_ASSIGNMENTS_MS / 1000):
-                await self._current.wait()
+        await wait_for_event(self._current, FIRST_ASSIGNMENTS_MS / 1000)
         while True:
             await self._write_due.wait()
             self._write_due.clear()
@@ -491,8 +490,3 @@ def _raise_failure(work: asyncio.Future[None]) -> None:
     if isinstance(error := work.exception(), CloudlessError):
         raise error.copy()
     work.result()
-
-
-def broke(error: BaseException) -> bool:
-    """Whether a session ended because its stream broke, in which case no error can be sent."""
-    return isinstance(error, Unavailable)

@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, Protocol
 
 import structlog
 from prometheus_client import Counter
@@ -30,6 +29,7 @@ from cloudless.coordinator.sessions.egress_events import EgressDenials
 from cloudless.coordinator.sessions.overlay_map import NetworkMaps
 from cloudless.coordinator.sessions.tracing import reporting
 from cloudless.coordinator.sessions.volume_recorder import VolumeRecorder
+from cloudless.coordinator.store.store import Store
 from cloudless.core.model import DeviceInfo, NodeState, ReplicaStatus, Severity
 from cloudless.core.replacing import replace
 from cloudless.core.translated import image_volumes
@@ -51,26 +51,6 @@ LEADERLESS_DELAY_MS_MAX = 1_000  # short, because a new leader is imminent or th
 REPORTS = Counter("cloudless_replica_reports_total", "Replica status reports received, by result.", ["result"])
 
 
-class Snapshot(Protocol):
-    @property
-    def state(self) -> State: ...
-    @property
-    def index(self) -> int: ...
-
-
-class ReplicatedStore(Protocol):
-    """What sessions need of the store; `coordinator.store.Store` is one."""
-
-    @property
-    def snapshot(self) -> Snapshot: ...
-
-    async def propose(self, command: Any, *, actor: str, request_id: str | None = None) -> Any: ...
-
-    async def read_barrier(self) -> int: ...
-
-    def traceparent(self, index: int) -> str: ...
-
-
 class StatusRecorder:
     """Records one session's reports, starting with its `hello`. `address`: the agent's remote address. `skew_ms`
     returns the node's clock offset, and `is_silent` whether it has timed out. `recorded` is called with the sequence
@@ -81,7 +61,7 @@ class StatusRecorder:
         node_id: str,
         hello: session_pb2.Hello,
         *,
-        store: ReplicatedStore,
+        store: Store[State],
         clock: Clock,
         silence_ms: int,
         address: str,
@@ -123,7 +103,7 @@ class StatusRecorder:
     def close(self) -> None:
         """Breaks the reference cycle with the ended session, which would keep both objects and the gRPC call alive
         until the garbage collector runs."""
-        self._skew_ms, self._is_silent, self._recorded = int, bool, _nothing
+        self._skew_ms, self._is_silent, self._recorded = int, bool, lambda sequence: None
 
     # Reports from the node
 
@@ -410,10 +390,6 @@ def _storable(report: ReportedReplica, state: State) -> ReportedReplica:
         return report
     containers = tuple(replace(each, requested_volumes=()) for each in containers)
     return replace(report, status=replace(report.status, containers=containers))
-
-
-def _nothing(sequence: int) -> None:
-    pass
 
 
 def _device(message: types_pb2.DeviceInfo) -> DeviceInfo:

@@ -9,7 +9,8 @@ from hypothesis import strategies as st
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.records.priority import PRIORITY_GAP
 from cloudless.coordinator.workloads.core.scheduler import Weights, place
-from cloudless.coordinator.workloads.core.scheduler.preemption import capacity_being_freed, victims
+from cloudless.coordinator.workloads.core.scheduler.preemption import victims
+from cloudless.coordinator.workloads.core.scheduler.preemption_search import PreemptionSearch
 from cloudless.coordinator.workloads.core.scheduler.suggestions import would_fit_if
 from cloudless.core.model import Node, NodeState, Replica, ReplicaPhase, ReplicaStatus, WorkloadRecord, WorkloadRevision
 from cloudless.core.replacing import replace
@@ -87,7 +88,7 @@ def test_a_preemption_is_enough_necessary_and_only_of_lower_priority(seed):
         gone = {*stopping, *found.replica_ids, *second.replica_ids}
         assert all(d.node_id for d in place(without(state, gone), record, 2, **COMMON)), "room for both"
     assert victims(state, record, stopping=found.replica_ids, **COMMON) is None
-    assert capacity_being_freed(state, record, stopping=found.replica_ids, **COMMON)
+    assert PreemptionSearch(state, record, ignoring=(), stopping=found.replica_ids, **COMMON).capacity_being_freed(1)
 
 
 @settings(deadline=None, max_examples=60)

@@ -35,11 +35,12 @@ def check_admission(
         )
     for finding in basis.audits:
         policy = f"{finding.policy_namespace}/{finding.policy}" if finding.policy_namespace else finding.policy
-        t.emit(
+        t.emit_workload(
             "security.policy_audit",
-            f"workload/{metadata.namespace}/{metadata.name}",
+            metadata,
             f"policy {policy}, rule {finding.rule}: {finding.message}",
-            namespace=metadata.namespace,
-            severity=Severity.WARNING,
-            metadata={"policy": finding.policy, "rule": finding.rule, "field": finding.field},
+            Severity.WARNING,
+            policy=finding.policy,
+            rule=finding.rule,
+            field=finding.field,
         )

@@ -13,13 +13,11 @@ from cloudless.coordinator.network.core.subnets import ENDPOINTS_MAX, SUBNETS_MA
 from cloudless.core.model import NodeNetwork, Severity
 from cloudless.core.overlay import subnets
 from cloudless.core.replacing import replace
-from cloudless.errors import InvalidArgument, NotFound
+from cloudless.errors import InvalidArgument
 
 
 def report_network(t: Transition, command: ReportNetwork) -> ApplyResult:
-    node = t.state.nodes.get(command.node_id)
-    if node is None:
-        raise NotFound(f"node {command.node_id} does not exist", reason="NodeUnknown")
+    node = t.node(command.node_id)
     _check(command)
     before, network = node.network or NodeNetwork(), placed(t.state, node, command)
     if network == node.network:

@@ -21,7 +21,7 @@ from cloudless.coordinator.workloads.core.records.runs import is_result
 from cloudless.core.model import JoinToken, Node, NodeState, Replica, ReplicaPhase, Severity, Taint
 from cloudless.core.replacing import replace
 from cloudless.core.syntax.labels import is_dns_label, is_label_key, is_label_value
-from cloudless.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, TokenRefused
+from cloudless.errors import AlreadyExists, FailedPrecondition, InvalidArgument, TokenRefused
 
 SKEW_MS_MAX: Final = 5_000  # a larger clock offset causes a warning
 _USED_BY_KEPT: Final = 1000  # node names kept per multi-use token
@@ -101,7 +101,7 @@ def _usable_token(state: State, command: EnrollNode, *, now_ms: int) -> JoinToke
 
 
 def renew_certificate(t: Transition, command: RenewCertificate) -> ApplyResult:
-    node = _node(t, command.node_id)
+    node = t.node(command.node_id)
     if not command.public_key_sha256:
         raise InvalidArgument("a certificate is for a key", reason="NodeKeyMissing")
     t.put_node(
@@ -117,7 +117,7 @@ def renew_certificate(t: Transition, command: RenewCertificate) -> ApplyResult:
 
 
 def update_node(t: Transition, command: UpdateNode) -> ApplyResult:
-    before = _node(t, command.node_id)
+    before = t.node(command.node_id)
     _check_labels(command.set_labels)
     for taint in command.set_taints:
         if not is_label_key(taint.key) or not is_label_value(taint.value) or taint.effect is None:
@@ -169,7 +169,7 @@ def _taints(before: tuple[Taint, ...], command: UpdateNode) -> tuple[Taint, ...]
 
 
 def report_node(t: Transition, command: ReportNode) -> ApplyResult:
-    before = _node(t, command.node_id)
+    before = t.node(command.node_id)
     was = before.state or NodeState.ENROLLING
     state = command.state or was
     if not lifecycle.node_may(was, state):
@@ -258,18 +258,18 @@ def _evict_over_capacity(t: Transition, node: Node) -> None:
     while held and resources.exceeded(resources.total(replica.fragment for replica in held), node.device.capacity):
         victim = held.pop()
         t.put_replica(replace(victim, stopping=True, stop_reason=CAPACITY_REDUCED))
-        t.emit(
+        t.emit_replica(
             "scheduling.reschedule",
-            f"replica/{victim.id}",
+            victim,
             f"node {node.id} offers less than it did and cannot hold the replica",
-            namespace=victim.namespace,
-            severity=Severity.WARNING,
-            metadata={"node": node.id, "reason": CAPACITY_REDUCED},
+            Severity.WARNING,
+            node=node.id,
+            reason=CAPACITY_REDUCED,
         )
 
 
 def remove_node(t: Transition, command: RemoveNode) -> ApplyResult:
-    node = _node(t, command.node_id)
+    node = t.node(command.node_id)
     check_node_removal(t, node, abandon=command.abandon_volumes)
     held = t.state.replicas_on(node.id)
     assigned = [replica.id for replica in held if not replica.stopping]
@@ -301,13 +301,6 @@ def _renew_others(t: Transition, gone: Collection[Replica]) -> None:
         for other in t.state.replicas_of(namespace, name):
             if other.status.phase is ReplicaPhase.READY and not other.stopping:
                 t.put_replica(other)
-
-
-def _node(t: Transition, node_id: str) -> Node:
-    node = t.state.nodes.get(node_id)
-    if node is None:
-        raise NotFound(f"node {node_id} does not exist", reason="NodeUnknown")
-    return node
 
 
 def _emit_certificate(t: Transition, resource: str, serial: str) -> None:

@@ -43,23 +43,19 @@ from cloudless.core.policy import Policy
 from cloudless.core.replacing import replace
 from cloudless.core.spec import ResourceAmounts, WorkloadSpec
 from cloudless.core.syntax.labels import is_dns_label
-from cloudless.errors import NotFound
 
 # Reasons, by filter.
 _WAITS: Final = {DEPENDENCY: "WaitingForDependency", fencing.FENCE: "WaitingForPredecessor", QUOTA: "QuotaExceeded"}
 
 
 def apply_plan(t: Transition, command: ApplyPlan) -> ApplyResult:
-    record = t.state.workloads.get((command.namespace, command.workload))
-    if record is None:
-        raise NotFound(f"workload {command.namespace}/{command.workload} does not exist", reason="WorkloadUnknown")
+    record = t.workload(command.namespace, command.workload, even_if_deleting=True)
     before = t.state
     for replica_id in command.lost:
         _mark_lost(t, record, replica_id)
     if not _is_outdated(record, command):
         _carry_out(t, record, command)
-    changed = t.state is not before
-    return t.accepted("updated" if changed else "unchanged", revision=None if changed else record.revision)
+    return t.outcome(before, revision=record.revision)
 
 
 def _is_outdated(record: WorkloadRecord, command: ApplyPlan) -> bool:
@@ -219,23 +215,22 @@ def _assign(t: Transition, replica: Replica, decision: PlacementDecision, fragme
             assigned_at_ms=t.now_ms,
         )
     )
-    t.emit(
+    t.emit_replica(
         "scheduling.decision",
-        f"replica/{replica.id}",
+        replica,
         decision.summary or f"placed on {decision.node_id}",
-        namespace=replica.namespace,
-        metadata={"node": decision.node_id, "workload": replica.workload},
+        node=decision.node_id,
+        workload=replica.workload,
     )
 
 
 def _emit_move(t: Transition, replica: Replica, decision: PlacementDecision) -> None:
     replaced = t.state.replicas[replica.replaces]
-    t.emit(
+    t.emit_replica(
         "scheduling.rebalanced",
-        f"replica/{replica.id}",
+        replica,
         f"takes the place of {replaced.id} on {replaced.node_id}: {decision.summary}",
-        namespace=replica.namespace,
-        metadata={
+        **{
             "workload": replica.workload,
             "replaces": replaced.id,
             "from": replaced.node_id,
@@ -259,13 +254,12 @@ def _leave_pending(t: Transition, replica: Replica, decision: PlacementDecision)
             placement=decision,
         )
     )
-    t.emit(
+    t.emit_replica(
         "scheduling.waiting" if waits else "scheduling.placement_failed",
-        f"replica/{replica.id}",
+        replica,
         decision.summary or "no node fits",
-        namespace=replica.namespace,
-        severity=Severity.INFO if waits else Severity.WARNING,
-        metadata={"workload": replica.workload},
+        Severity.INFO if waits else Severity.WARNING,
+        workload=replica.workload,
     )
 
 
@@ -310,12 +304,12 @@ def _stop(t: Transition, record: WorkloadRecord, command: ApplyPlan, left_out: f
         if not allowance.take(replica, planned.reason):
             continue  # another workload's plan has used up the budget meanwhile
         t.put_replica(replace(replica, stopping=True, stop_reason=planned.reason))
-        t.emit(
+        t.emit_replica(
             "scheduling.reschedule",
-            f"replica/{replica.id}",
+            replica,
             f"stops on {replica.node_id}: {planned.reason}",
-            namespace=namespace,
-            metadata={"node": replica.node_id, "reason": planned.reason},
+            node=replica.node_id,
+            reason=planned.reason,
         )
 
 
@@ -337,18 +331,15 @@ def preempt(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> None:
         if ready and (changed or lost_availability_since(t, other, command.planned_at_index, whoever_stopped=True)):
             continue  # the disruption may be greater than planned; the next plan decides again
         t.put_replica(replace(victim, stopping=True, stop_reason=PREEMPTED))
-        t.emit(
+        t.emit_replica(
             "scheduling.preempted",
-            f"replica/{victim.id}",
+            victim,
             f"makes room on {victim.node_id} for {record.metadata.namespace}/{record.metadata.name}, whose priority is "
             f"{record.spec.priority} against {other.spec.priority}",
-            namespace=victim.namespace,
-            severity=Severity.WARNING,
-            metadata={
-                "node": victim.node_id,
-                "workload": victim.workload,
-                "by": f"{record.metadata.namespace}/{record.metadata.name}",
-            },
+            Severity.WARNING,
+            node=victim.node_id,
+            workload=victim.workload,
+            by=f"{record.metadata.namespace}/{record.metadata.name}",
         )
 
 
@@ -393,13 +384,8 @@ def _mark_lost(t: Transition, record: WorkloadRecord, replica_id: str) -> None:
     node = t.state.nodes.get(replica.node_id)
     if node is not None and node.state in (NodeState.READY, NodeState.ENROLLING):
         return
-    t.emit(
-        "replica.lost",
-        f"replica/{replica.id}",
-        f"given up: node {replica.node_id} is gone",
-        namespace=replica.namespace,
-        severity=Severity.WARNING,
-        metadata={"node": replica.node_id},
+    t.emit_replica(
+        "replica.lost", replica, f"given up: node {replica.node_id} is gone", Severity.WARNING, node=replica.node_id
     )
     if record.deleting:
         t.remove_replica(replica)

@@ -12,7 +12,6 @@ from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.workloads.core.records import resources, runs
 from cloudless.core.model import Replica, ReplicaPhase, ReplicaStatus, Severity
 from cloudless.core.replacing import replace
-from cloudless.errors import NotFound
 
 
 def report_replicas(t: Transition, command: ReportReplicas) -> ApplyResult:
@@ -20,13 +19,10 @@ def report_replicas(t: Transition, command: ReportReplicas) -> ApplyResult:
 
     Invalid reports are not refused, because a node learns the true state from its assignments, not from this result.
     """
-    node = t.state.nodes.get(command.node_id)
-    if node is None:
-        raise NotFound(f"node {command.node_id} does not exist", reason="NodeUnknown")
+    node = t.node(command.node_id)
     before = t.state
     ignored = [why for report in command.replicas if (why := _report(t, command.node_id, report))]
-    changed = t.state is not before
-    result = t.accepted("updated" if changed else "unchanged", revision=None if changed else node.revision)
+    result = t.outcome(before, revision=node.revision)
     if not ignored:
         return result
     return replace(result, message=f"{len(ignored)} report(s) ignored: {ignored[0]}")
@@ -65,12 +61,12 @@ def _report(t: Transition, node_id: str, report: ReportedReplica) -> str:
 def _gone(t: Transition, replica: Replica) -> str:
     if not replica.stopping:
         return f"replica {replica.id} is still assigned"
-    t.emit(
+    t.emit_replica(
         "replica.stopped",
-        f"replica/{replica.id}",
+        replica,
         f"nothing of it is left on {replica.node_id}",
-        namespace=replica.namespace,
-        metadata={"node": replica.node_id, "reason": replica.stop_reason},
+        node=replica.node_id,
+        reason=replica.stop_reason,
     )
     t.remove_replica(replica)
     return ""
@@ -78,39 +74,38 @@ def _gone(t: Transition, replica: Replica) -> str:
 
 def _emit(t: Transition, replica: Replica, status: ReplicaStatus) -> None:
     was, now = replica.status, status
-    resource, node = f"replica/{replica.id}", replica.node_id
+    node = replica.node_id
     if now.restart_count > was.restart_count:
         why = next((c.last_reason for c in now.containers if c.last_reason), now.reason) or "exited"
-        t.emit(
+        t.emit_replica(
             "replica.restarted",
-            resource,
+            replica,
             f"restarted on {node} ({why}), {now.restart_count} time(s) in all",
-            namespace=replica.namespace,
-            severity=Severity.WARNING,
-            metadata={"node": node, "reason": why},
+            Severity.WARNING,
+            node=node,
+            reason=why,
         )
     if now.phase is was.phase:
         return
     if now.phase in (ReplicaPhase.RUNNING, ReplicaPhase.READY):
         word = now.phase.lower()
         lost_it = now.phase is ReplicaPhase.RUNNING and was.phase is ReplicaPhase.READY
-        t.emit(
+        t.emit_replica(
             "replica.unready" if lost_it else f"replica.{word}",
-            resource,
+            replica,
             f"is no longer ready on {node}" if lost_it else f"is {word} on {node}",
-            namespace=replica.namespace,
-            severity=Severity.WARNING if lost_it else Severity.INFO,
-            metadata={"node": node},
+            Severity.WARNING if lost_it else Severity.INFO,
+            node=node,
         )
     elif now.phase in (ReplicaPhase.FAILED, ReplicaPhase.SUCCEEDED):
         failed = now.phase is ReplicaPhase.FAILED
-        t.emit(
+        t.emit_replica(
             "replica.failed" if failed else "replica.succeeded",
-            resource,
+            replica,
             f"{'failed' if failed else 'ended'} on {node}: {now.message or now.reason or 'no reason given'}",
-            namespace=replica.namespace,
-            severity=Severity.ERROR if failed else Severity.INFO,
-            metadata={"node": node, "reason": now.reason},
+            Severity.ERROR if failed else Severity.INFO,
+            node=node,
+            reason=now.reason,
         )
 
 

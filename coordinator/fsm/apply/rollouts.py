@@ -111,13 +111,7 @@ def _reverted(
 
 def control_rollout(t: Transition, command: ControlRollout) -> ApplyResult:
     key = command.namespace, command.name
-    record = t.state.workloads.get(key)
-    if record is None:
-        raise NotFound(f"workload {command.namespace}/{command.name} does not exist", reason="WorkloadUnknown")
-    if record.deleting:
-        raise FailedPrecondition(
-            f"workload {command.namespace}/{command.name} is being deleted", reason="WorkloadDeleting"
-        )
+    record = t.workload(*key)
     progress = rollouts.progress_of(record, t.state.replicas_of(*key), now_ms=t.now_ms)
     if command.action is RolloutAction.UNDO:
         check_admission(t, command.admission, record, record.metadata)
@@ -227,13 +221,8 @@ def _emit(
     *,
     severity: Severity = Severity.INFO,
 ) -> None:
-    t.emit(
-        f"workload.rollout_{word}",
-        f"workload/{record.metadata.namespace}/{record.metadata.name}",
-        description,
-        namespace=record.metadata.namespace,
-        severity=severity,
-        metadata={"generation": str(progress.generation)},
+    t.emit_workload(
+        f"workload.rollout_{word}", record.metadata, description, severity, generation=str(progress.generation)
     )
 
 

@@ -20,21 +20,17 @@ from cloudless.coordinator.workloads.core.records import runs
 from cloudless.core.model import JobRun, Replica, ReplicaPhase, RunPhase, Severity, WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.spec import ConcurrencyPolicy, WorkloadType
-from cloudless.errors import Conflict, FailedPrecondition, NotFound
+from cloudless.errors import Conflict, FailedPrecondition
 
 
 def start_run(t: Transition, command: StartRun) -> ApplyResult:
-    """Starts a manual run, in addition to the scheduled ones. The result's message is its number: see `number_in`.
+    """Starts a manual run, in addition to the scheduled ones. The result's message is its number.
 
     The concurrency policy applies as to any run: Forbid refuses it while another is unfinished, and Replace ends that
     one.
     """
-    record = t.state.workloads.get((command.namespace, command.name))
+    record = t.workload(command.namespace, command.name)
     what = f"workload {command.namespace}/{command.name}"
-    if record is None:
-        raise NotFound(f"{what} does not exist", reason="WorkloadUnknown")
-    if record.deleting:
-        raise FailedPrecondition(f"{what} is being deleted", reason="WorkloadDeleting")
     if record.spec.type not in runs.RUN_TYPES:
         raise FailedPrecondition(
             f"{what} has no runs", reason="NoRuns", remedy="only workloads of type job and cron have runs"
@@ -57,11 +53,6 @@ def start_run(t: Transition, command: StartRun) -> ApplyResult:
     t.put_workload(replace(record, runs=runs.kept(record, (*record.runs, run)), last_run=number))
     _emit(t, record, None, run)
     return replace(t.accepted("created"), message=str(number))
-
-
-def number_in(result: ApplyResult) -> int:
-    """The number of the run that an accepted StartRun began."""
-    return int(result.message)
 
 
 def take_runs(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> WorkloadRecord:
@@ -145,14 +136,8 @@ def expire(t: Transition, record: WorkloadRecord) -> None:
         raise _outdated(record, "its time is not over")
     if record.deleting:
         return
-    namespace, name = record.metadata.namespace, record.metadata.name
-    t.emit(
-        "workload.expired",
-        f"workload/{namespace}/{name}",
-        f"ended {ttl_ms // 1000} s ago: ttlAfterFinished",
-        namespace=namespace,
-    )
-    delete_workload(t, DeleteWorkload(namespace, name))
+    t.emit_workload("workload.expired", record.metadata, f"ended {ttl_ms // 1000} s ago: ttlAfterFinished")
+    delete_workload(t, DeleteWorkload(record.metadata.namespace, record.metadata.name))
 
 
 def _check_new(record: WorkloadRecord, run: JobRun, command: ApplyPlan, *, number: int) -> None:
@@ -200,7 +185,6 @@ def _outdated(record: WorkloadRecord, why: str) -> Conflict:
 
 
 def _emit(t: Transition, record: WorkloadRecord, before: JobRun | None, run: JobRun) -> None:
-    namespace, name = record.metadata.namespace, record.metadata.name
     severity, word, text = Severity.INFO, "", ""
     if run.phase is RunPhase.SKIPPED:
         severity, word, text = Severity.WARNING, "skipped", f"run {run.number} is left out: {run.reason}"
@@ -214,8 +198,7 @@ def _emit(t: Transition, record: WorkloadRecord, before: JobRun | None, run: Job
         word, text = "waiting", f"run {run.number} waits for its start"
     if word:
         metadata = {"run": str(run.number)} | ({"reason": run.reason} if run.reason else {})
-        resource = f"workload/{namespace}/{name}"
-        t.emit(f"run.{word}", resource, text, namespace=namespace, severity=severity, metadata=metadata)
+        t.emit_workload(f"run.{word}", record.metadata, text, severity, **metadata)
 
 
 COMMANDS: Final = (CommandType(StartRun, start_run, since=3),)

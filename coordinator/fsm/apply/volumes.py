@@ -17,16 +17,14 @@ from cloudless.core.model import Node, Severity, VolumeObservation, VolumePresen
 from cloudless.core.replacing import replace
 from cloudless.core.spec import Metadata
 from cloudless.core.syntax.labels import is_dns_label, is_dns_name
-from cloudless.errors import FailedPrecondition, NotFound
+from cloudless.errors import FailedPrecondition
 from cloudless.resources.volume.model import PersistentVolume, VolumePhase, VolumeStatus
 
 _NAMED_MAX: Final = 5
 
 
 def report_volumes(t: Transition, command: ReportVolumes) -> ApplyResult:
-    node = t.state.nodes.get(command.node_id)
-    if node is None:
-        raise NotFound(f"node {command.node_id} does not exist", reason="NodeUnknown")
+    node = t.node(command.node_id)
     before = t.state
     keys = {volume.status.uid: TABLE.key(volume) for volume in volumes_on(t.state, node.id)}
     for seen in filter(is_well_formed, command.volumes):
@@ -36,8 +34,7 @@ def report_volumes(t: Transition, command: ReportVolumes) -> ApplyResult:
             _observed(t, volume, seen)
     for growth in command.growth:
         _grow(t, node, growth)
-    changed = t.state is not before
-    return t.accepted("updated" if changed else "unchanged", revision=None if changed else node.revision)
+    return t.outcome(before, revision=node.revision)
 
 
 def _observed(t: Transition, volume: PersistentVolume, seen: VolumeObservation) -> None:

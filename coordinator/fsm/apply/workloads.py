@@ -20,6 +20,7 @@ from cloudless.coordinator.core.commands import (
     ScaleWorkload,
 )
 from cloudless.coordinator.core.outcome import ApplyResult
+from cloudless.coordinator.core.preconditions import expect_revision
 from cloudless.coordinator.core.transition import Transition
 from cloudless.coordinator.fsm.apply.admission import check_admission
 from cloudless.coordinator.workloads.core.generations import announce_rollout, next_generation
@@ -30,7 +31,7 @@ from cloudless.core.service import Service
 from cloudless.core.spec import Metadata, WorkloadSpec, WorkloadType, all_containers
 from cloudless.core.syntax.labels import is_dns_label
 from cloudless.core.translated import image_volumes
-from cloudless.errors import Conflict, FailedPrecondition, InvalidArgument, NotFound
+from cloudless.errors import Conflict, FailedPrecondition, InvalidArgument
 
 REPLICAS_MAX: Final = 10_000
 
@@ -42,16 +43,15 @@ def put_workload(t: Transition, command: PutWorkload) -> ApplyResult:
     if not same_spec:  # otherwise the name and spec were checked when they were stored
         _check(metadata, spec)
         _check_host_ports(t, spec)
-    _expect(before, metadata, command.expected_revision)
+    _expect(t, before, metadata, command.expected_revision)
     check_admission(t, command.admission, before, metadata)
-    resource = _resource(metadata)
     if before is None:
         first = WorkloadRevision(1, spec, t.now_ms)
         record = WorkloadRecord(
             metadata, spec, generation=1, created_at_ms=t.now_ms, updated_at_ms=t.now_ms, history=(first,)
         )
         t.put_workload(runs.scheduled_from(None, record, t.now_ms))
-        t.emit("workload.created", resource, "created", namespace=metadata.namespace)
+        t.emit_workload("workload.created", metadata, "created")
         return t.accepted("created")
     if before.deleting:
         raise FailedPrecondition(
@@ -68,8 +68,7 @@ def put_workload(t: Transition, command: PutWorkload) -> ApplyResult:
     else:
         record = next_generation(t, record, spec) if restarts else _same_generation(record, spec)
         t.put_workload(runs.scheduled_from(before, record, t.now_ms))
-    t.emit("workload.updated", resource, "its replicas are replaced" if restarts else "updated in place",
-           namespace=metadata.namespace)  # fmt: skip
+    t.emit_workload("workload.updated", metadata, "its replicas are replaced" if restarts else "updated in place")
     if restarts:
         announce_rollout(t, metadata, before.generation + 1)
     return t.accepted("updated")
@@ -88,7 +87,7 @@ def _check_host_ports(t: Transition, spec: WorkloadSpec) -> None:
 
 
 def scale_workload(t: Transition, command: ScaleWorkload) -> ApplyResult:
-    before = _workload(t, command.namespace, command.name)
+    before = t.workload(command.namespace, command.name)
     if before.spec.type is WorkloadType.SYSTEM:
         raise FailedPrecondition(
             f"workload {command.namespace}/{command.name} runs once on each matching node",
@@ -108,17 +107,12 @@ def scale_workload(t: Transition, command: ScaleWorkload) -> ApplyResult:
         return t.accepted("unchanged", revision=before.revision)
     spec = replace(before.spec, replicas=command.replicas)
     t.put_workload(_same_generation(replace(before, updated_at_ms=t.now_ms), spec))
-    t.emit(
-        "workload.scaled",
-        _resource(before.metadata),
-        f"from {before.spec.replicas} to {command.replicas} replicas",
-        namespace=command.namespace,
-    )
+    t.emit_workload("workload.scaled", before.metadata, f"from {before.spec.replicas} to {command.replicas} replicas")
     return t.accepted("updated")
 
 
 def restart_workload(t: Transition, command: RestartWorkload) -> ApplyResult:
-    before = _workload(t, command.namespace, command.name)
+    before = t.workload(command.namespace, command.name)
     check_admission(t, command.admission, before, before.metadata)
     record = replace(before, updated_at_ms=t.now_ms)
     t.put_workload(next_generation(t, record, before.spec))
@@ -127,8 +121,8 @@ def restart_workload(t: Transition, command: RestartWorkload) -> ApplyResult:
 
 
 def amend_generation(t: Transition, command: AmendGeneration) -> ApplyResult:
-    record = _workload(t, command.namespace, command.name)
-    _expect(record, record.metadata, command.expected_revision)
+    record = t.workload(command.namespace, command.name)
+    _expect(t, record, record.metadata, command.expected_revision)
     _check(record.metadata, command.spec)
     history = tuple(
         replace(each, spec=command.spec) if each.generation == command.generation else each for each in record.history
@@ -141,23 +135,20 @@ def amend_generation(t: Transition, command: AmendGeneration) -> ApplyResult:
         elif replica.generation == command.generation and not replica.node_id:  # it may lack an ordinal
             t.remove_replica(replica)
     severity = Severity.WARNING if command.warning else Severity.INFO
-    resource = _resource(record.metadata)
-    t.emit("workload.updated", resource, command.message, namespace=command.namespace, severity=severity)
+    t.emit_workload("workload.updated", record.metadata, command.message, severity)
     return t.accepted("updated")
 
 
 def delete_workload(t: Transition, command: DeleteWorkload) -> ApplyResult:
     key = (command.namespace, command.name)
-    record = t.state.workloads.get(key)
-    if record is None:
-        raise _unknown(*key)
+    record = t.workload(*key, even_if_deleting=True)
     if record.deleting:
         return t.accepted("unchanged", revision=record.revision)
     if key not in t.state.replicas_by_workload:
         t.remove_workload(*key)
         return t.accepted("deleted")
     t.put_workload(replace(record, deleting=True, updated_at_ms=t.now_ms))
-    t.emit("workload.deleting", _resource(record.metadata), "its replicas are stopping", namespace=key[0])
+    t.emit_workload("workload.deleting", record.metadata, "its replicas are stopping")
     for replica in t.state.replicas_of(*key):
         if not replica.node_id or replica.status.phase is ReplicaPhase.LOST:
             t.remove_replica(replica)
@@ -186,22 +177,11 @@ def _check_replicas(replicas: int) -> None:
         raise InvalidArgument(f"a workload has 0 to {REPLICAS_MAX} replicas, not {replicas}", reason="BadReplicas")
 
 
-def _expect(before: WorkloadRecord | None, metadata: Metadata, expected: int | None) -> None:
-    if expected is None:
-        return
+def _expect(t: Transition, before: WorkloadRecord | None, metadata: Metadata, expected: int | None) -> None:
     if expected == EXISTS:
-        if before is None:
-            raise _unknown(metadata.namespace, metadata.name)
-        return
-    actual = 0 if before is None else before.revision
-    if actual != expected:
-        name = f"workload {metadata.namespace}/{metadata.name}"
-        story = "does not exist" if before is None else f"exists at revision {actual}"
-        raise Conflict(
-            f"{name} {story}, expected {'that it does not exist' if expected == 0 else f'revision {expected}'}",
-            reason="RevisionMismatch",
-            remedy="read it again and repeat the change",
-        )
+        t.workload(metadata.namespace, metadata.name, even_if_deleting=True)
+    elif expected is not None:
+        expect_revision(before, expected, resource=f"workload {metadata.namespace}/{metadata.name}")
 
 
 def _same_generation(record: WorkloadRecord, spec: WorkloadSpec) -> WorkloadRecord:
@@ -226,23 +206,6 @@ def revert_workload(t: Transition, record: WorkloadRecord, to: WorkloadRevision,
         if replica.generation == to.generation and not replica.stopping:
             t.put_replica(replace(replica, generation=after.generation))
     return after
-
-
-def _workload(t: Transition, namespace: str, name: str) -> WorkloadRecord:
-    record = t.state.workloads.get((namespace, name))
-    if record is None:
-        raise _unknown(namespace, name)
-    if record.deleting:
-        raise FailedPrecondition(f"workload {namespace}/{name} is being deleted", reason="WorkloadDeleting")
-    return record
-
-
-def _unknown(namespace: str, name: str) -> NotFound:
-    return NotFound(f"workload {namespace}/{name} does not exist", reason="WorkloadUnknown")
-
-
-def _resource(metadata: Metadata) -> str:
-    return f"workload/{metadata.namespace}/{metadata.name}"
 
 
 COMMANDS: Final = (

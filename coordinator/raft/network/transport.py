@@ -14,7 +14,6 @@ connection uses the renewed one.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import random
 import socket
 from collections.abc import Callable, Coroutine, Mapping
@@ -27,6 +26,7 @@ from prometheus_client import Counter, Gauge
 from cloudless.aio.backoff import Backoff
 from cloudless.aio.clock import Clock
 from cloudless.aio.tasks import TaskSet, cancel_all
+from cloudless.aio.waiting import wait_for_event
 from cloudless.coordinator.raft.link import AnyMessage
 from cloudless.coordinator.raft.network import wire
 from cloudless.coordinator.raft.network.frames import FrameConnection, FrameError
@@ -373,9 +373,7 @@ class _Outbound:
                 backoff.reset()
                 await self._broken.wait()
                 self._awake.clear()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(backoff.fail() * (0.5 + transport.random_float())):
-                    await self._awake.wait()
+            await wait_for_event(self._awake, backoff.fail() * (0.5 + transport.random_float()))
 
     async def _dial(self) -> bool:
         """Returns whether it connected. `_broken` is set when that connection closes."""

@@ -30,10 +30,9 @@ def next_generation(t: Transition, record: WorkloadRecord, spec: WorkloadSpec, *
 
 
 def announce_rollout(t: Transition, metadata: Metadata, generation: int) -> None:
-    t.emit(
+    t.emit_workload(
         "workload.rollout_started",
-        f"workload/{metadata.namespace}/{metadata.name}",
+        metadata,
         f"replicas are replaced by generation {generation}",
-        namespace=metadata.namespace,
-        metadata={"generation": str(generation)},
+        generation=str(generation),
     )

@@ -14,7 +14,6 @@ from cloudless.coordinator.core.state import State
 from cloudless.coordinator.workloads.core.records import runs
 from cloudless.core.model import (
     JobRun,
-    NodeState,
     Replica,
     ReplicaPhase,
     RunPhase,
@@ -62,7 +61,7 @@ def run_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
     return WorkloadStatus(
         phase=WorkloadPhase.DEGRADED if degraded else phase,
         desired=0 if record.deleting else wanted,
-        ready=sum(r.status.phase is ReplicaPhase.READY and _reachable(state, r) for r in kept),
+        ready=sum(r.status.phase is ReplicaPhase.READY and state.is_ready(r.node_id) for r in kept),
         running=sum(r.status.phase in _GO_ON for r in kept),
         pending=sum(not r.node_id for r in kept),
         updated=sum(r.generation == record.generation for r in kept),
@@ -73,11 +72,6 @@ def run_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
 
 def _replicas(state: State, record: WorkloadRecord) -> list[Replica]:
     return state.replicas_of(record.metadata.namespace, record.metadata.name)
-
-
-def _reachable(state: State, replica: Replica) -> bool:
-    node = state.nodes.get(replica.node_id)
-    return node is not None and node.state is NodeState.READY
 
 
 def _newest(shown: Sequence[JobRun]) -> JobRun | None:

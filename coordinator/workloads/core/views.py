@@ -12,7 +12,6 @@ from cloudless.coordinator.workloads.core.records.runs import RUN_TYPES
 from cloudless.coordinator.workloads.core.scheduler.eligibility import eligible_nodes, matching_nodes
 from cloudless.coordinator.workloads.core.steady_replicas import SteadyIndex
 from cloudless.core.model import (
-    NodeState,
     Replica,
     ReplicaPhase,
     Workload,
@@ -82,7 +81,7 @@ def workload_status(state: State, record: WorkloadRecord) -> WorkloadStatus:
     for replica in replicas:
         phase = replica.status.phase
         running += phase in _RUNS
-        ready += phase is ReplicaPhase.READY and _reachable(state, replica)
+        ready += phase is ReplicaPhase.READY and state.is_ready(replica.node_id)
         pending += not replica.node_id
         updated += replica.generation == record.generation
     finished = [replica for replica in replicas if replica.finished and replica.generation == record.generation]
@@ -114,7 +113,12 @@ def _is_steady(state: State, record: WorkloadRecord, replica: Replica) -> bool:
     if replica.generation != record.generation or replica.stopping or replica.finished:
         return False
     quiet = status.phase is ReplicaPhase.READY or (not status.reason and status.phase is not ReplicaPhase.FAILED)
-    return quiet and not failing.failing_reason(replica) and _reachable(state, replica) and not _drains(state, replica)
+    return (
+        quiet
+        and not failing.failing_reason(replica)
+        and state.is_ready(replica.node_id)
+        and not _drains(state, replica)
+    )
 
 
 def _exit_code(replica: Replica) -> int:
@@ -127,11 +131,6 @@ def _rollout(record: WorkloadRecord) -> str:
     if record.deleting or progress is None or progress.generation != record.generation:
         return ""
     return progress.message
-
-
-def _reachable(state: State, replica: Replica) -> bool:
-    node = state.nodes.get(replica.node_id)
-    return node is not None and node.state is NodeState.READY
 
 
 def _drains(state: State, replica: Replica) -> bool:
@@ -175,7 +174,7 @@ def _message(state: State, replicas: Sequence[Replica]) -> str:
         leaving = sorted({r.node_id for r in replicas if r.node_id and _drains(state, r)})
         whose = f" to replace replicas on draining {', '.join(leaving[:5])}" if leaving else ""
         return f"{len(pending)} pending{whose}: {pending[0].placement.summary or 'not placed yet'}"
-    away = [r for r in replicas if not _reachable(state, r) and not r.finished]
+    away = [r for r in replicas if not state.is_ready(r.node_id) and not r.finished]
     if away:
         nodes = sorted({r.node_id for r in away})
         return f"{len(away)} unreachable on {', '.join(nodes[:5])}{' ...' if len(nodes) > 5 else ''}"

@@ -17,7 +17,7 @@ from cloudless.coordinator.workloads.core.reconcile.plan_builder import PlanBuil
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines, ReplicaGroups
 from cloudless.coordinator.workloads.core.reconcile.targets import bounds
 from cloudless.coordinator.workloads.core.records import rollouts
-from cloudless.core.model import NodeState, Replica, RolloutProgress, WorkloadRecord
+from cloudless.core.model import RolloutProgress, WorkloadRecord
 from cloudless.core.replacing import replace
 from cloudless.core.rules.annotation import rebalances
 from cloudless.core.spec import RolloutStrategy
@@ -120,9 +120,4 @@ def _is_settled(builder: PlanBuilder, groups: ReplicaGroups) -> bool:
     wanted = builder.record.spec.replicas
     if wanted == 0 or any(others) or len(groups.current) != wanted:
         return False
-    return all(_is_available(builder, replica) for replica in groups.current)
-
-
-def _is_available(builder: PlanBuilder, replica: Replica) -> bool:
-    node = builder.state.nodes[replica.node_id]
-    return replica.id in builder.groups.available and node.state is NodeState.READY
+    return all(r.id in groups.available and builder.state.is_ready(r.node_id) for r in groups.current)

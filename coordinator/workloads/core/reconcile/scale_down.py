@@ -7,19 +7,19 @@ from functools import cached_property
 from heapq import heapify, heappop, heappush
 from typing import Final
 
+from cloudless.coordinator.core.failing import CRASH_LOOP
 from cloudless.coordinator.workloads.core.reconcile.plan_builder import ENTRIES_MAX, PlanBuilder
 from cloudless.coordinator.workloads.core.reconcile.rebalance import note_success
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines, ReplicaGroups, owner_evicts
 from cloudless.coordinator.workloads.core.reconcile.rollout import RolloutPosition
 from cloudless.coordinator.workloads.core.reconcile.targets import Targets
-from cloudless.core.model import NodeState, Replica, ReplicaPhase
+from cloudless.core.model import Replica, ReplicaPhase
 from cloudless.core.replacing import replace
 from cloudless.core.spec import ReconnectRule
 
 # How long a drain waits for capacity elsewhere before it stops a replica that has no replacement.
 DRAIN_PATIENCE_MS: Final = 10_000
 REBALANCED: Final = "Rebalanced"  # the stop reason of a replica that was moved to a better node
-_CRASH_LOOP: Final = "CrashLoopBackOff"  # the agents' reason for a replica that keeps failing after restarts
 _FAILURES_BEFORE: Final = 2  # as many failures as an agent needs to report a crash loop
 _CRASHES: Final = "the version before crashes again and again where this one needs room; there is no way back to it"
 
@@ -82,7 +82,7 @@ def remove_surplus(
     surplus -= min(surplus, len(pending))
     if surplus == 0:
         return
-    if any(r.id in groups.unsettled and _node_is_ready(builder, r) for r in held):
+    if any(r.id in groups.unsettled and builder.state.is_ready(r.node_id) for r in held):
         return  # a replica that has just returned may be the copy to keep, so wait for its report
     on_node = Counter(r.node_id for r in held)
     since_ms = {r.id: builder.state.nodes[r.node_id].state_since_ms for r in held}
@@ -120,11 +120,6 @@ def remove_surplus(
         serving.without(victim)
         builder.stop(victim, "Surplus")
     held[:] = [replica for replica in held if replica.id not in gone]
-
-
-def _node_is_ready(builder: PlanBuilder, replica: Replica) -> bool:
-    node = builder.state.nodes.get(replica.node_id)
-    return node is not None and node.state is NodeState.READY
 
 
 def retire(
@@ -168,7 +163,7 @@ def abandon_crashing_version(builder: PlanBuilder, position: RolloutPosition) ->
 def _crashes(replica: Replica) -> bool:
     """Whether it fails repeatedly: in a crash loop or, if it is never restarted in place, like its predecessors."""
     ended = replica.status.phase is ReplicaPhase.FAILED
-    return replica.attempt >= _FAILURES_BEFORE if ended else replica.status.reason == _CRASH_LOOP
+    return replica.attempt >= _FAILURES_BEFORE if ended else replica.status.reason == CRASH_LOOP
 
 
 def release(builder: PlanBuilder, deadlines: Deadlines, target: Targets, serving: AvailableReplicas) -> None:

@@ -19,7 +19,6 @@ from cloudless.coordinator.workloads.core.reconcile.rebalance import note_failur
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import Deadlines, ReplicaGroups, next_attempt
 from cloudless.coordinator.workloads.core.reconcile.rollout import RolloutPosition, advance_rollout
 from cloudless.coordinator.workloads.core.reconcile.scale_down import (
-    DRAIN_PATIENCE_MS,
     AvailableReplicas,
     abandon_crashing_version,
     release,
@@ -27,12 +26,10 @@ from cloudless.coordinator.workloads.core.reconcile.scale_down import (
     retire,
     stop_reason,
 )
-from cloudless.coordinator.workloads.core.reconcile.targets import Targets, bounds, targets
+from cloudless.coordinator.workloads.core.reconcile.targets import Targets, targets
 from cloudless.core.model import Replica, ReplicaPhase
 from cloudless.core.replacing import replace
 from cloudless.core.spec import RolloutStrategy
-
-__all__ = ["DRAIN_PATIENCE_MS", "bounds", "plan_service"]
 
 
 def plan_service(builder: PlanBuilder, deadlines: Deadlines, *, rebalancing: bool = True) -> None:
@@ -49,7 +46,8 @@ def plan_service(builder: PlanBuilder, deadlines: Deadlines, *, rebalancing: boo
         builder.stop(replica, "Failed")
     note_failures(builder, deadlines)
     if record.spec.rollout.strategy is RolloutStrategy.RECREATE:
-        position = _without_hold(position) if not _outdated(groups) and not kept_finished else position
+        if not _outdated(groups) and not kept_finished:  # all old replicas are stopped, so none is left to keep running
+            position = replace(position, stable=None)
         if not position.holds and _recreate(builder):
             return  # never two copies of one replica: the new ones wait until the last old one is gone
     finished = [r for r in groups.succeeded if r.generation == record.generation]
@@ -123,11 +121,6 @@ def _gone(builder: PlanBuilder, held: list[Replica]) -> int:
 def _going(groups: ReplicaGroups) -> list[Replica]:
     """The outgoing replicas, which the scheduler ignores when it places others."""
     return [*groups.failed, *groups.away, *groups.leaving, *groups.outdated, *groups.outdated_leaving]
-
-
-def _without_hold(position: RolloutPosition) -> RolloutPosition:
-    """Drops the stable revision: once Recreate has stopped all old replicas, there is nothing left to keep running."""
-    return replace(position, stable=None)
 
 
 def _recreate(builder: PlanBuilder) -> bool:

@@ -56,7 +56,6 @@ def reader(facet: str) -> Callable[[Node], Hashable]:
 
 
 def value(facet: str, node: Node, usage: NodeUsage | None) -> Hashable:
-    """The facet's value of one node."""
     if facet == PRESSURE:
         return pressure(usage)
     return reader(facet)(node)

@@ -106,9 +106,10 @@ def _kind_filters(spec: WorkloadSpec, features: Sequence[str] = ()) -> Iterator[
         yield Filter("host_access", (FacetCheck("host_access", _host_access(spec)),))
     runtime = [FacetCheck("runtimes", _runtime(spec))]
     if classes := _container_classes(spec):
-        runtime.append(FacetCheck("features", _classes(classes)))
+        reasons = {runtime_class_feature(name): f"no runtime class {name}" for name in classes}
+        runtime.append(FacetCheck("features", _features(reasons)))
     yield Filter("runtime", tuple(runtime))
-    needed = sorted(_needed_features(spec).union(features))
+    needed = {name: f"{name} is not available" for name in sorted(_needed_features(spec).union(features))}
     if needed:
         yield Filter("features", (FacetCheck("features", _features(needed)),))
 
@@ -217,13 +218,9 @@ def _runtime(spec: WorkloadSpec) -> Check:
     if sources:
         kinds = " or ".join(_SOURCE_WORDS[source] for source in sources)
         needs[f"no runtime for {kinds}"] = tuple(name for source in sources for name in _RUNTIMES_FOR[source])
-    for container in all_containers(spec):
-        for context in (container.security_context, spec.security_context):
-            if context is not None and context.runtime_class_name:
-                name = context.runtime_class_name
-                if name not in CONTAINER_CLASSES or name in _RUNTIME_OF_CLASS:
-                    needs[f"no runtime class {name}"] = _RUNTIME_OF_CLASS.get(name, (name,))
-                break
+    for name in _runtime_classes(spec):
+        if name not in CONTAINER_CLASSES or name in _RUNTIME_OF_CLASS:
+            needs[f"no runtime class {name}"] = _RUNTIME_OF_CLASS.get(name, (name,))
 
     def check(runtimes: Any) -> str | None:
         for reason, names in needs.items():
@@ -239,27 +236,16 @@ def _runtime(spec: WorkloadSpec) -> Check:
 
 def _container_classes(spec: WorkloadSpec) -> list[str]:
     """The requested runtime classes that containerd only optionally provides."""
-    wanted = set()
+    return sorted(set(_runtime_classes(spec)).intersection(CONTAINER_CLASSES).difference(_RUNTIME_OF_CLASS))
+
+
+def _runtime_classes(spec: WorkloadSpec) -> Iterator[str]:
+    """The runtime class of each container that has one: its own, or else the workload's."""
     for container in all_containers(spec):
         for context in (container.security_context, spec.security_context):
-            if context is not None and (name := context.runtime_class_name):
-                if name in CONTAINER_CLASSES and name not in _RUNTIME_OF_CLASS:
-                    wanted.add(name)
+            if context is not None and context.runtime_class_name:
+                yield context.runtime_class_name
                 break
-    return sorted(wanted)
-
-
-def _classes(wanted: list[str]) -> Check:
-    def check(value: Any) -> str | None:
-        features = {f.name: f for f in value}
-        for name in wanted:
-            found = features.get(runtime_class_feature(name))
-            if found is None or not found.available:
-                detail = f": {found.detail}" if found is not None and found.detail else ""
-                return f"no runtime class {name}{detail}"
-        return None
-
-    return check
 
 
 def _needed_features(spec: WorkloadSpec) -> set[str]:
@@ -327,14 +313,16 @@ def _needed_features(spec: WorkloadSpec) -> set[str]:
     return needed
 
 
-def _features(needed: list[str]) -> Check:
+def _features(reasons: dict[str, str]) -> Check:
+    """`reasons`: for each required feature, the reason to reject a node that lacks it."""
+
     def check(value: Any) -> str | None:
         features = {f.name: f for f in value}
-        for name in needed:
+        for name, reason in reasons.items():
             found = features.get(name)
             if found is None or not found.available:
                 detail = f": {found.detail}" if found is not None and found.detail else ""
-                return f"{name} is not available{detail}"
+                return reason + detail
         return None
 
     return check

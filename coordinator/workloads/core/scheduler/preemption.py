@@ -14,8 +14,6 @@ from cloudless.coordinator.workloads.core.scheduler.preemption_search import Pre
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
 from cloudless.core.model import NodeUsage, WorkloadRecord
 
-__all__ = ["Preemption", "capacity_being_freed", "preemptions", "victims"]
-
 
 def victims(
     state: State,
@@ -34,7 +32,7 @@ def victims(
 
     Victims have a priority that is lower by at least `PRIORITY_GAP`, and are on a node that lacks only capacity or host
     ports. Returns None if preempting all of them would not be enough. Also returns None if stopping replicas will free
-    enough capacity (see `capacity_being_freed`), so that one replica never preempts twice.
+    enough capacity, so that one replica never preempts twice.
 
     `stopping`: ids of replicas that will stop in addition to those that the state shows. `ahead`: how many of the
     workload's replicas get freed capacity before this one. `ignoring`: as for `plan.place`.
@@ -63,20 +61,3 @@ def preemptions(
         return []
     search = PreemptionSearch(state, record, weights, usage, now_ms, ignoring, stopping, ordinal)
     return list(islice(search.for_several(count) if only_on is None else search.for_nodes(only_on), count))
-
-
-def capacity_being_freed(
-    state: State,
-    record: WorkloadRecord,
-    *,
-    weights: Weights,
-    usage: Mapping[str, NodeUsage],
-    now_ms: int,
-    ignoring: Collection[str] = (),
-    stopping: Collection[str] = (),
-    ahead: int = 0,
-) -> str:
-    """Describes where an unschedulable replica will fit once the stopping replicas are gone; empty if nowhere."""
-    search = PreemptionSearch(state, record, weights, usage, now_ms, ignoring, stopping)
-    nodes = search.capacity_being_freed(ahead + 1)
-    return f"waits for replicas that are stopping on {', '.join(nodes)}" if nodes else ""

@@ -21,7 +21,7 @@ from cloudless.coordinator.workloads.core.scheduler.plan import Planner
 from cloudless.coordinator.workloads.core.scheduler.relations import label_sets, selects
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
 from cloudless.coordinator.workloads.core.scheduler.table import CAPACITY, Ints
-from cloudless.core.model import NodeState, NodeUsage, Replica, ReplicaPhase, WorkloadRecord
+from cloudless.core.model import NodeUsage, Replica, ReplicaPhase, WorkloadRecord
 from cloudless.core.spec import Affinity
 
 _NODES_WEIGHED: Final = 64  # suitable nodes compared, of which the least disruptive is chosen
@@ -295,9 +295,8 @@ class PreemptionSearch:
         return self._available[key]
 
     def _serves(self, replica: Replica) -> bool:
-        node = self._state.nodes.get(replica.node_id)
         ready = replica.status.phase is ReplicaPhase.READY and not self._leaves(replica)
-        return ready and node is not None and node.state is NodeState.READY
+        return ready and self._state.is_ready(replica.node_id)
 
     def _priority(self, replica: Replica) -> int:
         return self._state.workloads[_key(replica)].spec.priority

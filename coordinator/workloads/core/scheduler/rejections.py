@@ -170,29 +170,27 @@ class Verdicts:
 
     def _rows(self, verdict: Verdict) -> list[FilterRejection]:
         found = []
-        for reason, rows, count in sorted(self._groups(verdict), key=lambda group: group[0]):
+        for reason, rows in sorted(self._groups(verdict).items(), key=lambda group: group[0]):
             ids = tuple(self._table.ids[row] for row in rows[: self._ids_max].tolist())
             words = self._room_words(verdict, rows) or reason
-            found.append(FilterRejection(verdict.name, words, ids, count))
+            found.append(FilterRejection(verdict.name, words, ids, len(rows)))
         return found
 
-    def _groups(self, verdict: Verdict) -> list[tuple[str, Ints, int]]:
+    def _groups(self, verdict: Verdict) -> dict[str, Ints]:
+        """The rejected rows, by reason."""
         if len(verdict.reasons) <= _FEW_REASONS:
-            groups = [(reason, np.flatnonzero(verdict.codes == i + 1)) for i, reason in enumerate(verdict.reasons)]
-            merged: dict[str, Ints] = {}
-            for reason, rows in groups:
-                if len(rows):
-                    merged[reason] = np.union1d(merged[reason], rows) if reason in merged else rows
-            return [(reason, rows, len(rows)) for reason, rows in merged.items()]
-        order = np.argsort(verdict.codes, kind="stable")
-        codes = verdict.codes[order]
-        starts = np.flatnonzero(np.diff(codes, prepend=-1))
-        merged = {}
-        for rows, code in zip(np.split(order, starts[1:]), codes[starts].tolist(), strict=True):
-            if code:
+            by_code = [(code, np.flatnonzero(verdict.codes == code)) for code in range(1, len(verdict.reasons) + 1)]
+        else:
+            order = np.argsort(verdict.codes, kind="stable")
+            codes = verdict.codes[order]
+            starts = np.flatnonzero(np.diff(codes, prepend=-1))
+            by_code = list(zip(codes[starts].tolist(), np.split(order, starts[1:]), strict=True))
+        merged: dict[str, Ints] = {}
+        for code, rows in by_code:
+            if code and len(rows):
                 reason = verdict.reasons[code - 1]
                 merged[reason] = np.union1d(merged[reason], rows) if reason in merged else rows
-        return [(reason, rows, len(rows)) for reason, rows in merged.items()]
+        return merged
 
     def _room_words(self, verdict: Verdict, rows: Ints) -> str:
         if verdict.room is None:

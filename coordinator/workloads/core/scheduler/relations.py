@@ -151,7 +151,6 @@ _recent: Final[list[Relations]] = []  # a cache of recent versions, newest last
 
 
 def relations_of(state: State) -> Relations:
-    """The relations of the state's workloads."""
     for known in reversed(_recent):
         if known.workloads is state.workloads:
             return known

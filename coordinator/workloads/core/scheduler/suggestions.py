@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import islice
 from typing import Final, TypeVar
 
@@ -15,13 +16,14 @@ from cloudless.coordinator.workloads.core.records.priority import PRIORITY_GAP
 from cloudless.coordinator.workloads.core.scheduler.filters import FORMAT, CapacityFilter, capacity_filters, untolerated
 from cloudless.coordinator.workloads.core.scheduler.plan import Planner
 from cloudless.coordinator.workloads.core.scheduler.preemption import victims
+from cloudless.coordinator.workloads.core.scheduler.preemption_search import Preemption
 from cloudless.coordinator.workloads.core.scheduler.score import Weights
 from cloudless.coordinator.workloads.core.scheduler.volumes import SPACE
 from cloudless.core.fields import KEY
 from cloudless.core.host_access import READ_ONLY_SUFFIX, device_names, is_written
 from cloudless.core.model import Node, NodeState, NodeUsage, OwnerTerms, Taint, WorkloadRecord
 from cloudless.core.replacing import replace
-from cloudless.core.spec import Container, ContainerPort, Placement, ResourceAmounts, Toleration, WorkloadSpec
+from cloudless.core.spec import ResourceAmounts, Toleration, WorkloadSpec
 from cloudless.core.spec_schema import SPEC_SCHEMA
 
 ALTERNATIVES_MAX: Final = 3  # per kind: taints, labels, nodes
@@ -64,45 +66,29 @@ def would_fit_if(
     """Single changes after which one more replica of the current spec would fit, cheapest first: changes to a node,
     relaxations of the manifest, preemption, then waiting. Empty if it already fits, or if no known change helps. The
     work is bounded to about thirty placements."""
-    planner = Planner(state, record, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal)
+    plan = partial(Planner, weights=weights, now_ms=now_ms, ordinal=ordinal)
+    planner = plan(state, record, usage=usage)
     if planner.feasible:
         return ()
-    found = []
-    for trial in _trials(state, record, planner):
-        fit = _tried(state, record, trial, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal)
-        if fit is not None:
-            found.append(fit)
-    found += _by_priority(state, record, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal)
-    for trial in _by_waiting(planner):
-        fit = _tried(state, record, trial, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal)
-        if fit is not None:
-            found.append(fit)
-    if not found:
-        for trial in _smaller_in_all(record.spec, planner):
-            fit = _tried(state, record, trial, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal)
-            if fit is not None:
-                found.append(fit)
-    return tuple(found)
 
+    def verified(trials: Iterator[_Trial]) -> Iterator[Suggestion]:
+        for trial in trials:
+            eased = trial.without_pressure
+            decision = plan(
+                state if trial.node is None else state.with_node(trial.node),
+                record if trial.spec is None else replace(record, spec=trial.spec),
+                usage={**usage, eased: replace(usage[eased], pressure=())} if eased else usage,
+            ).place()
+            if decision.node_id:
+                yield Suggestion(trial.change, decision.node_id, trial.path)
 
-def _tried(
-    state: State,
-    record: WorkloadRecord,
-    trial: _Trial,
-    *,
-    weights: Weights,
-    usage: Mapping[str, NodeUsage],
-    now_ms: int,
-    ordinal: int | None,
-) -> Suggestion | None:
-    if trial.spec is not None:
-        record = replace(record, spec=trial.spec)
-    if trial.node is not None:
-        state = state.with_node(trial.node)
-    if trial.without_pressure:
-        usage = {**usage, trial.without_pressure: replace(usage[trial.without_pressure], pressure=())}
-    decision = Planner(state, record, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal).place()
-    return Suggestion(trial.change, decision.node_id, trial.path) if decision.node_id else None
+    preempt = partial(victims, state, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal)
+    found = (
+        *verified(_trials(state, record, planner)),
+        *_by_priority(state, record, preempt),
+        *verified(_by_waiting(planner)),
+    )
+    return found or tuple(verified(_smaller_in_all(record.spec, planner)))
 
 
 def _trials(state: State, record: WorkloadRecord, planner: Planner) -> Iterator[_Trial]:
@@ -181,8 +167,8 @@ def _by_waiting(planner: Planner) -> Iterator[_Trial]:
 # -- kind -------------------------------------------------------------------------------------------------
 
 
-def _placed(spec: WorkloadSpec, placement: Placement) -> WorkloadSpec:
-    return replace(spec, placement=placement)
+def _placed(spec: WorkloadSpec, **changes: object) -> WorkloadSpec:
+    return replace(spec, placement=replace(spec.placement, **changes))
 
 
 def _tolerating(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
@@ -200,13 +186,12 @@ def _tolerating(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
         yield _Trial(
             f"tolerate the taint {taint.key}{value}:{taint.effect}",
             "spec.placement.tolerations",
-            _placed(spec, replace(placement, tolerations=(*placement.tolerations, toleration))),
+            _placed(spec, tolerations=(*placement.tolerations, toleration)),
         )
 
 
 def _selecting(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
-    placement = spec.placement
-    wanted = dict(placement.node_selector)
+    wanted = spec.placement.node_selector
 
     def lone_mismatches() -> Iterator[tuple[str, str | None]]:
         for node in _nodes(planner, "selector"):
@@ -222,52 +207,42 @@ def _selecting(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
         else:
             change, selector = f"drop {key}={wanted[key]} from the node selector", others
         path = f"spec.placement.nodeSelector.{key}"
-        yield _Trial(change, path, _placed(spec, replace(placement, node_selector=selector)))
+        yield _Trial(change, path, _placed(spec, node_selector=selector))
     if len(wanted) > 1:
         change, path = "drop the node selector", "spec.placement.nodeSelector"
-        yield _Trial(change, path, _placed(spec, replace(placement, node_selector={})))
+        yield _Trial(change, path, _placed(spec, node_selector={}))
 
 
 def _less_node_affinity(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
     if len(planner.verdicts.only("node_affinity")):
         terms = tuple(replace(term, required=False) for term in spec.placement.node_affinity)
-        relaxed = _placed(spec, replace(spec.placement, node_affinity=terms))
+        relaxed = _placed(spec, node_affinity=terms)
         yield _Trial("prefer the node affinity instead of requiring it", "spec.placement.nodeAffinity", relaxed)
 
 
 def _elsewhere(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
     if len(planner.verdicts.only("locality")):
-        relaxed = replace(spec.placement, required=False)
         change = "prefer the regions and zones instead of requiring them"
-        yield _Trial(change, "spec.placement.required", _placed(spec, relaxed))
+        yield _Trial(change, "spec.placement.required", _placed(spec, required=False))
 
 
 # -- affinity and ports -----------------------------------------------------------------------------------
 
 
 def _relaxed_terms(spec: WorkloadSpec, planner: Planner) -> Iterator[_Trial]:
-    placement = spec.placement
-    if len(planner.verdicts.only("spread")):
-        for index, constraint in enumerate(placement.spread):
-            if constraint.required:
-                relaxed = _at(placement.spread, index, replace(constraint, required=False))
-                change = f"prefer the spread over {constraint.topology_key} instead of requiring it"
-                path = f"spec.placement.spread[{index}].required"
-                yield _Trial(change, path, _placed(spec, replace(placement, spread=relaxed)))
-    if len(planner.verdicts.only("anti_affinity")):
-        for index, term in enumerate(placement.anti_affinity):
+    for field, key, words in (
+        ("spread", "spread", "spread over"),
+        ("anti_affinity", "antiAffinity", "anti-affinity by"),
+        ("affinity", "affinity", "affinity by"),
+    ):
+        terms = getattr(spec.placement, field) if len(planner.verdicts.only(field)) else ()
+        for index, term in enumerate(terms):
             if term.required:
-                apart = _at(placement.anti_affinity, index, replace(term, required=False))
-                change = f"prefer the anti-affinity by {term.topology_key} instead of requiring it"
-                path = f"spec.placement.antiAffinity[{index}].required"
-                yield _Trial(change, path, _placed(spec, replace(placement, anti_affinity=apart)))
-    if len(planner.verdicts.only("affinity")):
-        for index, wish in enumerate(placement.affinity):
-            if wish.required:
-                near = _at(placement.affinity, index, replace(wish, required=False))
-                change = f"prefer the affinity by {wish.topology_key} instead of requiring it"
-                path = f"spec.placement.affinity[{index}].required"
-                yield _Trial(change, path, _placed(spec, replace(placement, affinity=near)))
+                yield _Trial(
+                    f"prefer the {words} {term.topology_key} instead of requiring it",
+                    f"spec.placement.{key}[{index}].required",
+                    _placed(spec, **{field: _at(terms, index, replace(term, required=False))}),
+                )
 
 
 def _at(items: tuple[T, ...], index: int, item: T) -> tuple[T, ...]:
@@ -279,14 +254,14 @@ def _other_ports(state: State, spec: WorkloadSpec, planner: Planner) -> Iterator
     for node in islice(_nodes(planner, "host_ports"), ALTERNATIVES_MAX):
         taken = state.host_ports_on(node.id, sharing=planner.me if planner.shares_ports(node.id) else None)
         conflicts = [
-            (c, p)
+            (c, container, p, port)
             for c, container in enumerate(spec.containers)
             for p, port in enumerate(container.ports)
             if port.host_port and (port.host_port, port.protocol or "TCP") in taken
         ]
         if len(conflicts) != 1:
             continue
-        (at, number), (container, port) = conflicts[0], _port(spec, *conflicts[0])
+        at, container, number, port = conflicts[0]
         protocol = port.protocol or "TCP"
         higher = range(port.host_port + 1, min(port.host_port + _PORTS_TRIED, 65_535) + 1)
         free = next((p for p in higher if (p, protocol) not in taken and (p, protocol) not in asked), None)
@@ -295,10 +270,6 @@ def _other_ports(state: State, spec: WorkloadSpec, planner: Planner) -> Iterator
             changed = replace(spec, containers=_at(spec.containers, at, replace(container, ports=ports)))
             path = f"spec.containers[{at}].ports[{number}].hostPort"
             yield _Trial(f"use host port {free} instead of {port.host_port}", path, changed)
-
-
-def _port(spec: WorkloadSpec, container: int, port: int) -> tuple[Container, ContainerPort]:
-    return spec.containers[container], spec.containers[container].ports[port]
 
 
 # -- capacity ---------------------------------------------------------------------------------------------
@@ -346,7 +317,7 @@ def _lowered(spec: WorkloadSpec, room: CapacityFilter, free: int) -> Iterator[_T
     field, index = (
         ("containers", most) if most < len(spec.containers) else ("init_containers", most - len(spec.containers))
     )
-    requests = _with_amount(container.resources.requests, room.resource, left)
+    requests = replace(container.resources.requests, **{room.resource: left})
     resources = replace(container.resources, requests=requests)
     changed = replace(spec, **{field: _at(getattr(spec, field), index, replace(container, resources=resources))})
     write: Callable[[int], str] = FORMAT[room.resource]
@@ -357,29 +328,18 @@ def _lowered(spec: WorkloadSpec, room: CapacityFilter, free: int) -> Iterator[_T
     yield _Trial(change, f"spec.{listed}[{index}].resources.requests.{key}", changed)
 
 
-def _with_amount(requests: ResourceAmounts, resource: str, value: int) -> ResourceAmounts:
-    return replace(requests, **{resource: value})
-
-
 # -- preemption -------------------------------------------------------------------------------------------
 
 
 def _by_priority(
-    state: State,
-    record: WorkloadRecord,
-    *,
-    weights: Weights,
-    usage: Mapping[str, NodeUsage],
-    now_ms: int,
-    ordinal: int | None,
+    state: State, record: WorkloadRecord, preempt: Callable[[WorkloadRecord], Preemption | None]
 ) -> Sequence[Suggestion]:
     """Suggests the lowest priority at which preemption would make the replica fit."""
     here = {state.workloads[key].spec.priority + PRIORITY_GAP for key in state.replicas_by_workload}
     higher = sorted(priority for priority in here if record.spec.priority < priority <= PRIORITY_MAX)
 
     def tried(priority: int) -> Suggestion | None:
-        raised = replace(record, spec=replace(record.spec, priority=priority))
-        found = victims(state, raised, weights=weights, usage=usage, now_ms=now_ms, ordinal=ordinal)
+        found = preempt(replace(record, spec=replace(record.spec, priority=priority)))
         if found is None:
             return None
         return Suggestion(f"raise the priority to {priority}: {found.summary}", found.node_id, "spec.priority")

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from itertools import islice, zip_longest
 from operator import attrgetter
 from typing import Any, Final, TypeVar
@@ -52,16 +53,14 @@ class Usages(dict[str, NodeUsage]):
     __slots__ = ()
 
 
+@dataclass(slots=True, eq=False)
 class Facet:
     """Each node's value of a facet, as a code: its place among `values`, which only ever grow and are shared by the
     versions of a table."""
 
-    __slots__ = ("codes", "lookup", "values")
-
-    def __init__(self, codes: Codes, values: list[Any], lookup: dict[Any, int]) -> None:
-        self.codes = codes
-        self.values = values
-        self.lookup = lookup
+    codes: Codes
+    values: list[Any]
+    lookup: dict[Any, int]
 
     @classmethod
     def of(cls, values: Iterable[Hashable]) -> Facet:

@@ -28,7 +28,6 @@ def replica(applied: int, *, applied_meanwhile: int = 0) -> LogFollower:
         host,  # type: ignore[arg-type]
         on_leader=nothing,
         on_leader_gone=nothing,
-        on_applied=nothing,
     )
     return made
 

@@ -89,7 +89,9 @@ def a_large_state() -> State:
         )
         state = state.with_replica(replica)
     state = state.with_outcome([Event(index=number, description=f"e{number}") for number in range(500)], None)
-    return state.with_results([RememberedResult(f"q{n}", n, ApplyResult(accepted=True)) for n in range(500)])
+    for n in range(500):
+        state = state.with_outcome((), RememberedResult(f"q{n}", n, ApplyResult(accepted=True)))
+    return state
 
 
 def test_a_state_of_many_pieces_keeps_its_bytes_and_its_indexes():

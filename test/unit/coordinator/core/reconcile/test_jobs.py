@@ -6,7 +6,6 @@ import itertools
 import pytest
 
 from cloudless.coordinator.core import commands as c
-from cloudless.coordinator.fsm.apply.runs import number_in
 from cloudless.coordinator.workloads.core.reconcile.jobs import RESULTS_KEPT
 from cloudless.core.model import NodeState, OwnerTerms, ReplicaPhase, ReplicaStatus, RunPhase, Taint
 from cloudless.core.spec import Disruption, ReconnectRule, TaintEffect
@@ -292,7 +291,7 @@ def test_manual_run_starts_only_when_no_run_is_active(fabric):
     assert refusal(fabric.apply(again)) == ("failed_precondition", "RunActive")
     fabric.advance(1_000)
     answer = fabric.apply(again).result
-    assert number_in(answer) == 2
+    assert answer.message == "2"
     fabric.settle()
     fabric.advance(1_000)
     assert [(r.number, r.manual, r.phase, r.generation) for r in fabric.runs()] == [

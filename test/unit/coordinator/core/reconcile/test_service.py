@@ -9,7 +9,8 @@ from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.workloads.core.reconcile import reconcile
 from cloudless.coordinator.workloads.core.reconcile.plan_builder import ENTRIES_MAX
 from cloudless.coordinator.workloads.core.reconcile.replica_groups import next_attempt, retry_at_ms
-from cloudless.coordinator.workloads.core.reconcile.service import DRAIN_PATIENCE_MS, bounds
+from cloudless.coordinator.workloads.core.reconcile.scale_down import DRAIN_PATIENCE_MS
+from cloudless.coordinator.workloads.core.reconcile.targets import bounds
 from cloudless.coordinator.workloads.core.scheduler import Weights
 from cloudless.core.model import NodeState, NodeUsage, Replica, ReplicaPhase, Taint, WorkloadRecord
 from cloudless.core.spec import (

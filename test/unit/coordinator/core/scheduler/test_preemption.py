@@ -7,7 +7,8 @@ import pytest
 from cloudless.coordinator.core import commands as c
 from cloudless.coordinator.workloads.core.records import resources
 from cloudless.coordinator.workloads.core.scheduler import Weights, place
-from cloudless.coordinator.workloads.core.scheduler.preemption import Preemption, capacity_being_freed, victims
+from cloudless.coordinator.workloads.core.scheduler.preemption import victims
+from cloudless.coordinator.workloads.core.scheduler.preemption_search import Preemption, PreemptionSearch
 from cloudless.core.model import Feature, WorkloadRecord, WorkloadRevision
 from cloudless.core.spec import ContainerPort, Metadata, Placement, Protocol, Rollout
 from cloudless.testing.fakes.fabric_model import NAMESPACE, START_MS, Fabric, device, service
@@ -100,20 +101,23 @@ def test_youngest_replica_is_preempted_among_equal_priorities():
     assert named(fabric, search(fabric, prioritised(50))) == ("a", ["young"])
 
 
+def freed_on(state, record, *, weights, usage, now_ms, stopping=()):
+    return PreemptionSearch(state, record, weights, usage, now_ms, (), stopping).capacity_being_freed(1)
+
+
 def test_no_second_preemption_while_victims_are_stopping(full):
     spec = prioritised(50)
     first = search(full, spec)
-    assert search(full, spec, capacity_being_freed) == ""
+    assert search(full, spec, freed_on) == []
     assert search(full, spec, stopping=first.replica_ids) is None
-    words = search(full, spec, capacity_being_freed, stopping=first.replica_ids)
-    assert words == "waits for replicas that are stopping on b"
+    assert search(full, spec, freed_on, stopping=first.replica_ids) == ["b"]
     second = search(full, spec, stopping=first.replica_ids, ahead=1)
     assert named(full, second) == ("b", ["plain"]), "the room to come is for another one"
     (victim,) = first.replica_ids
     replica = full.state.replicas[victim]
     full.state = full.state.with_replica(dataclasses.replace(replica, stopping=True))
     assert search(full, spec) is None
-    assert search(full, spec, capacity_being_freed) == words
+    assert search(full, spec, freed_on) == ["b"]
 
 
 def test_a_host_port_is_made_free():

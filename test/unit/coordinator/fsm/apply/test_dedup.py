@@ -11,6 +11,7 @@ from cloudless.coordinator.core import schemas
 from cloudless.coordinator.core.bounded_log import BoundedLog
 from cloudless.coordinator.core.dedup_cache import DedupCache
 from cloudless.coordinator.core.dedup_horizon import TRANSIT_S, IndexTimeline
+from cloudless.coordinator.core.outcome import ApplyResult
 from cloudless.coordinator.core.state import State
 from cloudless.coordinator.fsm import log_entry, machine
 from cloudless.coordinator.wal.machine import FabricMachine
@@ -30,7 +31,7 @@ class Log:
         self.index = 0
         self.apply(c.PutWorkload(Metadata("web", "default"), service()), "put")
 
-    def apply(self, command: c.Command, request_id: str, since_index: int = 0) -> machine.ApplyResult:
+    def apply(self, command: c.Command, request_id: str, since_index: int = 0) -> ApplyResult:
         entry = log_entry.Entry(schemas.SCHEMA, request_id, 1, "user/a", command, since_index=since_index)
         self.index += 1
         applied = machine.apply(self.state, log_entry.encode(entry), index=self.index, term=1, strict=True)
