@@ -45,6 +45,9 @@ CORRECTED_TIMES_SCHEMA: Final = 12
 # capacity.
 RECOUNTED_SCHEMA: Final = 12
 
+# Likewise: apply writes the reworded texts of some events and refusals (`versions.reworded`).
+REWORDED_SCHEMA: Final = 17
+
 # The commands that form a cluster. Every member of a cluster supports them, because a schema 1 coordinator always runs
 # alone. `versions` depends on them, so it cannot hold them back.
 FOUNDATION: Final = frozenset({CreateToken, EnrollCoordinator, AnnounceCoordinator, RemoveCoordinator})

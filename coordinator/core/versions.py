@@ -18,6 +18,7 @@ from cloudless.coordinator.core.schemas import (
     KEPT_RUNS_SCHEMA,
     RECOUNTED_SCHEMA,
     REPEATS_SCHEMA,
+    REWORDED_SCHEMA,
     SCHEMA,
 )
 from cloudless.coordinator.core.state import State
@@ -57,6 +58,11 @@ def mend_times(state: State) -> bool:
 def recount(state: State) -> bool:
     """Like `keep_runs`: whether a plan is rechecked against replicas since lost with their device or its capacity."""
     return level(state) >= RECOUNTED_SCHEMA
+
+
+def reworded(state: State, text: str, *, formerly: str) -> str:
+    """For a text that apply stores. Older members write the former one, and all members must reach the same state."""
+    return text if level(state) >= REWORDED_SCHEMA else formerly
 
 
 def refusal(command: Command, state: State, *, needed: int, known: int = SCHEMA) -> FailedPrecondition | None:

@@ -44,7 +44,7 @@ class Batch(Generic[S]):
     @property
     def state(self) -> S:
         """The state after the entry. Always available to a watch that was opened at the newest index."""
-        assert self.kept is not None, f"the state of {self.index} was let go"
+        assert self.kept is not None, f"the state of {self.index} was released"
         return self.kept
 
 

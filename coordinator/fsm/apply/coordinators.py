@@ -141,7 +141,11 @@ def remove_coordinator(t: Transition, command: RemoveCoordinator) -> ApplyResult
     t.emit(
         "coordinator.removed",
         f"coordinator/{before.id}",
-        "is no member any more; its certificate and its id are of no use",
+        versions.reworded(
+            t.state,
+            "removed from the cluster; its certificate and id cannot be used again",
+            formerly="is no member any more; its certificate and its id are of no use",
+        ),
         severity=Severity.WARNING,
     )
     return t.accepted("deleted")

@@ -261,7 +261,11 @@ def _evict_over_capacity(t: Transition, node: Node) -> None:
         t.emit_replica(
             "scheduling.reschedule",
             victim,
-            f"node {node.id} offers less than it did and cannot hold the replica",
+            versions.reworded(
+                t.state,
+                f"evicted: the capacity of node {node.id} was reduced",
+                formerly=f"node {node.id} offers less than it did and cannot hold the replica",
+            ),
             Severity.WARNING,
             node=node.id,
             reason=CAPACITY_REDUCED,

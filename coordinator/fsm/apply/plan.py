@@ -331,15 +331,11 @@ def preempt(t: Transition, record: WorkloadRecord, command: ApplyPlan) -> None:
         if ready and (changed or lost_availability_since(t, other, command.planned_at_index, whoever_stopped=True)):
             continue  # the disruption may be greater than planned; the next plan decides again
         t.put_replica(replace(victim, stopping=True, stop_reason=PREEMPTED))
+        by, node_id = f"{record.metadata.namespace}/{record.metadata.name}", victim.node_id
+        verb = versions.reworded(t.state, "preempted", formerly="makes room")
+        text = f"{verb} on {node_id} for {by}, whose priority is {record.spec.priority} against {other.spec.priority}"
         t.emit_replica(
-            "scheduling.preempted",
-            victim,
-            f"makes room on {victim.node_id} for {record.metadata.namespace}/{record.metadata.name}, whose priority is "
-            f"{record.spec.priority} against {other.spec.priority}",
-            Severity.WARNING,
-            node=victim.node_id,
-            workload=victim.workload,
-            by=f"{record.metadata.namespace}/{record.metadata.name}",
+            "scheduling.preempted", victim, text, Severity.WARNING, node=node_id, workload=victim.workload, by=by
         )
 
 
@@ -385,7 +381,15 @@ def _mark_lost(t: Transition, record: WorkloadRecord, replica_id: str) -> None:
     if node is not None and node.state in (NodeState.READY, NodeState.ENROLLING):
         return
     t.emit_replica(
-        "replica.lost", replica, f"given up: node {replica.node_id} is gone", Severity.WARNING, node=replica.node_id
+        "replica.lost",
+        replica,
+        versions.reworded(
+            t.state,
+            f"marked as lost: node {replica.node_id} is unreachable",
+            formerly=f"given up: node {replica.node_id} is gone",
+        ),
+        Severity.WARNING,
+        node=replica.node_id,
     )
     if record.deleting:
         t.remove_replica(replica)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.coordinator.core import lifecycle
+from cloudless.coordinator.core import lifecycle, versions
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ReportedReplica, ReportReplicas
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -64,7 +64,9 @@ def _gone(t: Transition, replica: Replica) -> str:
     t.emit_replica(
         "replica.stopped",
         replica,
-        f"nothing of it is left on {replica.node_id}",
+        versions.reworded(
+            t.state, f"stopped and removed on {replica.node_id}", formerly=f"nothing of it is left on {replica.node_id}"
+        ),
         node=replica.node_id,
         reason=replica.stop_reason,
     )

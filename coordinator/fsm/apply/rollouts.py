@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from cloudless.coordinator.core import schemas
+from cloudless.coordinator.core import schemas, versions
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import ControlRollout
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -77,7 +77,11 @@ def roll_back(t: Transition, record: WorkloadRecord, progress: RolloutProgress) 
         t,
         after,
         "rolled_back",
-        f"generation {record.generation} gave way to that of {stable.generation}: {progress.message}",
+        versions.reworded(
+            t.state,
+            f"generation {record.generation} was rolled back to {stable.generation}: {progress.message}",
+            formerly=f"generation {record.generation} gave way to that of {stable.generation}: {progress.message}",
+        ),
         progress,
         severity=Severity.ERROR,
     )
@@ -127,7 +131,7 @@ def control_rollout(t: Transition, command: ControlRollout) -> ApplyResult:
         case RolloutAction.PAUSE:
             after = _paused(record, progress)
         case RolloutAction.RESUME:
-            after = _resumed(record, progress, now_ms=t.now_ms)
+            after = _resumed(t, record, progress)
         case RolloutAction.PROMOTE:
             after = _promoted(record, progress, now_ms=t.now_ms)
         case _:
@@ -150,7 +154,7 @@ def _paused(record: WorkloadRecord, progress: RolloutProgress) -> RolloutProgres
     return replace(progress, paused=True, phase=RolloutPhase.PAUSED, message="paused by `rollout pause`")
 
 
-def _resumed(record: WorkloadRecord, progress: RolloutProgress, *, now_ms: int) -> RolloutProgress:
+def _resumed(t: Transition, record: WorkloadRecord, progress: RolloutProgress) -> RolloutProgress:
     if not progress.paused:
         raise FailedPrecondition(
             f"the rollout of {_name(record)} is not paused", reason="RolloutNotPaused", remedy="nothing is to be done"
@@ -158,7 +162,8 @@ def _resumed(record: WorkloadRecord, progress: RolloutProgress, *, now_ms: int) 
     if rollouts.is_complete(progress):
         return replace(progress, paused=False, message="")
     # Time spent paused does not count towards the progress deadline.
-    return replace(progress, paused=False, phase=RolloutPhase.PROGRESSING, progressed_at_ms=now_ms, message="goes on")
+    message = versions.reworded(t.state, "resumed", formerly="goes on")
+    return replace(progress, paused=False, phase=RolloutPhase.PROGRESSING, progressed_at_ms=t.now_ms, message=message)
 
 
 def _promoted(record: WorkloadRecord, progress: RolloutProgress, *, now_ms: int) -> RolloutProgress:
@@ -202,7 +207,17 @@ def _undo(t: Transition, record: WorkloadRecord, progress: RolloutProgress, to_g
         raise NotFound(what, reason="RevisionUnknown", remedy="see which there are: cloudlessctl rollout history")
     cause = f"undone to {target.generation}"
     after = _reverted(t, record, target, progress, phase=RolloutPhase.PROGRESSING, cause=cause)
-    _emit(t, after, "undone", f"generation {record.generation} gives way to that of {target.generation}", progress)
+    _emit(
+        t,
+        after,
+        "undone",
+        versions.reworded(
+            t.state,
+            f"generation {record.generation} is rolled back to {target.generation}",
+            formerly=f"generation {record.generation} gives way to that of {target.generation}",
+        ),
+        progress,
+    )
 
 
 # -- events -----------------------------------------------------------------------------------------------

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from cloudless.coordinator.core import schemas
+from cloudless.coordinator.core import schemas, versions
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import CreateToken, RevokeToken
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -99,7 +99,13 @@ def usable_token(state: State, token_id: str, *, now_ms: int, fresh: str) -> Joi
         raise TokenRefused(f"join token {token.id} has expired", reason="TokenExpired", remedy=remedy)
     if token.uses >= token.max_uses:
         uses = "its one use" if token.max_uses == 1 else f"all its {token.max_uses} uses"
-        raise TokenRefused(f"join token {token.id} has had {uses}", reason="TokenUsedUp", remedy=remedy)
+        raise TokenRefused(
+            versions.reworded(
+                state, f"join token {token.id} is used up", formerly=f"join token {token.id} has had {uses}"
+            ),
+            reason="TokenUsedUp",
+            remedy=remedy,
+        )
     return token
 
 

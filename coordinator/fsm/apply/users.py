@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from cloudless.coordinator.access.core import rbac as roles
+from cloudless.coordinator.core import versions
 from cloudless.coordinator.core.command_type import CommandType
 from cloudless.coordinator.core.commands import PutUser, RevokeUser
 from cloudless.coordinator.core.outcome import ApplyResult
@@ -49,7 +50,12 @@ def revoke_user(t: Transition, command: RevokeUser) -> ApplyResult:
     after = replace(user, revoked=True)
     _keep_an_admin(t, user, after)
     t.put_user(after)
-    t.emit("security.cert_revoked", f"user/{user.name}", "may do nothing any more", severity=Severity.WARNING)
+    t.emit(
+        "security.cert_revoked",
+        f"user/{user.name}",
+        versions.reworded(t.state, "access revoked", formerly="may do nothing any more"),
+        severity=Severity.WARNING,
+    )
     return t.accepted("updated")
 
 

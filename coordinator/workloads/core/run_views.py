@@ -104,7 +104,7 @@ def _message(record: WorkloadRecord, shown: Sequence[JobRun], kept: Sequence[Rep
     schedule = record.spec.schedule
     if record.spec.type is WorkloadType.CRON and schedule is not None and not record.deleting:
         due_ms = next_run_at_ms(record)
-        parts.append(f"next run at {in_words(schedule, due_ms)}" if due_ms else "on hold")
+        parts.append(f"next run at {in_words(schedule, due_ms)}" if due_ms else "suspended")
     return "; ".join(parts)
 
 

@@ -78,7 +78,7 @@ class _Ordinals:
             progress = rollouts.progress_of(record, (), now_ms=builder.now_ms)
             stable = rollouts.stable_revision(record, progress)
             if not progress.paused and (outdated or stable is not None) and len(done) < len(self._wanted):
-                told = f"{len(self._updated)} of {len(self._wanted)} are new; lower ordinals.partition to go on"
+                told = f"{len(self._updated)} of {len(self._wanted)} are updated; lower ordinals.partition to continue"
                 progress = replace(progress, phase=RolloutPhase.PAUSED, message=told)
                 builder.note_rollout(progress)
                 return RolloutPosition(progress, stable)

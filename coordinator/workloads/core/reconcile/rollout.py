@@ -117,7 +117,7 @@ def _advanced(
     ):
         progress = replace(progress, available=available, progressed_at_ms=now_ms)
         if progress.phase is RolloutPhase.FAILED:
-            progress = replace(progress, phase=RolloutPhase.PROGRESSING, message="goes on after its deadline")
+            progress = replace(progress, phase=RolloutPhase.PROGRESSING, message="progressing again after its deadline")
     if stepwise(record, progress):
         progress = _stepped(record, progress, deadlines, desired=desired, available=available)
     elif progress.phase in _WAITING:  # it waits at a step that the spec no longer has
@@ -161,7 +161,7 @@ def _overdue(record: WorkloadRecord, progress: RolloutProgress, deadlines: Deadl
     why = f"no new replica became available for {_duration(deadline_ms)}"
     if _rolls_back(record, progress):
         return replace(progress, message=why), True
-    told = why if rollouts.stable_revision(record, progress) is None else f"{why}; the version before goes on serving"
+    told = why if rollouts.stable_revision(record, progress) is None else f"{why}; the previous version keeps serving"
     return replace(progress, phase=RolloutPhase.FAILED, message=told), False
 
 
@@ -210,16 +210,18 @@ def _stepped(
                 return progress
             progress = replace(progress, step_since_ms=now_ms, progressed_at_ms=now_ms)
         if step.pause_ms == MANUAL:
-            told = f"{step.weight} % are new; waits to be promoted"
+            told = f"{step.weight} % updated; waiting for promotion"
             return replace(progress, phase=RolloutPhase.AWAITING_PROMOTION, message=told)
         paused_until_ms = deadlines.since(progress.step_since_ms) + step.pause_ms
         if not deadlines.passed(paused_until_ms):
-            return replace(progress, phase=RolloutPhase.PAUSED, message=f"{step.weight} % are new; a pause")
+            return replace(
+                progress, phase=RolloutPhase.PAUSED, message=f"{step.weight} % updated; pausing before the next step"
+            )
         if not reached:
             # The step's replicas became unavailable again. Continue when they are back; the deadline runs from the end
             # of the pause.
             after_ms = max(progress.progressed_at_ms, paused_until_ms)
-            told = f"{step.weight} % were new, and are not available now"
+            told = f"{step.weight} % updated, but those replicas are no longer available"
             going_on = progress.phase if progress.phase is RolloutPhase.FAILED else RolloutPhase.PROGRESSING
             return replace(progress, phase=going_on, progressed_at_ms=after_ms, message=told)
         following = step_of(record.spec.rollout, replace(progress, step=progress.step + 1))
@@ -229,10 +231,10 @@ def _stepped(
             step_since_ms=0,
             progressed_at_ms=now_ms,
             phase=RolloutPhase.PROGRESSING,
-            message=f"on the way to {following.weight} %" if following else "on the way to all replicas",
+            message=f"progressing to {following.weight} %" if following else "progressing to all replicas",
         )
     whole = record.spec.rollout.strategy is RolloutStrategy.BLUE_GREEN and available >= desired
     if whole and progress.phase is not RolloutPhase.AWAITING_PROMOTION:
-        told = "the new set is available beside the old one; waits to be promoted"
+        told = "the new set is available beside the old one; waiting for promotion"
         progress = replace(progress, phase=RolloutPhase.AWAITING_PROMOTION, step_since_ms=now_ms, message=told)
     return progress

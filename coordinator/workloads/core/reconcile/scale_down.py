@@ -21,7 +21,9 @@ from cloudless.core.spec import ReconnectRule
 DRAIN_PATIENCE_MS: Final = 10_000
 REBALANCED: Final = "Rebalanced"  # the stop reason of a replica that was moved to a better node
 _FAILURES_BEFORE: Final = 2  # as many failures as an agent needs to report a crash loop
-_CRASHES: Final = "the version before crashes again and again where this one needs room; there is no way back to it"
+_CRASHES: Final = (
+    "the previous version is crash-looping and holds the needed capacity; it is no longer a rollback target"
+)
 
 
 class AvailableReplicas:

@@ -97,7 +97,7 @@ def affinity_terms(
         there = [r for r in _replicas(state, key) if r.generation == generation and _is_there(r)]
         if there:
             counts = Counter(r.node_id for r in there)
-            reason = f"anti-affinity: {key[1]} keeps others out of the same {term.topology_key}"
+            reason = f"anti-affinity: {key[1]} excludes other workloads from the same {term.topology_key}"
             terms.append(Term("anti_affinity", term.topology_key, True, 1.0, False, counts, reason))
     return AffinityTerms(own, failed, terms, claimed)
 

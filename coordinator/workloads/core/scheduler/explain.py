@@ -27,7 +27,7 @@ _WORDS: Final[Mapping[str, str]] = {
     "runtime": "no suitable runtime",
     "features": "a required feature is missing",
     "host_ports": "host port taken",
-    "claimed": "room is being made for a higher priority",
+    "claimed": "reserved for a higher priority",
     "affinity": "affinity",
     "anti_affinity": "anti-affinity",
     "spread": "spread",

@@ -13,7 +13,7 @@ from cloudless.coordinator.workloads.core.records.priority import PRIORITY_GAP
 from cloudless.core.model import WorkloadRecord
 
 CLAIMED: Final = "claimed"  # the filter's name
-REASON: Final = "replicas stop here to make room for a workload of higher priority"
+REASON: Final = "its capacity is being freed for a workload of higher priority"
 
 
 def claims(state: State, record: WorkloadRecord) -> dict[str, frozenset[WorkloadKey]]:

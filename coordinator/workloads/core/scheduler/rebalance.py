@@ -53,7 +53,7 @@ def better_place(
             if not broken:
                 return None
             why = f"may not stay on {replica.node_id}: {broken[0]}; {there.node_id} scores {there.total:.3f}"
-            return replace(best, summary=f"{why}, best of those that may")
+            return replace(best, summary=f"{why}, the best of the eligible nodes")
         here = own.candidates[0]
         best = replace(best, candidates=(*best.candidates, here))
     if there.total - here.total < MARGIN or _penalty(there) > _penalty(here):

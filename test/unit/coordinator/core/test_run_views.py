@@ -78,7 +78,7 @@ def test_a_cron(fabric):
     assert message.startswith("run 1 failed (BackoffLimitExceeded)")
     on_hold = job(schedule=Schedule("30 2 * * *", "Europe/Berlin", suspend=True))
     fabric.put("work", on_hold)
-    assert shown(fabric)[1].endswith("; on hold")
+    assert shown(fabric)[1].endswith("; suspended")
     assert workload_view(fabric.state, fabric.state.workloads[KEY]).next_run_at_ms == 0
     fabric.apply(c.DeleteWorkload(*KEY))
     assert shown(fabric)[0] is WorkloadPhase.TERMINATING

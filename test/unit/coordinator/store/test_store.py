@@ -331,7 +331,7 @@ async def test_old_states_are_retained_only_for_open_watches(disk):
     kept = [(await anext(late)).kept is not None for _ in range(600)]
     assert not any(kept[:300])
     assert sum(kept) < 300
-    with pytest.raises(AssertionError, match="let go"):
+    with pytest.raises(AssertionError, match="released"):
         _ = (await anext(store.watch(0))).state
     await store.close()
 

@@ -419,7 +419,7 @@ def test_a_version_that_never_works_has_failed_after_its_deadline():
     assert web.phase is RolloutPhase.PROGRESSING
     web.advance(1)
     assert web.phase is RolloutPhase.FAILED
-    assert web.progress.message == "no new replica became available for 5m; the version before goes on serving"
+    assert web.progress.message == "no new replica became available for 5m; the previous version keeps serving"
     assert web.least == 4
     web.broken = set()  # it was not its fault: on unreliable devices it goes on by itself
     web.advance(10 * MINUTE)
@@ -430,7 +430,7 @@ def test_a_version_that_never_works_has_failed_after_its_deadline():
 @pytest.mark.parametrize(
     ("back", "told"),
     [
-        (False, "no new replica became available for 5m; the version before goes on serving"),
+        (False, "no new replica became available for 5m; the previous version keeps serving"),
         (True, "rolled back to 1: no new replica became available for 5m"),
     ],
 )
@@ -741,7 +741,7 @@ def test_the_status_says_how_the_rollout_stands():
     assert workload_view(web.fabric.state, web.record).status.message == ""
     web.put("web:2")
     view = workload_view(web.fabric.state, web.record)
-    assert (view.rollout, view.status.message) == (web.progress, "50 % are new; waits to be promoted")
+    assert (view.rollout, view.status.message) == (web.progress, "50 % updated; waiting for promotion")
     web.say(PAUSE)
     assert workload_view(web.fabric.state, web.record).status.message == "paused by `rollout pause`"
 

@@ -114,7 +114,9 @@ def test_required_anti_affinity_is_symmetric(four, by_labels):
     (decision,) = decide(four, Placement(), labels={"app": "web"})
     assert decision.node_id in {"c", "d"}
     assert decision.rejections == (
-        FilterRejection("anti_affinity", "anti-affinity: shy keeps others out of the same zone", ("a", "b"), 2),
+        FilterRejection(
+            "anti_affinity", "anti-affinity: shy excludes other workloads from the same zone", ("a", "b"), 2
+        ),
     )
     assert decide(four, Placement(), name="other")[0].rejections == ()
     four.apply(c.DeleteWorkload(NAMESPACE, "shy"))

@@ -70,7 +70,7 @@ def test_preempted_workload_does_not_retake_the_freed_capacity(nodes):
     assert fabric.ready("high") == []
     if nodes == "a":
         (waiting,) = [r for r in fabric.replicas("low") if not r.node_id]
-        assert waiting.placement.summary == "no node fits: room is being made for a higher priority: 1"
+        assert waiting.placement.summary == "no node fits: reserved for a higher priority: 1"
     fabric.lingers = lambda replica: False
     fabric.settle()
     assert len(fabric.ready("high")) == 1
