@@ -6,6 +6,7 @@ import asyncio
 import zlib
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import KW_ONLY, dataclass
 from typing import Any, Final
 
 import structlog
@@ -37,25 +38,19 @@ _ATTEMPTS: Final = 20
 _RETRY_S: Final = 0.2
 
 
+@dataclass(eq=False, repr=False)
 class LogFollower:
     """`head` is the newest entry that this member knows to be in etcd. Event loop only."""
 
-    def __init__(
-        self,
-        client: EtcdClient,
-        keys: Keys,
-        host: StateHost,
-        *,
-        on_leader: Callable[[str, int], None],
-        on_leader_gone: Callable[[int], None],
-        tables: TableTransfer | None = None,
-    ) -> None:
-        self._tables = tables
-        self._client = client
-        self._keys = keys
-        self._host = host
-        self._on_leader = on_leader
-        self._on_leader_gone = on_leader_gone
+    client: EtcdClient
+    keys: Keys
+    host: StateHost
+    _: KW_ONLY
+    on_leader: Callable[[str, int], None]
+    on_leader_gone: Callable[[int], None]
+    tables: TableTransfer | None = None
+
+    def __post_init__(self) -> None:
         self._loop = asyncio.get_running_loop()
         self.head = Head()
         self.first_index = 1
@@ -87,10 +82,10 @@ class LogFollower:
         while True:
             try:
                 if anew:
-                    await self._load(self._host.install)
+                    await self._load(self.host.install)
                     anew = False
                 await self._check_head()
-                async for answer in self._client.watch(self._keys.prefix, from_revision=self._revision + 1):
+                async for answer in self.client.watch(self.keys.prefix, from_revision=self._revision + 1):
                     self._silent_since_s = None
                     for event in answer.events:
                         self._on_event(event)
@@ -109,14 +104,14 @@ class LogFollower:
 
     async def _drained(self) -> None:
         """Backpressure: waits until the table writer has caught up."""
-        if self._tables is not None:
-            await self._tables.tables.drained()
+        if self.tables is not None:
+            await self.tables.tables.drained()
 
     async def _check_head(self) -> None:
         """Raises Corrupt if etcd was rolled back. This member would otherwise wait forever with an invalid state."""
         # Read these before the request; more entries may be applied before the response arrives.
-        applied, revision = self._host.applied_index, self._revision
-        answer = await self._client.range(self._keys.head)
+        applied, revision = self.host.applied_index, self._revision
+        answer = await self.client.range(self.keys.head)
         head = Head.decode(answer.kvs[0].value, answer.kvs[0].mod_revision) if answer.kvs else Head()
         if head.index < applied or answer.header.revision < revision:
             raise Corrupt(
@@ -135,9 +130,9 @@ class LogFollower:
         raise Unavailable("etcd compacts its revisions faster than they can be read", reason="EtcdUnavailable")
 
     async def _load_once(self, install: Callable[[bytes], Awaitable[object]]) -> None:
-        keys, host = self._keys, self._host
+        keys, host = self.keys, self.host
         applied = host.applied_index  # read before the request; more may be applied meanwhile
-        answer = await self._client.txn([], [get(keys.head), get(keys.leader), get(keys.snapshot)])
+        answer = await self.client.txn([], [get(keys.head), get(keys.leader), get(keys.snapshot)])
         heads, leaders, pointers = (response.response_range.kvs for response in answer.responses)
         revision = answer.header.revision
         head = Head.decode(heads[0].value, heads[0].mod_revision) if heads else Head()
@@ -151,8 +146,8 @@ class LogFollower:
             pointer = SnapshotPointer.decode(pointers[0].value)
             self.first_index = max(self.first_index, pointer.index + 1)
             if pointer.index > host.applied_index:
-                if self._tables is not None:
-                    await self._tables.fetch(self._client, keys, pointer, revision=revision)
+                if self.tables is not None:
+                    await self.tables.fetch(self.client, keys, pointer, revision=revision)
                 await install(await self._read_snapshot(pointer, revision))
                 self._end_covered()
         await self._read_log(revision, head)
@@ -161,17 +156,17 @@ class LogFollower:
         await self.applied(head.index)
         self._revision = revision
         for pair in leaders:
-            self._on_leader(pair.value.decode("utf-8", "replace"), pair.create_revision)
+            self.on_leader(pair.value.decode("utf-8", "replace"), pair.create_revision)
         if not leaders:
-            self._on_leader_gone(revision)
+            self.on_leader_gone(revision)
 
     async def _install_now(self, body: bytes) -> None:
-        self._host.load(body)
+        self.host.load(body)
 
     async def _read_snapshot(self, pointer: SnapshotPointer, revision: int) -> bytes:
         parts: list[bytes] = []
         for number in range(pointer.parts):
-            answer = await self._client.range(self._keys.part(pointer, number), revision=revision)
+            answer = await self.client.range(self.keys.part(pointer, number), revision=revision)
             parts.extend(pair.value for pair in answer.kvs)
         body = b"".join(parts)
         if len(body) != pointer.length or zlib.crc32(body) != pointer.crc32:
@@ -184,18 +179,18 @@ class LogFollower:
 
     async def _read_log(self, revision: int, head: Head) -> None:
         """Reads the entries after the applied index. Raises Corrupt if etcd lacks any."""
-        keys, wanted = self._keys, self._host.applied_index + 1
+        keys, wanted = self.keys, self.host.applied_index + 1
         if wanted > head.index:
             return
         # The first wanted entry may be in the middle of a batch.
-        found = await self._client.range(
+        found = await self.client.range(
             keys.log, keys.entries(wanted + 1), revision=revision, limit=1, newest_first=True
         )
         start = found.kvs[0].key if found.kvs else keys.entries(wanted)
         end = after_prefix(keys.log)
         reached = wanted - 1
         while True:
-            answer = await self._client.range(start, end, revision=revision, limit=_KEYS_PER_PAGE)
+            answer = await self.client.range(start, end, revision=revision, limit=_KEYS_PER_PAGE)
             for pair in answer.kvs:
                 first = keys.first_index(pair.key)
                 if first > reached + 1:
@@ -215,7 +210,7 @@ class LogFollower:
             )
 
     def _on_event(self, event: Any) -> None:
-        keys, pair = self._keys, event.kv
+        keys, pair = self.keys, event.kv
         deleted = event.type == event.DELETE
         if pair.key == keys.head:
             if deleted:
@@ -223,9 +218,9 @@ class LogFollower:
             self.advance(Head.decode(pair.value, pair.mod_revision))
         elif pair.key == keys.leader:
             if deleted:
-                self._on_leader_gone(pair.mod_revision)
+                self.on_leader_gone(pair.mod_revision)
             else:
-                self._on_leader(pair.value.decode("utf-8", "replace"), pair.create_revision)
+                self.on_leader(pair.value.decode("utf-8", "replace"), pair.create_revision)
         elif pair.key == keys.snapshot and not deleted:
             pointer = SnapshotPointer.decode(pair.value)
             if pointer.index > self._seen_index:  # the log was restarted at a higher index (`consistency_check`)
@@ -249,7 +244,7 @@ class LogFollower:
 
     def accept(self, entries: Sequence[LogEntry]) -> None:
         """Queues committed entries to be applied, skipping those already applied."""
-        applied = self._host.applied_index
+        applied = self.host.applied_index
         for entry in entries:
             if entry.index > applied:
                 self._ready[entry.index] = entry
@@ -261,9 +256,9 @@ class LogFollower:
         if self._failure.done():
             return
         began_s = self._loop.time()
-        while (entry := self._ready.pop(self._host.applied_index + 1, None)) is not None:
+        while (entry := self._ready.pop(self.host.applied_index + 1, None)) is not None:
             try:
-                outcome = self._host.apply(entry)
+                outcome = self.host.apply(entry)
             except Exception as error:
                 log.exception("store.apply_bug", index=entry.index, term=entry.term)
                 bug = Internal(f"applying entry {entry.index} failed: {error!r}", remedy="report this as a bug")
@@ -280,12 +275,12 @@ class LogFollower:
                 self._loop.call_soon(self._drain)
                 return
         if self._ready:  # drop entries that a snapshot has covered meanwhile
-            applied = self._host.applied_index
+            applied = self.host.applied_index
             self._ready = {index: entry for index, entry in self._ready.items() if index > applied}
 
     def _end_covered(self) -> None:
         """Fails the waiters of entries that a snapshot replaced: their results are unknown on this member."""
-        applied = self._host.applied_index
+        applied = self.host.applied_index
         for index in [index for index in self._waiting if index <= applied]:
             for future in self._waiting.pop(index):
                 if not future.done():
@@ -298,7 +293,7 @@ class LogFollower:
         future: asyncio.Future[Any] = self._loop.create_future()
         if index in self._outcomes:
             future.set_result(self._outcomes[index])
-        elif index <= self._host.applied_index:
+        elif index <= self.host.applied_index:
             future.set_exception(_outcome_unknown(index))
         elif (failure := self._failed_with()) is not None:
             future.set_exception(failure.copy())
@@ -308,9 +303,9 @@ class LogFollower:
 
     async def applied(self, index: int) -> None:
         """Returns once this index is applied."""
-        while self._host.applied_index < index:
+        while self.host.applied_index < index:
             self._raise_failure()
-            future = self.outcome(self._host.applied_index + 1)
+            future = self.outcome(self.host.applied_index + 1)
             await asyncio.wait((future, self._failure), return_when=asyncio.FIRST_COMPLETED)
             if future.done() and not future.cancelled():
                 future.exception()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Coroutine
+from dataclasses import KW_ONLY, dataclass
 from typing import Any, Final
 
 from cloudless.coordinator.engine.interface import RunBlocking, StateHost
@@ -26,42 +27,29 @@ READ_ENTRIES: Final = 1024
 _LOOK_AT_CLOCK: Final = 16  # entries applied between two clock checks
 
 
+@dataclass(eq=False, repr=False)
 class Applier:
     """`index` is the last applied index. `on_applied(term)` is called after the first entry of each term,
     `on_configuration` after a membership change, and `on_bug` if the host raises."""
 
-    def __init__(
-        self,
-        host: StateHost,
-        wal: Log,
-        cache: RecentEntries,
-        proposals: Proposals,
-        reads: ReadBatcher,
-        *,
-        run_blocking: RunBlocking,
-        seconds: Callable[[], float],
-        spawn: Callable[[Coroutine[Any, Any, None]], None],
-        on_bug: Callable[[BaseException], None],
-        on_applied: Callable[[int], None],
-        on_configuration: Callable[[], None],
-        on_installed: Callable[[SnapshotInstalled], None],
-        tables: Tables | None = None,
-    ) -> None:
-        self._host = host
-        self._tables = tables
-        self._wal = wal
-        self._cache = cache
-        self._proposals = proposals
-        self._reads = reads
-        self._run_blocking = run_blocking
-        self._seconds = seconds
-        self._spawn = spawn
-        self._on_bug = on_bug
-        self._on_applied = on_applied
-        self._on_configuration = on_configuration
-        self._on_installed = on_installed
+    host: StateHost
+    wal: Log
+    cache: RecentEntries
+    proposals: Proposals
+    reads: ReadBatcher
+    _: KW_ONLY
+    run_blocking: RunBlocking
+    seconds: Callable[[], float]
+    spawn: Callable[[Coroutine[Any, Any, None]], None]
+    on_bug: Callable[[BaseException], None]
+    on_applied: Callable[[int], None]
+    on_configuration: Callable[[], None]
+    on_installed: Callable[[SnapshotInstalled], None]
+    tables: Tables | None = None
+
+    def __post_init__(self) -> None:
         self._loop = asyncio.get_running_loop()
-        self.index = host.applied_index
+        self.index = self.host.applied_index
         self._term = 0  # of the last entry that this process applied
         self._commit_index = self.index
         self._fetched: deque[LogEntry] = deque()  # entries read from the log because the cache evicted them
@@ -92,17 +80,17 @@ class Applier:
         self._scheduled = False
         if self._held_up or self._stopped:
             return
-        began = self._seconds()
-        apply, settle = self._host.apply, self._proposals.applied
+        began = self.seconds()
+        apply, settle = self.host.apply, self.proposals.applied
         while self.index < self._commit_index:
-            if self._tables is not None and self._tables.congested:
+            if self.tables is not None and self.tables.congested:
                 self._scheduled = True
-                self._tables.when_drained(self._run)
+                self.tables.when_drained(self._run)
                 break
             entries = self._next()
             if not entries:
                 self._hold_up()
-                self._spawn(self._fetch(self.index + 1))
+                self.spawn(self._fetch(self.index + 1))
                 break
             for entry in entries:
                 try:
@@ -114,19 +102,19 @@ class Applier:
                 settle(entry, outcome)
                 if entry.term != self._term:
                     self._term = entry.term
-                    self._on_applied(entry.term)
+                    self.on_applied(entry.term)
                 if entry.data.startswith(CONFIGURATION):
-                    self._on_configuration()
-            if self.index < self._commit_index and self._seconds() - began > SLICE_S:
+                    self.on_configuration()
+            if self.index < self._commit_index and self.seconds() - began > SLICE_S:
                 self._scheduled = True
                 self._loop.call_soon(self._run)
                 break
-        self._reads.applied(self.index)
+        self.reads.applied(self.index)
 
     def _next(self) -> list[LogEntry]:
         """The next few committed entries; empty if they must be read from the log first."""
         first, last = self.index + 1, min(self.index + _LOOK_AT_CLOCK, self._commit_index)
-        if entries := self._cache.span(first, last):
+        if entries := self.cache.span(first, last):
             return entries
         while self._fetched and self._fetched[0].index < first:
             self._fetched.popleft()
@@ -134,17 +122,17 @@ class Applier:
 
     def _fail(self, entry: LogEntry, error: Exception) -> None:
         if isinstance(error, CloudlessError):  # a deliberate, fatal error: pass it on unchanged
-            self._on_bug(error)
+            self.on_bug(error)
             return
         failure = Internal(f"applying entry {entry.index} failed: {error!r}", remedy="report this as a bug")
         failure.__cause__ = error
-        self._on_bug(failure)
+        self.on_bug(failure)
 
     async def _fetch(self, index: int) -> None:
         """Reads entries from the log. Committed entries are never truncated, so the result cannot become stale."""
         last = min(self._commit_index, index + READ_ENTRIES - 1)
         try:
-            found = await self._run_blocking(lambda: self._wal.entries(index, last + 1))
+            found = await self.run_blocking(lambda: self.wal.entries(index, last + 1))
         finally:
             self._go_on()
         if not found:
@@ -168,11 +156,11 @@ class Applier:
         self._hold_up()
         try:
             if snapshot.index > self.index:
-                await self._host.install(snapshot.body)
-                self.index = self._host.applied_index
+                await self.host.install(snapshot.body)
+                self.index = self.host.applied_index
                 self._term = 0
                 self._commit_index = max(self._commit_index, self.index)
         finally:
             self._go_on()
         if not self._stopped:
-            self._on_installed(SnapshotInstalled(leader, snapshot.index, snapshot.term, chunk.configuration))
+            self.on_installed(SnapshotInstalled(leader, snapshot.index, snapshot.term, chunk.configuration))

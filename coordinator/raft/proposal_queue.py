@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from dataclasses import KW_ONLY, dataclass
 from typing import Final
 
 from cloudless.coordinator.engine.interface import EngineParts
@@ -26,28 +27,21 @@ RESERVE_BYTES: Final = 8 * 2**10
 RECORD_BYTES: Final = 64  # record overhead per entry
 
 
+@dataclass(eq=False, repr=False)
 class ProposalQueue:
     """`step` passes an event to the core and executes its effects. `hand_over` returns whether leadership may still
     pass to a member with free disk space."""
 
-    def __init__(
-        self,
-        parts: EngineParts,
-        proposals: Proposals,
-        forwarder: Forwarder,
-        writer: Writer,
-        *,
-        step: Callable[[Event], None],
-        wake: Callable[[], None],
-        hand_over: Callable[[], bool],
-    ) -> None:
-        self._parts = parts
-        self._proposals = proposals
-        self._forwarder = forwarder
-        self._writer = writer
-        self._step = step
-        self._wake = wake
-        self._hand_over = hand_over
+    parts: EngineParts
+    proposals: Proposals
+    forwarder: Forwarder
+    writer: Writer
+    _: KW_ONLY
+    step: Callable[[Event], None]
+    wake: Callable[[], None]
+    hand_over: Callable[[], bool]
+
+    def __post_init__(self) -> None:
         self._loop = asyncio.get_running_loop()
         self._taken: list[Proposal] = []  # the proposals of the Propose event being stepped
         self._resting = False  # forwarding is paused
@@ -60,16 +54,16 @@ class ProposalQueue:
         if state.role is Role.LEADER:
             if state.hand_over is not None:
                 return
-            if not self._writer.behind:
+            if not self.writer.behind:
                 self._append(state.term)
             elif not self._looking:
                 self._looking = True
                 self._loop.call_later(STALL_S, self._look)
         elif state.leader:
-            if not self._resting and not self._forwarder.forward(state.leader):
+            if not self._resting and not self.forwarder.forward(state.leader):
                 self.rest(UNREACHABLE_S)
         else:
-            self._proposals.refuse_fenced()
+            self.proposals.refuse_fenced()
 
     def rest(self, seconds: float) -> None:
         """Pauses forwarding for `seconds`."""
@@ -81,43 +75,43 @@ class ProposalQueue:
         """Turns the offered proposals into the entries that `effect` describes."""
         assert effect.proposals == len(self._taken), (effect, len(self._taken))
         taken, self._taken = self._taken, []
-        return self._proposals.appended(taken, first_index=effect.first_index, term=effect.term)
+        return self.proposals.appended(taken, first_index=effect.first_index, term=effect.term)
 
     def _look(self) -> None:
         self._looking = False
-        self._wake()
+        self.wake()
 
     def _rested(self) -> None:
         self._resting = False
-        self._wake()
+        self.wake()
 
     def _append(self, term: int) -> None:
         """Appends the queued proposals to the log, if the disk has space for them."""
-        taken = self._proposals.take(entries_max=ENTRIES_MAX, bytes_max=BYTES_MAX, term=term)
+        taken = self.proposals.take(entries_max=ENTRIES_MAX, bytes_max=BYTES_MAX, term=term)
         if not taken:
             return
         if (full := self._full(taken)) is not None:
-            if self._hand_over():  # they go to the next leader
-                self._proposals.again(taken)
+            if self.hand_over():  # they go to the next leader
+                self.proposals.again(taken)
                 return
             for proposal in taken:
-                self._proposals.refuse(proposal, full)
+                self.proposals.refuse(proposal, full)
             return
         self._taken = taken
-        self._step(Propose(len(taken), forwarded=any(proposal.batch is not None for proposal in taken)))
+        self.step(Propose(len(taken), forwarded=any(proposal.batch is not None for proposal in taken)))
         if self._taken:  # the core did not accept them
-            self._proposals.again(self._taken)
+            self.proposals.again(self._taken)
             self._taken = []
 
     def _full(self, taken: list[Proposal]) -> DiskFull | None:
         """Checks the free space before the append, while a refusal is still definite."""
-        if self._writer.full is not None:
-            return self._writer.full
-        needed = RESERVE_BYTES + self._writer.unwritten_bytes
+        if self.writer.full is not None:
+            return self.writer.full
+        needed = RESERVE_BYTES + self.writer.unwritten_bytes
         for proposal in taken:
             needed += len(proposal.data) + RECORD_BYTES
-        directory = self._parts.directory
-        free = self._parts.filesystem.free_bytes(directory)
+        directory = self.parts.directory
+        free = self.parts.filesystem.free_bytes(directory)
         if free >= needed:
             return None
         return DiskFull(

@@ -10,6 +10,7 @@ import asyncio
 import functools
 from collections import deque
 from collections.abc import Callable, Coroutine
+from dataclasses import KW_ONLY, dataclass
 from typing import Any, Final
 
 from cloudless.coordinator.engine.interface import RunBlocking
@@ -30,31 +31,22 @@ LATER_S: Final = 0.010  # longer than a remote caller takes to send its next pro
 BACKLOG_BYTES_MAX: Final = 8 * 2**20  # per member: no entries are sent while its backlog is larger
 
 
+@dataclass(eq=False, repr=False)
 class Replication:
     """`leads_in` is the term in which this member leads, or 0."""
 
-    def __init__(
-        self,
-        wal: Log,
-        cache: RecentEntries,
-        transport: Transport,
-        round_trips: RoundTrips,
-        *,
-        run_blocking: RunBlocking,
-        spawn: Callable[[Coroutine[Any, Any, None]], None],
-        feed: Callable[[Event], None],
-        leads_in: Callable[[], int],
-        now_ms: Callable[[], float],
-    ) -> None:
-        self._wal = wal
-        self._cache = cache
-        self._transport = transport
-        self._round_trips = round_trips
-        self._run_blocking = run_blocking
-        self._spawn = spawn
-        self._feed = feed
-        self._leads_in = leads_in
-        self._now_ms = now_ms
+    wal: Log
+    cache: RecentEntries
+    transport: Transport
+    round_trips: RoundTrips
+    _: KW_ONLY
+    run_blocking: RunBlocking
+    spawn: Callable[[Coroutine[Any, Any, None]], None]
+    feed: Callable[[Event], None]
+    leads_in: Callable[[], int]
+    now_ms: Callable[[], float]
+
+    def __post_init__(self) -> None:
         self._rounds: dict[str, tuple[int, int]] = {}  # the last (term, round) sent to each member
         self._later: dict[str, AppendEntries] = {}
         self._later_due_s = 0.0
@@ -67,7 +59,7 @@ class Replication:
         message, to = effect.message, effect.to
         if type(message) is not AppendEntries:
             if self.tell(to, message) and type(message) is RequestVote:
-                self._round_trips.sent(to, 0, self._now_ms())
+                self.round_trips.sent(to, 0, self.now_ms())
             return True
         told = (message.term, message.round)
         last = effect.fill_to
@@ -82,10 +74,10 @@ class Replication:
         self._rounds[to] = told
         if self._later:
             self._later.pop(to, None)
-        self._round_trips.sent(to, message.round, self._now_ms())
+        self.round_trips.sent(to, message.round, self.now_ms())
         if not last:
-            if not self._transport.send(to, message):
-                self._round_trips.lost(to)
+            if not self.transport.send(to, message):
+                self.round_trips.lost(to)
         elif to in self._reading:
             self._reading[to].append(effect)
         else:
@@ -97,8 +89,8 @@ class Replication:
         both."""
         later = self._later.pop(to, None)
         if later is not None:
-            self._transport.send(to, later)
-        return self._transport.send(to, message)
+            self.transport.send(to, later)
+        return self.transport.send(to, message)
 
     def _send_later(self) -> None:
         self._later_armed = False
@@ -111,8 +103,8 @@ class Replication:
             return
         later, self._later = self._later, {}
         for to, message in later.items():
-            if message.term == self._leads_in():
-                self._transport.send(to, message)
+            if message.term == self.leads_in():
+                self.transport.send(to, message)
 
     def _fill(self, effect: Send) -> None:
         """Adds the entries and sends them, split into several messages if necessary."""
@@ -121,13 +113,13 @@ class Replication:
         to, last = effect.to, effect.fill_to
         previous, previous_term = message.previous_index, message.previous_term
         while previous < last:
-            if self._transport.backlog_bytes(to) > BACKLOG_BYTES_MAX:
+            if self.transport.backlog_bytes(to) > BACKLOG_BYTES_MAX:
                 return  # the next heartbeat tells the core that the rest is missing
             stop = min(last, previous + MESSAGE_ENTRIES_MAX)
-            entries = self._cache.slice(previous + 1, stop, bytes_max=MESSAGE_BYTES_MAX)
+            entries = self.cache.slice(previous + 1, stop, bytes_max=MESSAGE_BYTES_MAX)
             if not entries:
                 self._reading[to] = deque()
-                self._spawn(self._from_log(effect, previous, previous_term))
+                self.spawn(self._from_log(effect, previous, previous_term))
                 return
             if not self._send(to, message, previous, previous_term, entries):
                 return
@@ -137,10 +129,10 @@ class Replication:
         self, to: str, message: AppendEntries, previous: int, previous_term: int, entries: tuple[LogEntry, ...]
     ) -> bool:
         filled = AppendEntries(message.term, previous, previous_term, message.commit_index, message.round, entries)
-        if self._transport.send(to, filled):
+        if self.transport.send(to, filled):
             return True
-        self._round_trips.lost(to)
-        self._feed(Unreachable(to))
+        self.round_trips.lost(to)
+        self.feed(Unreachable(to))
         return False
 
     async def _from_log(self, effect: Send, previous: int, previous_term: int) -> None:
@@ -150,20 +142,20 @@ class Replication:
         assert isinstance(message, AppendEntries)
         to, last = effect.to, effect.fill_to
         try:
-            while previous < last and self._cache.get(previous + 1) is None:
-                first, stop = previous + 1, min(last, previous + MESSAGE_ENTRIES_MAX, self._cache.first_index - 1)
-                found = await self._run_blocking(functools.partial(self._wal.entries, first, stop + 1))
-                if self._leads_in() != message.term or not found:
+            while previous < last and self.cache.get(previous + 1) is None:
+                first, stop = previous + 1, min(last, previous + MESSAGE_ENTRIES_MAX, self.cache.first_index - 1)
+                found = await self.run_blocking(functools.partial(self.wal.entries, first, stop + 1))
+                if self.leads_in() != message.term or not found:
                     return
                 for entries in _by_size(found):
-                    if self._transport.backlog_bytes(to) > BACKLOG_BYTES_MAX:
+                    if self.transport.backlog_bytes(to) > BACKLOG_BYTES_MAX:
                         return
                     if not self._send(to, message, previous, previous_term, entries):
                         return
                     previous, previous_term = entries[-1].index, entries[-1].term
         except Compacted:
-            self._feed(LogCompacted(self._wal.first_index, 0, 0))
-            self._feed(Unreachable(to))  # it needs a snapshot by now
+            self.feed(LogCompacted(self.wal.first_index, 0, 0))
+            self.feed(Unreachable(to))  # it needs a snapshot by now
             return
         finally:
             waiting = self._reading.pop(to)
@@ -171,7 +163,7 @@ class Replication:
             rest = AppendEntries(message.term, previous, previous_term, message.commit_index, message.round)
             waiting.appendleft(Send(to, rest, 0, last))
         for send in waiting:
-            if send.message.term == self._leads_in():
+            if send.message.term == self.leads_in():
                 self.send(send)
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
-from dataclasses import dataclass, replace
+from dataclasses import KW_ONLY, dataclass, replace
 from typing import Any, Final, Protocol
 
 import structlog
@@ -44,35 +44,27 @@ class LatestSnapshot:
     configuration: bytes
 
 
+@dataclass(eq=False, repr=False)
 class SnapshotSender:
     """The leader's side. `term` returns the current term while this member is leader, else 0."""
 
-    def __init__(
-        self,
-        storage: Storage,
-        transport: Transport,
-        *,
-        run_blocking: RunBlocking,
-        seconds: Callable[[], float],
-        spawn: Callable[[Coroutine[Any, Any, None]], None],
-        feed: Callable[[Event], None],
-        term: Callable[[], int],
-        tables: Tables | None = None,
-    ) -> None:
-        self._tables = tables
-        self._storage = storage
-        self._transport = transport
-        self._run_blocking = run_blocking
-        self._seconds = seconds
-        self._spawn = spawn
-        self._feed = feed
-        self._term = term
+    storage: Storage
+    transport: Transport
+    _: KW_ONLY
+    run_blocking: RunBlocking
+    seconds: Callable[[], float]
+    spawn: Callable[[Coroutine[Any, Any, None]], None]
+    feed: Callable[[Event], None]
+    term: Callable[[], int]
+    tables: Tables | None = None
+
+    def __post_init__(self) -> None:
         self._known: dict[int, LatestSnapshot] = {}
         self._held: dict[str, tuple[int, float]] = {}  # receiver -> (index, until)
         self._sizers: dict[str, ChunkSizer] = {}  # by receiver, for held snapshots
         self._copies: dict[int, TableCopy | None] = {}  # by index, for held snapshots
         self._copying = ""  # the receiver for which the tables are being copied; one copy is made at a time
-        self._copy_after_s = seconds()
+        self._copy_after_s = self.seconds()
         self._stopped = False
 
     @property
@@ -93,50 +85,50 @@ class SnapshotSender:
         found = self._known.get(effect.index) if effect.index else self.newest
         if found is None:
             log.info("snapshot.not_there", to=effect.to, index=effect.index)
-            self._feed(Unreachable(effect.to))
+            self.feed(Unreachable(effect.to))
             return
         self._hold(effect.to, found.index)
-        if self._tables is not None and self._tables.file.index and found.index not in self._copies:
-            if not self._copying and self._seconds() >= self._copy_after_s:  # else the core asks again
+        if self.tables is not None and self.tables.file.index and found.index not in self._copies:
+            if not self._copying and self.seconds() >= self._copy_after_s:  # else the core asks again
                 self._copying = effect.to
-                self._spawn(self._copy(self._tables, replace(effect, index=found.index)))
+                self.spawn(self._copy(self.tables, replace(effect, index=found.index)))
             return
-        size = self._sizers[effect.to].next_size(effect.offset, self._seconds())
-        self._spawn(self._send(effect, found, self._term(), size))
+        size = self._sizers[effect.to].next_size(effect.offset, self.seconds())
+        self.spawn(self._send(effect, found, self.term(), size))
 
     async def _copy(self, tables: Tables, effect: SendSnapshot) -> None:
-        term = self._term()
+        term = self.term()
         try:
             _, self._copies[effect.index] = await tables.copy(lambda: None)
         except CloudlessError as error:
             log.error("snapshot.tables_not_copied", to=effect.to, index=effect.index, cause=str(error))
-            self._copy_after_s = self._seconds() + COPY_RETRY_S
+            self._copy_after_s = self.seconds() + COPY_RETRY_S
             return
         finally:
             self._copying = ""
-        if not self._stopped and term and self._term() == term:
+        if not self._stopped and term and self.term() == term:
             self.send(effect)
         self._discard_copies()
 
     async def _send(self, effect: SendSnapshot, found: LatestSnapshot, term: int, size: int) -> None:
-        outgoing = bundle.OutgoingBundle(self._storage.snapshots, found.index, self._copies.get(found.index))
+        outgoing = bundle.OutgoingBundle(self.storage.snapshots, found.index, self._copies.get(found.index))
         try:
             total = outgoing.total_bytes()
-            data = await self._run_blocking(lambda: outgoing.read(effect.offset, size))
+            data = await self.run_blocking(lambda: outgoing.read(effect.offset, size))
         except (KeyError, OSError) as error:
             log.warning("snapshot.not_read", to=effect.to, index=found.index, cause=repr(error))
             if outgoing.tables is None or isinstance(error, KeyError) or error.filename != str(outgoing.tables.path):
                 self._known.pop(found.index, None)
             elif self._copies.get(found.index) is outgoing.tables:
                 del self._copies[found.index]
-            self._feed(Unreachable(effect.to))
+            self.feed(Unreachable(effect.to))
             return
-        if term == 0 or self._term() != term:
+        if term == 0 or self.term() != term:
             return
         configuration = found.configuration
         chunk = SnapshotChunk(term, found.index, found.term, effect.offset, total, configuration, data, effect.round)
-        if not self._transport.send(effect.to, chunk):
-            self._feed(Unreachable(effect.to))
+        if not self.transport.send(effect.to, chunk):
+            self.feed(Unreachable(effect.to))
             return
         SNAPSHOT_SENT_BYTES.inc(len(data))
         if not effect.offset:
@@ -144,10 +136,10 @@ class SnapshotSender:
 
     def sweep(self) -> None:
         """Releases the snapshots that were not requested recently. Called periodically."""
-        now_s = self._seconds()
-        for receiver in [r for r, (_, until_s) in self._held.items() if until_s <= now_s or not self._term()]:
+        now_s = self.seconds()
+        for receiver in [r for r, (_, until_s) in self._held.items() if until_s <= now_s or not self.term()]:
             if receiver != self._copying:
-                self._storage.snapshots.release(self._held.pop(receiver)[0])
+                self.storage.snapshots.release(self._held.pop(receiver)[0])
                 del self._sizers[receiver]
         self._discard_copies()
 
@@ -158,17 +150,17 @@ class SnapshotSender:
     def _discard_copies(self) -> None:
         held = set() if self._stopped else {index for index, _ in self._held.values()}
         for index in sorted(self._copies.keys() - held):
-            assert self._tables is not None
-            self._tables.discard(self._copies.pop(index))
+            assert self.tables is not None
+            self.tables.discard(self._copies.pop(index))
 
     def _hold(self, receiver: str, index: int) -> None:
         before = self._held.get(receiver)
-        self._held[receiver] = (index, self._seconds() + HELD_S)
+        self._held[receiver] = (index, self.seconds() + HELD_S)
         if before is None or before[0] != index:
-            self._storage.snapshots.hold(index)
+            self.storage.snapshots.hold(index)
             self._sizers[receiver] = ChunkSizer()
             if before is not None:
-                self._storage.snapshots.release(before[0])
+                self.storage.snapshots.release(before[0])
 
 
 class SnapshotInstaller(Protocol):
@@ -179,26 +171,20 @@ class SnapshotInstaller(Protocol):
         ...
 
 
+@dataclass(eq=False, repr=False)
 class SnapshotReceiver:
     """The follower's side: receives one snapshot at a time, in chunk order."""
 
-    def __init__(
-        self,
-        storage: Storage,
-        *,
-        run_blocking: RunBlocking,
-        spawn: Callable[[Coroutine[Any, Any, None]], None],
-        feed: Callable[[Event], None],
-        install: Callable[[StoredSnapshot, SnapshotChunk, str], Awaitable[None]],
-        tables: Tables | None = None,
-    ) -> None:
-        self._tables = tables
+    storage: Storage
+    _: KW_ONLY
+    run_blocking: RunBlocking
+    spawn: Callable[[Coroutine[Any, Any, None]], None]
+    feed: Callable[[Event], None]
+    install: Callable[[StoredSnapshot, SnapshotChunk, str], Awaitable[None]]
+    tables: Tables | None = None
+
+    def __post_init__(self) -> None:
         self._table_part: bundle.TablePart | None = None  # None: the snapshot file comes alone
-        self._storage = storage
-        self._run_blocking = run_blocking
-        self._spawn = spawn
-        self._feed = feed
-        self._install = install
         self._sizers: deque[StoreSnapshot] = deque()
         self._incoming: Incoming | None = None
         self._of: tuple[str, int, int, int] = ("", 0, 0, 0)  # leader, term, index, size
@@ -212,7 +198,7 @@ class SnapshotReceiver:
         if not self._working:
             self._working = True
             self._idle.clear()
-            self._spawn(self._work())
+            self.spawn(self._work())
 
     async def close(self) -> None:
         """Finishes the current chunk, then discards the partial snapshot."""
@@ -233,7 +219,7 @@ class SnapshotReceiver:
                     await self._discard()
                     offset = 0
                 if offset is not None:
-                    self._feed(SnapshotStored(effect.leader, effect.chunk.term, effect.chunk.index, offset))
+                    self.feed(SnapshotStored(effect.leader, effect.chunk.term, effect.chunk.index, offset))
         finally:
             self._working = False
             self._idle.set()
@@ -261,39 +247,37 @@ class SnapshotReceiver:
             if rest := table_part.append(chunk.data) if table_part else chunk.data:
                 incoming.append(rest)
 
-        await self._run_blocking(append)
+        await self.run_blocking(append)
         if incoming.offset < incoming.total_bytes:
             return offset + len(chunk.data)
         if table_part is not None:
             # First the tables: after a crash they may be ahead of the snapshot, but never behind it.
-            assert self._tables is not None
-            await self._tables.install(await self._run_blocking(table_part.copy.finish))
+            assert self.tables is not None
+            await self.tables.install(await self.run_blocking(table_part.copy.finish))
             self._table_part = None
         self._incoming = None
         try:
-            snapshot = await self._run_blocking(incoming.finish)
+            snapshot = await self.run_blocking(incoming.finish)
             if snapshot.term != chunk.last_term:
                 raise Corrupt(f"snapshot {chunk.index} has term {snapshot.term}, not {chunk.last_term}")
-            await self._install(snapshot, chunk, effect.leader)
+            await self.install(snapshot, chunk, effect.leader)
         except (Corrupt, ValueError):
-            self._storage.snapshots.reject(chunk.index)
+            self.storage.snapshots.reject(chunk.index)
             raise
         SNAPSHOTS_INSTALLED.inc()
         return None
 
     async def _begin(self, chunk: SnapshotChunk) -> None:
-        size, tables = chunk.total, self._tables
+        size, tables = chunk.total, self.tables
         if tables is not None and chunk.data.startswith(bundle.MAGIC):
-            part = self._table_part = await self._run_blocking(
-                lambda: bundle.TablePart(chunk.data, chunk.total, tables)
-            )
+            part = self._table_part = await self.run_blocking(lambda: bundle.TablePart(chunk.data, chunk.total, tables))
             size -= part.end
-        self._incoming = await self._run_blocking(lambda: self._storage.incoming(chunk.index, size))
+        self._incoming = await self.run_blocking(lambda: self.storage.incoming(chunk.index, size))
 
     async def _discard(self) -> None:
         if self._table_part is not None:
             part, self._table_part = self._table_part, None
-            await self._run_blocking(part.copy.discard)
+            await self.run_blocking(part.copy.discard)
         if self._incoming is not None:
             incoming, self._incoming = self._incoming, None
-            await self._run_blocking(incoming.discard)
+            await self.run_blocking(incoming.discard)

@@ -10,7 +10,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import KW_ONLY, dataclass
 from typing import Any, Final
 
 import structlog
@@ -52,6 +52,7 @@ class _Write:
     size_bytes: int = 0
 
 
+@dataclass(eq=False, repr=False)
 class Writer:
     """`on_durable(number, last_index, last_term)`: all writes up to this Persist are durable, and the log ends at that
     entry. `on_full`: a group does not fit, called on every attempt. `on_room`: it finally did. `on_error`: a disk
@@ -60,26 +61,17 @@ class Writer:
     The writer takes ownership of `syncer`. Without one, syncs off the loop use `run_blocking`.
     """
 
-    def __init__(
-        self,
-        wal: Log,
-        *,
-        run_blocking: RunBlocking,
-        spawn: Callable[[Coroutine[Any, Any, None]], None],
-        on_durable: Callable[[int, int, int], None],
-        on_full: Callable[[DiskFull], None],
-        on_room: Callable[[], None],
-        on_error: Callable[[Exception], None],
-        syncer: Syncer | None = None,
-    ) -> None:
-        self._syncer = syncer
-        self._wal = wal
-        self._run_blocking = run_blocking
-        self._spawn = spawn
-        self._on_durable = on_durable
-        self._on_full = on_full
-        self._on_room = on_room
-        self._on_error = on_error
+    wal: Log
+    _: KW_ONLY
+    run_blocking: RunBlocking
+    spawn: Callable[[Coroutine[Any, Any, None]], None]
+    on_durable: Callable[[int, int, int], None]
+    on_full: Callable[[DiskFull], None]
+    on_room: Callable[[], None]
+    on_error: Callable[[Exception], None]
+    syncer: Syncer | None = None
+
+    def __post_init__(self) -> None:
         self._loop = asyncio.get_running_loop()
         self._queue: deque[_Write] = deque()
         self._group: list[_Write] = []  # the group in flight; completed writes are removed from its front
@@ -123,7 +115,7 @@ class Writer:
     @property
     def written_index(self) -> int:
         """The index up to which the log is readable and no queued write will change it."""
-        index = self._wal.last_index
+        index = self.wal.last_index
         for write in (*self._group, *self._queue):
             if write.truncate_from:
                 index = min(index, write.truncate_from - 1)
@@ -164,14 +156,14 @@ class Writer:
             self._busy = True
             self._began_s = self._loop.time()
             if not small or not self._append_pace.quick:
-                self._spawn(self._outside(self._write))
+                self.spawn(self._outside(self._write))
                 return
             try:
                 self._append()
                 if aside or not self._pace.quick:
                     self._sync_aside()
                     return
-                self._wal.sync()
+                self.wal.sync()
             except Exception as error:
                 self._failed(error)
             else:
@@ -185,7 +177,7 @@ class Writer:
 
     async def close(self) -> None:
         """After `stop`, waits for the syncer and closes it. The owner must wait for the spawned tasks."""
-        syncer, self._syncer = self._syncer, None
+        syncer, self.syncer = self.syncer, None
         if syncer is not None:
             with closing(syncer):
                 await syncer.join()
@@ -209,23 +201,23 @@ class Writer:
 
     def _sync_aside(self) -> None:
         """Runs only the sync in a thread: appending there too would contend with the event loop for the GIL."""
-        if self._syncer is None:
-            self._spawn(self._outside(self._wal.sync))
+        if self.syncer is None:
+            self.spawn(self._outside(self.wal.sync))
         else:
-            self._syncer.sync(self._wal.descriptor, self._synced)
+            self.syncer.sync(self.wal.descriptor, self._synced)
 
     def _synced(self, error: OSError | None, took_s: float) -> None:
         try:
-            self._wal.synced(error, took_s)
+            self.wal.synced(error, took_s)
             self._done()
             self.flush(aside=True)  # writes queued meanwhile
         except Exception as failure:
             self.stop()
-            self._on_error(failure)
+            self.on_error(failure)
 
     async def _outside(self, work: Callable[[], None]) -> None:
         try:
-            await self._run_blocking(work)
+            await self.run_blocking(work)
         except Exception as error:
             self._failed(error)
         else:
@@ -235,12 +227,12 @@ class Writer:
     def _write(self) -> None:
         """Runs in a thread."""
         self._append()
-        self._wal.sync()
+        self.wal.sync()
 
     def _append(self) -> None:
         """May run in a thread. Writes that completed before an error are removed from the group; if the error is
         DiskFull, `Log` has made them durable."""
-        wal, group = self._wal, self._group
+        wal, group = self.wal, self._group
         while group:
             write = group[0]
             if write.work is not None:
@@ -259,16 +251,16 @@ class Writer:
         self._backoff.reset()
         full, self._full = self._full, None
         self._report()  # first, because peers wait for it
-        took_s = self._wal.last_sync_s
+        took_s = self.wal.last_sync_s
         self._pace.took(took_s)
         self._append_pace.took(took_s)
         if full is not None:
-            self._on_room()
+            self.on_room()
 
     def _failed(self, error: Exception) -> None:
         if not isinstance(error, DiskFull):
             self.stop()
-            self._on_error(error)
+            self.on_error(error)
             return
         self._queue.extendleft(reversed(self._group))
         self._group = []
@@ -277,12 +269,12 @@ class Writer:
         if not self._stopped:
             self._retry = self._loop.call_later(self._backoff.fail(), self._try_again)
         self._report()
-        self._on_full(error)
+        self.on_full(error)
 
     def _report(self) -> None:
         if self._number > self._reported:
             self._reported = self._number
-            self._on_durable(self._number, self._wal.last_index, self._wal.last_term)
+            self.on_durable(self._number, self.wal.last_index, self.wal.last_term)
 
     def _try_again(self) -> None:
         self._retry = None

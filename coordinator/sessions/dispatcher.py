@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass
 
 import structlog
 
@@ -35,53 +36,44 @@ _CALLS_PER_TURN = 32
 _BETWEEN_CALLS_S = 0.03
 
 
+@dataclass(eq=False, repr=False)
 class Dispatcher:
     """`sessions`: the live table, by node id. `node_ready` and `node_removed` are called when the log records those
-    transitions, and `coordinators_changed` when the membership may have changed."""
+    transitions, and `on_coordinators_changed` when the membership may have changed."""
 
-    def __init__(
-        self,
-        store: Store[State],
-        sessions: Mapping[str, AgentSession],
-        *,
-        catalogue: Catalogue,
-        maps: NetworkMaps,
-        health: ReliabilityRecorder,
-        node_ready: Callable[[str], None],
-        node_removed: Callable[[str], None],
-        coordinators_changed: Callable[[], None],
-        ingress: IngressFeed | None = None,
-    ) -> None:
-        self._ingress = ingress
-        self._store = store
-        self._sessions = sessions
-        self._catalogue = catalogue
-        self._maps = maps
-        self._health = health
-        self._node_ready = node_ready
-        self._node_removed = node_removed
-        self._tell_observer = coordinators_changed
+    store: Store[State]
+    sessions: Mapping[str, AgentSession]
+    _: KW_ONLY
+    catalogue: Catalogue
+    maps: NetworkMaps
+    health: ReliabilityRecorder
+    node_ready: Callable[[str], None]
+    node_removed: Callable[[str], None]
+    on_coordinators_changed: Callable[[], None]
+    ingress: IngressFeed | None = None
+
+    def __post_init__(self) -> None:
         self._to_call: dict[Callable[[], None], None] = {}  # pending session notifications, in order
         self._to_call_last: dict[Callable[[], None], None] = {}  # broadcasts, which follow the per-node notifications
         self._broadcast_done = asyncio.Event()  # pulsed whenever the broadcasts are done
         self._changed_nodes: dict[str, None] = {}  # nodes that changed since the broadcasts began
-        self._map_state = store.snapshot.state  # as of the last of those changes
+        self._map_state = self.store.snapshot.state  # as of the last of those changes
         self._call_due = asyncio.Event()
 
     async def run(self) -> None:
         """Runs until the store is closed."""
         while True:
-            snapshot = self._store.snapshot
+            snapshot = self.store.snapshot
             state = snapshot.state
             self._coordinators_changed()
-            self._catalogue.restart(state)
-            if self._ingress is not None:
-                self._ingress.changed(None)
+            self.catalogue.restart(state)
+            if self.ingress is not None:
+                self.ingress.changed(None)
             self._nodes_changed(state)
-            for session in list(self._sessions.values()):
+            for session in list(self.sessions.values()):
                 self._after_gap(session, state)
             try:
-                watch = self._store.watch(snapshot.index)
+                watch = self.store.watch(snapshot.index)
                 try:
                     while batches := await watch.several():
                         for batch in batches:
@@ -100,14 +92,14 @@ class Dispatcher:
             session.assignments_changed()
             session.replicas_changed()
         else:
-            self._node_removed(session.node_id)
+            self.node_removed(session.node_id)
 
     def _on_batch(self, before: State, after: State, changes: Sequence[Change]) -> None:
-        self._catalogue.note(before, after, changes)
-        if self._ingress is not None:
-            self._ingress.changed(changes)
+        self.catalogue.note(before, after, changes)
+        if self.ingress is not None:
+            self.ingress.changed(changes)
         told = nodes_to_notify(before, after, changes)
-        self._to_each([s.assignments_changed for node_id in told if (s := self._sessions.get(node_id)) is not None])
+        self._to_each([s.assignments_changed for node_id in told if (s := self.sessions.get(node_id)) is not None])
         nodes = [change.key for change in changes if change.kind == "node"]
         if nodes:
             self._nodes_changed(after, nodes)
@@ -115,9 +107,9 @@ class Dispatcher:
             if change.kind == "node":
                 self._node_changed(change, before, after)
             elif change.kind == "replica":
-                self._health.replica_changed(change, before, after)
+                self.health.replica_changed(change, before, after)
                 replica = after.replicas.get(change.key)
-                session = self._sessions.get(replica.node_id) if replica is not None else None
+                session = self.sessions.get(replica.node_id) if replica is not None else None
                 if session is not None:
                     session.replicas_changed()
             elif change.kind == "coordinator":
@@ -125,12 +117,12 @@ class Dispatcher:
 
     def _node_changed(self, change: Change, before: State, after: State) -> None:
         if change.deleted:
-            self._node_removed(change.key)
+            self.node_removed(change.key)
             return
         was, node = before.nodes.get(change.key), after.nodes.get(change.key)
         returned = was is not None and was.state is not NodeState.READY
         if node is not None and node.state is NodeState.READY and returned:
-            self._node_ready(change.key)
+            self.node_ready(change.key)
 
     def _nodes_changed(self, state: State, changed: Sequence[str] | None = None) -> None:
         """Broadcasts changes of the overlay network's nodes. While one change is being sent to thousands of nodes,
@@ -139,27 +131,27 @@ class Dispatcher:
         if changed is not None and self._to_call_last:
             self._changed_nodes.update(dict.fromkeys(changed))
             return
-        if self._maps.follow(state.nodes, changed):
-            self._to_all([session.network_changed for session in self._sessions.values()])
+        if self.maps.follow(state.nodes, changed):
+            self._to_all([session.network_changed for session in self.sessions.values()])
 
     def _coordinators_changed(self) -> None:
-        self._tell_observer()
-        self._to_all([session.coordinators_changed for session in self._sessions.values()])
+        self.on_coordinators_changed()
+        self._to_all([session.coordinators_changed for session in self.sessions.values()])
 
     async def keep_catalogue(self) -> None:
         """Keeps the service catalog current and notifies the sessions. Runs until cancelled."""
 
         def present() -> tuple[State, int]:
-            snapshot = self._store.snapshot
+            snapshot = self.store.snapshot
             return snapshot.state, snapshot.index
 
         async def broadcast_done() -> None:  # as in `_nodes_changed`
             if self._to_call_last:
                 await self._broadcast_done.wait()
 
-        await self._catalogue.run(
+        await self.catalogue.run(
             present,
-            lambda: self._to_all([session.catalogue_changed for session in self._sessions.values()]),
+            lambda: self._to_all([session.catalogue_changed for session in self.sessions.values()]),
             ready=broadcast_done,
         )
 

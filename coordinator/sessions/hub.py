@@ -162,7 +162,7 @@ class SessionHub:
             health=self._health,
             node_ready=self._leases.recorded_ready,
             node_removed=self._removed,
-            coordinators_changed=self._observer.members_changed,
+            on_coordinators_changed=self._observer.members_changed,
             ingress=ingress,
         )
         self._tasks: list[asyncio.Task[None]] = []

@@ -16,7 +16,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import aclosing
-from dataclasses import dataclass
+from dataclasses import KW_ONLY, dataclass
 from functools import cached_property
 from typing import Final, Protocol
 
@@ -322,6 +322,7 @@ class _Subscription:
         self.told: dict[str, types_pb2.NodeUsage | None] = {}  # the usage last sent, by node
 
 
+@dataclass(eq=False, repr=False)
 class Announcer:
     """Reports the local sessions to other coordinators: all of them once per interval, and connects and disconnects at
     once. `sessions` is the hub's table, by node id. `patience_ms` returns a node's timeout.
@@ -330,20 +331,14 @@ class Announcer:
     Reports in between list only the nodes that were heard from since, or are overdue.
     """
 
-    def __init__(
-        self,
-        sessions: Mapping[str, AgentSession],
-        clock: Clock,
-        *,
-        interval_ms: int,
-        patience_ms: Callable[[str], int] = lambda node_id: 0,
-        fabric_interval_ms: Callable[[], int] = int,
-    ) -> None:
-        self._fabric_interval_ms = fabric_interval_ms
-        self._sessions = sessions
-        self._patience_ms = patience_ms
-        self._clock = clock
-        self._interval_ms = interval_ms
+    sessions: Mapping[str, AgentSession]
+    clock: Clock
+    _: KW_ONLY
+    interval_ms: int
+    patience_ms: Callable[[str], int] = lambda node_id: 0
+    fabric_interval_ms: Callable[[], int] = int
+
+    def __post_init__(self) -> None:
         self._subscriptions: dict[_Subscription, None] = {}
         self._closed = False
 
@@ -373,28 +368,28 @@ class Announcer:
         try:
             while not self._closed:
                 subscription.due.clear()
-                since_ms, told_at_ms = told_at_ms, self._clock.monotonic_ms()
+                since_ms, told_at_ms = told_at_ms, self.clock.monotonic_ms()
                 if partial_rounds > 0:
                     partial_rounds -= 1
                     self._note_updates(subscription, since_ms=since_ms, now_ms=told_at_ms)
                     yield self._answer(subscription, partial=True)
                 else:
-                    partial_rounds = self._fabric_interval_ms() // self._interval_ms - 1
+                    partial_rounds = self.fabric_interval_ms() // self.interval_ms - 1
                     yield self._answer(subscription, partial=False)
-                until_ms = self._clock.monotonic_ms() + self._interval_ms
+                until_ms = self.clock.monotonic_ms() + self.interval_ms
                 while await self._happened(subscription, until_ms):
                     yield self._answer(subscription, partial=True)
         finally:
             del self._subscriptions[subscription]
 
     def _note_updates(self, subscription: _Subscription, *, since_ms: int, now_ms: int) -> None:
-        for node_id, session in self._sessions.items():
+        for node_id, session in self.sessions.items():
             if not now_ms - session.interval_ms < session.heard_at_ms < since_ms:
                 subscription.connected[node_id] = None
 
     async def _happened(self, subscription: _Subscription, until_ms: int) -> bool:
         """Waits until `until_ms` for an update, and returns whether there is one."""
-        left_ms = until_ms - self._clock.monotonic_ms()
+        left_ms = until_ms - self.clock.monotonic_ms()
         if left_ms <= 0 or self._closed:
             return False
         try:
@@ -409,16 +404,16 @@ class Announcer:
         return not self._closed
 
     def _answer(self, subscription: _Subscription, *, partial: bool) -> member_pb2.ObserveResponse:
-        now_ms = self._clock.monotonic_ms()
+        now_ms = self.clock.monotonic_ms()
         answer = member_pb2.ObserveResponse(partial=partial)
         for node_id, left in subscription.departed.items():
             answer.departures.add(node_id=node_id, left=left)
-        names = list(subscription.connected) if partial else list(self._sessions)
+        names = list(subscription.connected) if partial else list(self.sessions)
         subscription.connected.clear()
         subscription.departed.clear()
         told: dict[str, types_pb2.NodeUsage | None] = {}
         for name in names:
-            session = self._sessions.get(name)
+            session = self.sessions.get(name)
             if session is None:
                 continue  # it left again
             node = answer.nodes.add(
@@ -429,7 +424,7 @@ class Announcer:
                 instance_id=session.instance_id,
                 session_age_ms=now_ms - session.began_at_ms,
                 address=session.address,
-                patience_ms=self._patience_ms(name),
+                patience_ms=self.patience_ms(name),
                 heartbeat_interval_ms=session.interval_ms,
             )
             reported = told[name] = session.reported

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import KW_ONLY, dataclass
 from typing import Generic
 
 import structlog
@@ -38,30 +39,24 @@ class Snapshot(Generic[S]):
     term: int
 
 
+@dataclass(eq=False, repr=False)
 class SnapshotWriter(Generic[S]):
     """One per store. `newest` returns the current state. `entries` is the number of entries between snapshots.
     `seconds` is a monotonic timer. `sync_tables` makes the row changes of all applied entries durable. Event loop only.
     """
 
-    def __init__(
-        self,
-        machine: Machine[S],
-        newest: Callable[[], Snapshot[S]],
-        *,
-        entries: int,
-        sync_tables: Callable[[], Awaitable[None]],
-        run_blocking: RunBlocking,
-        seconds: Callable[[], float],
-    ) -> None:
-        self._machine = machine
-        self._newest = newest
-        self._entries = entries
-        self._sync_tables = sync_tables
-        self._run_blocking = run_blocking
-        self._seconds = seconds
+    machine: Machine[S]
+    newest: Callable[[], Snapshot[S]]
+    _: KW_ONLY
+    entries: int
+    sync_tables: Callable[[], Awaitable[None]]
+    run_blocking: RunBlocking
+    seconds: Callable[[], float]
+
+    def __post_init__(self) -> None:
         self.stored_index = 0  # of the newest stored snapshot
         self.task: asyncio.Task[None] | None = None  # the write in progress, if any
-        self._due_index = entries
+        self._due_index = self.entries
         self._pauses = 0
         self._closed = False
         self._engine: ConsensusEngine | None = None  # stores the snapshots; None before `start`
@@ -79,13 +74,13 @@ class SnapshotWriter(Generic[S]):
     def loaded(self, index: int) -> None:
         """Called when a snapshot at `index` has been stored or loaded."""
         self.stored_index = index
-        self._due_index = index + self._entries
+        self._due_index = index + self.entries
 
     async def write_now(self) -> None:
         """Writes a snapshot even if none is due. A failure is only logged."""
         if self.task is not None:
             await asyncio.wait([self.task])
-        if (index := self._newest().index) > self.stored_index:
+        if (index := self.newest().index) > self.stored_index:
             self._due_index = min(self._due_index, index)
             self._write_when_due()
         if self.task is not None:
@@ -108,26 +103,26 @@ class SnapshotWriter(Generic[S]):
     def _write_when_due(self) -> None:
         if self.task is not None or self._pauses or self._closed or self._engine is None:
             return
-        snapshot = self._newest()
+        snapshot = self.newest()
         if snapshot.index < self._due_index:
             return
         self.task = asyncio.get_running_loop().create_task(self._write(snapshot, self._engine))
         self.task.add_done_callback(self._ended)
 
     async def _write(self, snapshot: Snapshot[S], engine: ConsensusEngine) -> None:
-        began = self._seconds()
+        began = self.seconds()
         try:
-            body = await self._run_blocking(
-                lambda: self._machine.encode(snapshot.state, index=snapshot.index, term=snapshot.term)
+            body = await self.run_blocking(
+                lambda: self.machine.encode(snapshot.state, index=snapshot.index, term=snapshot.term)
             )
-            await self._sync_tables()  # recovery replays only the entries after the snapshot
+            await self.sync_tables()  # recovery replays only the entries after the snapshot
             size, removed = await engine.save_snapshot(StoredSnapshot(snapshot.index, snapshot.term, body))
         except (Corrupt, DiskFull, OSError, Unavailable) as error:
             SNAPSHOTS.labels("failed").inc()
             log.warning("snapshot.failed", index=snapshot.index, cause=str(error))
-            self._due_index = self._newest().index + max(1, self._entries // 4)
+            self._due_index = self.newest().index + max(1, self.entries // 4)
             return
-        seconds = self._seconds() - began
+        seconds = self.seconds() - began
         SNAPSHOTS.labels("written").inc()
         SNAPSHOT_SECONDS.observe(seconds)
         SNAPSHOT_BYTES.set(size)
@@ -149,5 +144,5 @@ class SnapshotWriter(Generic[S]):
         if (error := task.exception()) is not None:
             SNAPSHOTS.labels("failed").inc()
             log.error("snapshot.bug", exc_info=error)
-            self._due_index = self._newest().index + self._entries
+            self._due_index = self.newest().index + self.entries
         self._write_when_due()  # the next snapshot may already be due

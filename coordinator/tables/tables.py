@@ -7,6 +7,7 @@ import itertools
 import sqlite3
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import closing
+from dataclasses import KW_ONLY, dataclass
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -37,19 +38,20 @@ QUERY_TIMEOUT_S: Final = 30.0
 _QUERY_STEPS: Final = 100_000  # of SQLite's machine, between two checks of whether a query must stop
 
 
+@dataclass(eq=False, repr=False)
 class Tables:
     """One per store. `run_writer` and `run_reader` run blocking work outside the event loop. `on_failure` is called
     once when the file can never be written again. Event loop only."""
 
-    def __init__(
-        self, file: TableFile, *, run_writer: Run, run_reader: Run, on_failure: Callable[[CloudlessError], None]
-    ) -> None:
-        self.file = file
+    file: TableFile
+    _: KW_ONLY
+    run_writer: Run
+    run_reader: Run
+    on_failure: Callable[[CloudlessError], None]
+
+    def __post_init__(self) -> None:
         self.queue_bytes_max = QUEUE_BYTES_MAX
         self.congested = False  # the queue is full: apply no more entries
-        self._run_writer = run_writer
-        self._run_reader = run_reader
-        self._on_failure = on_failure
         self._loop = asyncio.get_running_loop()
         self._queue: list[EntryRows] = []  # a batch stays here until it is committed
         self._queued_bytes = 0
@@ -143,7 +145,7 @@ class Tables:
         """Writes all that is queued when it is called."""
         batch, size = self._queue.copy(), self._queued_bytes
         try:
-            await self._run_writer(lambda: self.file.write(batch, durable=durable))
+            await self.run_writer(lambda: self.file.write(batch, durable=durable))
         except DiskFull as error:
             if self._full is None:
                 log.error("tables.disk_full", cause=str(error))
@@ -163,7 +165,7 @@ class Tables:
         else:
             self._failure = Internal(f"writing the on-disk tables failed: {cause!r}", remedy="report this as a bug")
         log.critical("tables.failed", cause=str(self._failure))
-        self._on_failure(self._failure)
+        self.on_failure(self._failure)
         return self._failure.copy()
 
     def _notify(self) -> None:
@@ -255,7 +257,7 @@ class Tables:
 
         async def run() -> Any:
             try:
-                return await self._run_reader(work)
+                return await self.run_reader(work)
             finally:
                 self._readers -= 1
                 self._notify()
@@ -287,7 +289,7 @@ class Tables:
             captured = capture()
             await self._write(durable=not self.file.is_open)
             index = self.file.index
-            reader = await self._run_writer(self.file.reader) if index else None
+            reader = await self.run_writer(self.file.reader) if index else None
             return captured, None if reader is None else self._reading(lambda: write_copy(reader, index))
 
         async def make() -> tuple[T, TableCopy | None]:
@@ -324,7 +326,7 @@ class Tables:
             try:
                 while self._readers:
                     await self._progress.wait()
-                await self._run_writer(lambda: self.file.replace(copy))
+                await self.run_writer(lambda: self.file.replace(copy))
             except DiskFull:
                 raise
             except Exception as error:
@@ -335,10 +337,10 @@ class Tables:
 
         async def install() -> None:
             try:
-                index = await self._run_reader(lambda: self.file.examine(copy))
+                index = await self.run_reader(lambda: self.file.examine(copy))
                 await self._exclusively(lambda: replace(index))
             finally:
-                await self._run_reader(lambda: self.file.remove(copy))
+                await self.run_reader(lambda: self.file.remove(copy))
 
         self._check_usable()
         await asyncio.shield(self._spawn(install()))

@@ -154,7 +154,7 @@ async def test_what_a_leader_plans_is_compared_in_etcd_itself(stores, etcd, requ
     client = EtcdClient(EtcdConfig(endpoints=(etcd.endpoint,)))
     proposed = None
     try:
-        store._engine._replica._on_leader_gone = lambda revision: None  # the news is late
+        store._engine._replica.on_leader_gone = lambda revision: None  # the news is late
         await client.delete(f"/{request.node.name}/leader".encode())
         proposed = await asyncio.gather(put(store, "stale", term=term), return_exceptions=True)
     finally:

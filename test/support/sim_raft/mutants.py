@@ -351,7 +351,7 @@ MUTANTS = (
         "coordinator.raft.snapshots:SnapshotReceiver._store",
         (
             (
-                "await self._tables.install(await self._run_blocking(table_part.copy.finish))",
+                "await self.tables.install(await self.run_blocking(table_part.copy.finish))",
                 "table_part.copy.discard()",
             ),
         ),

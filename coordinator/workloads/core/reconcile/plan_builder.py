@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass
 from typing import Final
 
 from cloudless.coordinator.access.core.quotas.placement import Headroom
@@ -41,33 +42,25 @@ PREEMPTIONS_MAX: Final = 4  # replicas per plan for which others may be preempte
 _SCHEMA_OF_PREEMPTIONS: Final = 3
 
 
+@dataclass(eq=False, repr=False)
 class PlanBuilder:
     """What one call of `reconcile` has decided so far."""
 
-    def __init__(
-        self,
-        state: State,
-        record: WorkloadRecord,
-        groups: ReplicaGroups,
-        *,
-        weights: Weights,
-        usage: Mapping[str, NodeUsage],
-        now_ms: int,
-        id_seed: int,
-        waits: str = "",
-    ) -> None:
-        self.waits = waits  # why no replica of the present generation may be placed yet (`dependencies`)
+    state: State
+    record: WorkloadRecord
+    groups: ReplicaGroups
+    _: KW_ONLY
+    weights: Weights
+    usage: Mapping[str, NodeUsage]
+    now_ms: int
+    id_seed: int
+    waits: str = ""  # why no replica of the present generation may be placed yet (`dependencies`)
+
+    def __post_init__(self) -> None:
         self.withheld: set[str] = set()  # ids of the replicas that a disruption budget keeps from stopping
-        self._allowance = AllowedDisruptions(state)
-        self._headroom = Headroom(state, record)
-        self.state = state
-        self.record = record
-        self.groups = groups
-        self.now_ms = now_ms
-        self._weights = weights
-        self._usage = usage
-        self._id_seed = id_seed
-        self._ids = self._new_ids(record.metadata.name)
+        self._allowance = AllowedDisruptions(self.state)
+        self._headroom = Headroom(self.state, self.record)
+        self._ids = self._new_ids(self.record.metadata.name)
         self._placed: list[PlannedReplica] = []
         self._compactor = DecisionCompactor()
         self._stops: dict[str, PlannedStop] = {}
@@ -85,7 +78,7 @@ class PlanBuilder:
         self._denied = False  # policies or dependencies forbid all placements
 
     def _new_ids(self, name: str) -> Iterator[str]:
-        return new_ids(self.state.replicas, namespace=self.record.metadata.namespace, name=name, seed=self._id_seed)
+        return new_ids(self.state.replicas, namespace=self.record.metadata.namespace, name=name, seed=self.id_seed)
 
     def mark_lost(self, replicas: Iterable[Replica]) -> None:
         self._lost += [replica.id for replica in replicas]
@@ -126,8 +119,8 @@ class PlanBuilder:
         planner = Planner(
             self.state,
             record,
-            weights=self._weights,
-            usage=self._usage,
+            weights=self.weights,
+            usage=self.usage,
             now_ms=self.now_ms,
             ignoring=ignored,
             ordinal=ordinal,
@@ -171,7 +164,7 @@ class PlanBuilder:
     def move_if_better(self, replica: Replica) -> None:
         """Starts a replacement for `replica` on a clearly better node, if there is one."""
         decision = better_place(
-            self.state, self.record, replica, weights=self._weights, usage=self._usage, now_ms=self.now_ms
+            self.state, self.record, replica, weights=self.weights, usage=self.usage, now_ms=self.now_ms
         )
         if decision is not None and self._within_quota(self.record.generation, decision).node_id:
             self._place(next(self._ids), self.record.generation, decision, 0, 0, replaces=replica.id)
@@ -224,8 +217,8 @@ class PlanBuilder:
                 replace(self.record, spec=spec, generation=generation),
                 min(count, left),
                 only_on=self._full_nodes.get(generation),
-                weights=self._weights,
-                usage=self._usage,
+                weights=self.weights,
+                usage=self.usage,
                 now_ms=self.now_ms,
                 ignoring=self._ignoring.get(generation, ()),
                 stopping={*self._stops, *(planned.replica_id for planned in self._preemptions)},

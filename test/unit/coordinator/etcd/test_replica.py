@@ -43,7 +43,7 @@ async def test_an_etcd_that_holds_less_than_was_applied_before_was_put_back() ->
 
 async def test_what_is_applied_while_the_log_is_read_anew_is_no_contradiction() -> None:
     read = replica(1)
-    host: Any = read._host
+    host: Any = read.host
 
     async def txn(_compare: object, _success: object) -> Any:
         host.applied_index += 1  # an append of this member, behind what the answer says
@@ -51,7 +51,7 @@ async def test_what_is_applied_while_the_log_is_read_anew_is_no_contradiction() 
         found = [SimpleNamespace(response_range=SimpleNamespace(kvs=kvs)) for kvs in ([head], [], [])]
         return SimpleNamespace(responses=found, header=SimpleNamespace(revision=5))
 
-    read._client.txn = txn  # type: ignore[method-assign]
-    read._keys = Keys("/p/")
+    read.client.txn = txn  # type: ignore[method-assign]
+    read.keys = Keys("/p/")
     await read._load(host.install)
     assert read.head.index == 1

@@ -684,13 +684,13 @@ async def test_stalled_leader_disk_does_not_block_writes(members: Members):
     three = await members.form(3)
     leader = await members.leader()
     writer = leader.running._driver.writer
-    run_blocking, syncing = writer._run_blocking, asyncio.Event()
+    run_blocking, syncing = writer.run_blocking, asyncio.Event()
 
     async def stalled(work):
         await syncing.wait()
         return await run_blocking(work)
 
-    writer._run_blocking = stalled
+    writer.run_blocking = stalled
     asyncio.get_running_loop().call_later(60, syncing.set)  # whatever fails, it comes to an end
     for number in range(20):
         async with asyncio.timeout(0.1):
@@ -735,7 +735,7 @@ async def test_exception_in_apply_fails_the_member(members: Members):
         raise ZeroDivisionError("a bug")
 
     only.host.apply = bug
-    only.running._driver.applier._host.apply = bug
+    only.running._driver.applier.host.apply = bug
     with pytest.raises(Exception, match="a bug"):
         await only.put("x")
     assert only.failures[0].code == "internal"
