@@ -445,6 +445,7 @@ async def test_every_coordinator_forgets_the_nodes_that_were_removed(rig):
     await asyncio.sleep(30)
     for name, hub in rig.hubs.items():
         tables = {key: set(kept) for key, kept in vars(hub._leases).items() if isinstance(kept, dict)}
+        del tables["_LeaderLoop__tasks"]  # not keyed by node
         assert set().union(*tables.values()) <= {"n1", "n2", "n3"}, (name, tables)
 
 
@@ -542,7 +543,7 @@ async def test_deposed_leader_cannot_mark_nodes_unreachable(rig):
     await asyncio.sleep(5)
     view = rig.views["c1"]
     view.proposed.clear()
-    view.leading = False  # the others elected another, and it has not heard of it yet
+    view.term += 1  # the others elected another leader, which this one does not know yet
     rig.cut_off("c1")
     for agent in agents:
         agent.fall_silent()
@@ -550,7 +551,6 @@ async def test_deposed_leader_cannot_mark_nodes_unreachable(rig):
     assert {term for _, term in view.proposed} == {rig.store.term}
     assert len(view.proposed) >= 2
     assert rig.flaps() == []
-    view.leading = True
     view.lead(0)  # now it hears
     view.proposed.clear()
     await asyncio.sleep(30)
