@@ -54,7 +54,7 @@ def test_assignment_change_notifies_its_node(state, what):
     assert nodes_to_notify(state, after, changes) == (before.node_id,)
 
 
-def test_a_replica_that_comes_or_goes_concerns_its_node(state):
+def test_added_or_removed_replica_notifies_its_node(state):
     gone = next(replica for _, replica in sorted(state.replicas.items()))
     after = state.without_replica(gone.id)
     change = (Change("replica", gone.id, NAMESPACE, deleted=True, workload="web"),)
@@ -62,7 +62,7 @@ def test_a_replica_that_comes_or_goes_concerns_its_node(state):
     assert nodes_to_notify(after, state, change) == (gone.node_id,)
 
 
-def test_a_pending_replica_concerns_nobody(state):
+def test_pending_replica_notifies_no_node(state):
     fabric = Fabric()
     fabric.put("web", service(replicas=1))
     before = fabric.state

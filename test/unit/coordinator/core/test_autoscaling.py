@@ -95,7 +95,7 @@ def decided(workload, cpu, *, memory=0, warm=True, **fields):
     return decision.replicas, decision.message
 
 
-def test_decisions_stay_within_bounds_and_say_why():
+def test_decisions_stay_within_bounds_and_give_a_reason():
     three = service(replicas=3)
     assert decided(three, 60) == (4, "")
     assert decided(three, 60, metrics=()) == (3, "")  # 80 % by default

@@ -52,7 +52,7 @@ def test_a_job_that_fails(fabric):
     assert shown(fabric) == (WorkloadPhase.FAILED, message)
 
 
-def test_a_job_without_room(fabric):
+def test_job_without_capacity(fabric):
     fabric.put("work", job(cpu_millis=90_000))
     fabric.settle()
     phase, message = shown(fabric)

@@ -26,7 +26,7 @@ def test_node_and_replica_changes_mark_the_node_touched():
     assert touched_since(state.without_node("b").touched_nodes, state.touched_nodes) == ["b"]
 
 
-def test_workloads_are_told_apart_from_nodes():
+def test_workload_and_node_changes_are_tracked_separately():
     start = StateBuilder().finish("t")
     state = start.with_workload(WorkloadRecord(Metadata("w", "default")))
     assert touched_since(state.touched_workloads, start.touched_workloads) == [("default", "w")]

@@ -44,7 +44,7 @@ def files(directory: Path) -> dict[str, bytes]:
 
 
 @pytest.mark.parametrize("compacted", [False, True])
-def test_the_folder_of_one_of_several_is_refused_as_it_is(tmp_path: Path, compacted: bool) -> None:
+def test_directory_of_a_larger_cluster_is_refused_unchanged(tmp_path: Path, compacted: bool) -> None:
     """All of its log would count as committed, and a snapshot without the members would make it begin a new cluster."""
 
     async def scenario(members: Members) -> None:
@@ -69,7 +69,7 @@ def test_the_folder_of_one_of_several_is_refused_as_it_is(tmp_path: Path, compac
     run(tmp_path, scenario)
 
 
-def test_the_folder_of_the_last_one_left_goes_on_and_back(tmp_path: Path) -> None:
+def test_directory_of_the_last_member_works_with_both_engines(tmp_path: Path) -> None:
     async def scenario(members: Members) -> None:
         first, second = await members.form(2)
         await first.put("both")
@@ -92,7 +92,7 @@ def test_the_folder_of_the_last_one_left_goes_on_and_back(tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize("snapshot", [False, True])
-def test_who_joins_such_a_cluster_may_be_killed_before_it_knows_the_members(tmp_path: Path, snapshot: bool) -> None:
+def test_joining_member_survives_a_kill_before_it_learns_the_configuration(tmp_path: Path, snapshot: bool) -> None:
     """The log of a cluster that began on this engine's folder, or on a restored one, says late who they are."""
 
     async def scenario(members: Members) -> None:
@@ -124,7 +124,7 @@ def configuration(*names: str) -> bytes:
     return encode_configuration(Configuration("cluster", tuple(Voter(name, f"{name}:1") for name in names)))
 
 
-def test_the_newest_configuration_says_who_the_others_are() -> None:
+def test_newest_configuration_determines_the_other_members() -> None:
     three, two, one = configuration("c1", "c2", "c3"), configuration("c1", "c3"), configuration("c1")
     log = [LogEntry(1, 1, three), LogEntry(5, 1, two), LogEntry(6, 2, b"\x00n")]
     assert other_members("c1", None, []) == ()

@@ -129,7 +129,7 @@ def test_the_engines_own_entries_are_noticed_as_far_as_they_are_still_there(disk
     assert noticed == own[2:]
 
 
-def test_following_a_snapshot_keeps_what_comes_behind_it_only_where_the_log_has_its_entry(disk):
+def test_entries_after_a_snapshot_are_kept_only_if_the_log_matches_it(disk):
     log = allow_storage_ports(disk).wal
     log.append([*entries(1, 10), *entries(11, 20, term=2)])
     assert log.follow(15, 2)
@@ -146,7 +146,7 @@ def test_following_a_snapshot_keeps_what_comes_behind_it_only_where_the_log_has_
 # Recovery
 
 
-def test_the_snapshot_is_loaded_and_what_is_behind_it_is_replayed_on_demand(disk):
+def test_snapshot_is_loaded_and_later_entries_are_replayed_on_demand(disk):
     storage = allow_storage_ports(disk)
     assert storage.start is None
     append(storage, entries(1, 50))
@@ -206,7 +206,7 @@ def test_another_entry_of_a_later_term_below_an_installed_snapshot_was_never_com
 
 
 @pytest.mark.parametrize("covered", [True, False])
-def test_a_missing_file_is_no_loss_where_a_snapshot_covers_what_was_before(disk, covered):
+def test_missing_segment_is_harmless_if_a_snapshot_covers_it(disk, covered):
     storage = allow_storage_ports(disk)
     append(storage, entries(1, 40))
     storage.wal.append((), hard_state=HardState(3, "c2"))
@@ -239,7 +239,7 @@ def send(disk, source: Snapshots, index: int, incoming: Incoming, piece: int = 7
 
 
 @pytest.mark.parametrize("configuration", [b"", b"who was a member"])
-def test_a_snapshot_goes_to_another_member_in_pieces(disk, configuration):
+def test_snapshot_is_transferred_in_chunks(disk, configuration):
     source, target = Snapshots(disk, Path("/from")), allow_storage_ports(disk)
     original = snapshot(30, 4, configuration)
     assert source.save(original) == source.file_size(30)
@@ -256,7 +256,7 @@ def test_a_snapshot_goes_to_another_member_in_pieces(disk, configuration):
 
 
 @pytest.mark.parametrize("damage", ["flip", "short", "other"])
-def test_a_damaged_or_unfinished_arrival_is_removed(disk, damage):
+def test_damaged_or_unfinished_incoming_snapshot_is_removed(disk, damage):
     source, target = Snapshots(disk, Path("/from")), Snapshots(disk, DIR)
     source.save(snapshot(30))
     data = source.read_part(30, 0, source.file_size(30))
@@ -272,7 +272,7 @@ def test_a_damaged_or_unfinished_arrival_is_removed(disk, damage):
     assert target.newest() == 0
 
 
-def test_an_arrival_on_a_full_disk_leaves_nothing(disk):
+def test_incoming_snapshot_on_a_full_disk_leaves_nothing(disk):
     source, target = Snapshots(disk, Path("/from")), Snapshots(disk, DIR)
     source.save(StoredSnapshot(30, 1, bytes(1000)))
     incoming = Incoming(target, 30, source.file_size(30))
@@ -284,7 +284,7 @@ def test_an_arrival_on_a_full_disk_leaves_nothing(disk):
     incoming.discard()
 
 
-def test_a_crash_at_any_point_of_an_arrival_leaves_the_old_snapshot_or_the_new_one():
+def test_crash_while_receiving_leaves_the_old_snapshot_or_the_new_one():
     for at in range(1, 30):
         disk = SimDisk(at)
         source, target = Snapshots(disk, Path("/from")), allow_storage_ports(disk)
@@ -308,7 +308,7 @@ def test_a_crash_at_any_point_of_an_arrival_leaves_the_old_snapshot_or_the_new_o
         again.wal.append([LogEntry(again.wal.last_index + 1, 5, b"next")])
 
 
-def test_what_is_being_sent_is_kept_with_the_log_behind_it(disk):
+def test_snapshot_in_transfer_is_retained_with_the_entries_after_it(disk):
     storage = allow_storage_ports(disk)
     append(storage, entries(1, 100))
     storage.save_snapshot(snapshot(10))
@@ -356,7 +356,7 @@ def test_a_large_snapshot_is_read_and_written_without_its_configuration_getting_
         assert Snapshots(disk, DIR).read(length + 1) == stored
 
 
-def test_a_scan_stops_where_the_record_says_something_impossible():
+def test_scan_stops_at_an_impossible_record():
     disk = SimDisk()
     log = Log.open(disk, DIR, segment_bytes=10**6, salt=lambda: 1, seconds=disk.seconds)
     log.append(entries(1, 3))

@@ -31,7 +31,7 @@ Status = grpc.StatusCode
         (Status.INVALID_ARGUMENT, "etcdserver: revision of auth store is old", Unavailable),
     ],
 )
-def test_only_what_etcd_itself_refuses_is_a_refusal(
+def test_only_errors_from_etcd_itself_are_definite_refusals(
     status: grpc.StatusCode, details: str, meaning: type[CloudlessError]
 ) -> None:
     client = EtcdClient(EtcdConfig(endpoints=("a:1", "b:1")))
@@ -47,7 +47,7 @@ def test_only_what_etcd_itself_refuses_is_a_refusal(
         (Status.INVALID_ARGUMENT, "etcdserver: user name is empty"),
     ],
 )
-def test_who_has_no_rights_in_etcd_is_told_so(status: grpc.StatusCode, details: str) -> None:
+def test_missing_etcd_permissions_are_reported(status: grpc.StatusCode, details: str) -> None:
     """And goes on asking: rights are given while the coordinators run."""
     error: Any = SimpleNamespace(code=lambda: status, details=lambda: details)
     refused = EtcdClient(EtcdConfig(endpoints=("a:1",)))._failed(error, "a:1")

@@ -41,7 +41,7 @@ def campaigning(etcd: Elections, catch_up: Any) -> tuple[Leadership, asyncio.Tas
     return leadership, asyncio.get_running_loop().create_task(leadership.run())
 
 
-def test_news_of_former_holders_do_not_end_leadership_and_newer_ones_do() -> None:
+def test_only_a_newer_key_holder_ends_leadership() -> None:
     async def main() -> None:
         etcd = Elections()
         leadership, task = campaigning(etcd, lambda: asyncio.sleep(0))
@@ -62,7 +62,7 @@ def test_news_of_former_holders_do_not_end_leadership_and_newer_ones_do() -> Non
     simloop.run(lambda _: main())
 
 
-def test_who_cannot_catch_up_gives_the_key_back() -> None:
+def test_leader_that_cannot_catch_up_releases_the_key() -> None:
     async def main() -> None:
         etcd = Elections()
         leadership, task = campaigning(etcd, lambda: asyncio.get_running_loop().create_future())

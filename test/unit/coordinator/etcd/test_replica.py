@@ -32,16 +32,16 @@ def replica(applied: int, *, applied_meanwhile: int = 0) -> LogFollower:
     return made
 
 
-async def test_what_is_applied_while_etcd_is_asked_is_no_contradiction() -> None:
+async def test_entries_applied_during_a_read_are_not_mistaken_for_a_rollback() -> None:
     await replica(0, applied_meanwhile=1)._check_head()
 
 
-async def test_an_etcd_that_holds_less_than_was_applied_before_was_put_back() -> None:
+async def test_etcd_behind_the_applied_index_was_rolled_back() -> None:
     with pytest.raises(Corrupt, match="rolled back to an older state"):
         await replica(1)._check_head()
 
 
-async def test_what_is_applied_while_the_log_is_read_anew_is_no_contradiction() -> None:
+async def test_entries_applied_during_a_reload_are_not_mistaken_for_a_rollback() -> None:
     read = replica(1)
     host: Any = read.host
 

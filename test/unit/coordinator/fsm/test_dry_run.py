@@ -32,7 +32,7 @@ def fabric() -> Fabric:
     return made
 
 
-def test_nothing_is_changed_by_asking(fabric):
+def test_dry_run_changes_nothing(fabric):
     before = fabric.state
     asked = ask(fabric)
     asked.apply(put("web", service(replicas=5, cpu_millis=300, placement=SPREAD)))
@@ -41,7 +41,7 @@ def test_nothing_is_changed_by_asking(fabric):
     assert asked.state is not before
 
 
-def test_more_replicas_are_starts_and_those_without_room_say_why(fabric):
+def test_scale_up_lists_starts_and_explains_pending_replicas(fabric):
     asked = ask(fabric)
     asked.apply(put("web", service(replicas=11, cpu_millis=300, placement=SPREAD)))
     forecast = asked.forecast()
@@ -60,7 +60,7 @@ def test_a_new_version_replaces_each_replica(fabric):
     assert forecast.outlooks == (WorkloadOutlook(NAMESPACE, "web", 3, 3, 3, 0),)
 
 
-def test_what_happens_when_nodes_go_is_what_then_happens(fabric):
+def test_forecast_of_node_loss_matches_the_outcome(fabric):
     asked = ask(fabric)
     asked.drop_nodes(["a"])
     forecast = asked.forecast()
@@ -80,7 +80,7 @@ def test_a_drain_moves_replicas(fabric):
     assert sorted(["a", "c", step.to_node]) == fabric.places("web")
 
 
-def test_below_min_available_is_said(fabric):
+def test_forecast_reports_a_min_available_violation(fabric):
     rollout = Rollout(strategy=RolloutStrategy.ROLLING_UPDATE, max_surge=1, min_available=2)
     fabric.put("web", service(replicas=3, cpu_millis=600, placement=SPREAD, rollout=rollout))
     fabric.settle()
@@ -91,7 +91,7 @@ def test_below_min_available_is_said(fabric):
     assert row.message.startswith("1 of at least 2 (minAvailable); 2 replicas fit nowhere")
 
 
-def test_a_workload_that_nothing_happens_to_is_told_of_where_it_was_asked_for(fabric):
+def test_unaffected_workload_is_included_on_request(fabric):
     asked = ask(fabric)
     asked.ask_for((NAMESPACE, "web"))
     assert asked.forecast() == dry_run.DryRunResult((), (WorkloadOutlook(NAMESPACE, "web", 3, 3, 3, 0),))
@@ -114,7 +114,7 @@ def test_a_forecast_is_bounded(fabric, monkeypatch):
 
 @pytest.mark.parametrize("replicas", [1, 4, 9])
 @pytest.mark.parametrize("cpu_millis", [100, 400])
-def test_the_forecast_of_a_new_workload_is_what_then_happens(fabric, replicas, cpu_millis):
+def test_forecast_of_a_new_workload_matches_the_outcome(fabric, replicas, cpu_millis):
     spec = service(replicas=replicas, cpu_millis=cpu_millis, image="db:1", placement=SPREAD)
     asked = ask(fabric)
     asked.apply(put("db", spec))

@@ -56,7 +56,7 @@ def test_no_entry_of_the_golden_log_hides_a_bug(name):
         state.validate()
 
 
-def test_software_of_schema_1_reads_its_log_as_ever():
+def test_software_of_schema_1_still_reads_its_log():
     before = State.empty(golden_log.TRUST_DOMAIN)
     for index, data in enumerate(LOGS["log"], 1):
         before = machine.apply(before, data, index=index, term=1, known=1).state

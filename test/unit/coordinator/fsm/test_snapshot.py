@@ -45,7 +45,7 @@ def test_a_large_state_is_written_and_read_in_small_pieces():
     assert len(pauses) > len(data) // (20 * 2**10)
 
 
-def test_the_hash_does_not_depend_on_the_way_to_the_state():
+def test_hash_does_not_depend_on_how_the_state_was_reached():
     one, other = Fabric(), Fabric()
     for fabric, names in ((one, "abcd"), (other, "dcba")):
         for name in names:
@@ -95,6 +95,6 @@ def _limited(state):
 
 
 @pytest.mark.parametrize("data", [b"\xff", b"", b"\x08\x63"])
-def test_what_is_no_snapshot_is_corrupt(data):
+def test_invalid_snapshot_is_corrupt(data):
     with pytest.raises(Corrupt):
         snapshot.decode(data)

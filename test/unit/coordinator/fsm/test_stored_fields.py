@@ -63,7 +63,7 @@ def test_an_undeclared_field_is_found_wherever_older_software_can_meet_it():
     ]
 
 
-def test_a_declared_field_defaults_to_what_an_older_entry_decodes_to():
+def test_declared_field_has_the_default_of_an_older_entry():
     for name, stored in inventory().items():
         if stored.declared and dataclasses.is_dataclass(stored.owner) and ":" not in name:
             default = next(each.default for each in declared_fields(stored.owner) if each.name == stored.name)

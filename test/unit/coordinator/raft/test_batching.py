@@ -87,6 +87,6 @@ async def test_wait_is_extended_after_a_larger_group() -> None:
     assert await gathering.of(0.0, busy=0, more=0) == 1 + PATIENCE_MAX
 
 
-async def test_a_large_group_waits_for_more_only_while_another_one_is_on_its_way() -> None:
+async def test_large_batch_waits_only_while_another_is_in_flight() -> None:
     assert await Rounds(resting=True).of(2 * BUSY_S, busy=2 * ENOUGH) == ENOUGH - 1
     assert await Rounds(resting=False).of(2 * BUSY_S, busy=2 * ENOUGH) == 2 * ENOUGH + 1

@@ -156,7 +156,7 @@ async def test_term_fenced_proposal_is_accepted_only_by_the_leader_of_that_term(
 
 
 @scenario
-async def test_a_read_on_any_member_sees_what_was_acknowledged_before(members: Members):
+async def test_read_on_any_member_sees_acknowledged_writes(members: Members):
     three = await members.form(3)
     for number in range(12):
         committed = await three[number % 3].put("x", str(number).encode())
@@ -347,7 +347,7 @@ async def test_a_leader_can_remove_itself(members: Members):
 
 
 @scenario
-async def test_a_member_that_moved_tells_the_others(members: Members):
+async def test_moved_member_announces_its_address(members: Members):
     await members.form(3)
     follower = members.others(await members.leader())[0]
     await follower.stop()
@@ -379,7 +379,7 @@ async def test_members_that_moved_together_find_each_other(members: Members):
 
 
 @scenario
-async def test_a_leader_unknown_to_a_lagging_member_is_answered_all_the_same(members: Members):
+async def test_lagging_member_responds_to_an_unknown_leader(members: Members):
     """The member that lags has never heard of the leader's address: the leader introduces itself."""
     three = await members.form(3)
     lagging = members.others(await members.leader())[0]
@@ -439,7 +439,7 @@ async def test_a_leader_learns_that_its_log_begins_later(members: Members):
 
 
 @scenario
-async def test_a_new_member_gets_a_snapshot_in_pieces_while_writes_go_on(members: Members):
+async def test_new_member_gets_a_snapshot_in_chunks_during_writes(members: Members):
     await members.form(3, snapshot_entries=8)
     leader = await members.leader()
     await fill(leader, 100, size=20_000)
@@ -570,7 +570,7 @@ async def test_proposals_to_a_leader_low_on_disk_go_to_the_next_leader(members: 
 
 
 @scenario
-async def test_a_leader_without_room_keeps_writes_while_it_repeats_a_failed_transfer(members: Members):
+async def test_leader_with_a_full_disk_holds_writes_while_it_retries_a_transfer(members: Members):
     await members.form(3)
     leader = await members.leader()
     fail_transfers(leader, 0)
@@ -596,7 +596,7 @@ def fail_transfers(member, *after_s: float) -> None:
 
 
 @scenario
-async def test_a_leader_without_room_keeps_writes_through_a_stall(members: Members):
+async def test_leader_with_a_full_disk_holds_writes_through_a_stall(members: Members):
     """After a stall no follower was heard lately, so the next transfer fails at once."""
     await members.form(3)
     leader = await members.leader()
@@ -607,7 +607,7 @@ async def test_a_leader_without_room_keeps_writes_through_a_stall(members: Membe
 
 
 @scenario
-async def test_a_member_without_room_that_leads_again_keeps_writes_again(members: Members):
+async def test_reelected_leader_with_a_full_disk_holds_writes_again(members: Members):
     await members.form(3)
     full = await members.leader()
     full.filesystem.told_free = 100
@@ -620,7 +620,7 @@ async def test_a_member_without_room_that_leads_again_keeps_writes_again(members
 
 
 @scenario
-async def test_a_leader_refuses_writes_when_no_member_has_room_to_take_over(members: Members):
+async def test_leader_refuses_writes_when_all_disks_are_full(members: Members):
     await members.form(3)
     leader = await members.leader()
     for member in members.up:
@@ -666,7 +666,7 @@ async def test_read_request_ids_differ_between_restarts(members: Members):
 
 
 @scenario
-async def test_a_follower_with_a_full_disk_holds_up_nobody_and_catches_up(members: Members):
+async def test_follower_with_a_full_disk_blocks_no_writes_and_catches_up(members: Members):
     await members.form(3)
     leader = await members.leader()
     follower = members.others(leader)[0]

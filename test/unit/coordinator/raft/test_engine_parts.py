@@ -540,7 +540,7 @@ def test_snapshot_transfer_restarts_when_the_leader_rewrites_the_snapshot(tmp_pa
 # Measuring
 
 
-def test_slowness_is_a_high_percentile_of_the_newest():
+def test_tail_latency_is_a_high_percentile_of_recent_samples():
     slowness = TailLatency()
     assert slowness.value_ms == 0
     for value in range(1000):

@@ -88,7 +88,7 @@ async def test_closing_on_the_coordinator_ends_the_channel_for_both_sides(rig):
 
 
 @scenario
-async def test_a_break_reaches_the_reader_after_what_had_arrived(rig):
+async def test_reader_gets_buffered_frames_before_the_error(rig):
     channel, near, serving = await rig.joined()
     await near.send(log_frame(b"a"))
     await asyncio.sleep(1)
@@ -102,7 +102,7 @@ async def test_a_break_reaches_the_reader_after_what_had_arrived(rig):
 
 
 @scenario
-async def test_an_end_without_its_last_frame_is_a_break(rig):
+async def test_stream_that_ends_without_an_end_frame_is_broken(rig):
     """gRPC shows a killed client as one that ended its stream."""
     channel, near, serving = await rig.joined()
     await near.send(log_frame(b"a"))
@@ -114,7 +114,7 @@ async def test_an_end_without_its_last_frame_is_a_break(rig):
 
 
 @scenario
-async def test_a_cancelled_call_is_a_break(rig):
+async def test_cancelled_call_breaks_the_channel(rig):
     """As gRPC ends a handler whose client has gone."""
     channel, _, serving = await rig.joined()
     waiting = asyncio.ensure_future(channel.receive())

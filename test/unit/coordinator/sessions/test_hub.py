@@ -489,7 +489,7 @@ async def test_the_newest_session_wins(rig):
 
 
 @scenario
-async def test_a_second_agent_with_the_identity_is_refused_and_the_operator_told(rig):
+async def test_duplicate_agent_is_refused_and_reported(rig):
     first = (await Agent(rig, "n1", address="ipv4:192.0.2.1:1").hello()).keep_beating()
     await rig.until_node(NodeState.READY)
     for turn in range(5):  # it tries again and again
@@ -542,7 +542,7 @@ def test_an_agent_that_was_restarted_gets_in_at_once(boot, tmp_path):
 
 @pytest.mark.parametrize("away_s", [0.2, 1.5, 3.9, 4.1, 60])
 @pytest.mark.parametrize("boot", ["b1", "b2"])
-def test_after_a_power_cut_the_half_open_session_gives_way_within_the_timeout(boot, away_s, tmp_path):
+def test_half_open_session_is_replaced_within_the_timeout_after_a_power_cut(boot, away_s, tmp_path):
     @scenario
     async def story(rig):
         former = (await Agent(rig, "n1").hello()).keep_beating()
@@ -586,7 +586,7 @@ async def test_unknown_node_is_refused(rig):
 
 
 @scenario
-async def test_a_removed_node_is_thrown_out(rig):
+async def test_removed_node_is_disconnected(rig):
     agent = (await Agent(rig, "n1").hello()).keep_beating()
     await rig.until_node(NodeState.READY)
     await rig.propose(c.RemoveNode("n1"))
@@ -600,7 +600,7 @@ async def test_a_removed_node_is_thrown_out(rig):
 
 
 @scenario
-async def test_a_removed_device_is_not_told_what_its_successor_runs(rig):
+async def test_removed_device_does_not_get_its_successors_assignments(rig):
     """A lagging coordinator sees the removal, a new device with the same name, and that device's replicas all at
     once."""
     known = rig.node().public_key_sha256
@@ -646,7 +646,7 @@ async def test_breaches_of_the_protocol(rig):
 
 
 @scenario
-async def test_a_slow_reader_holds_up_nobody(rig):
+async def test_slow_reader_blocks_no_other_session(rig):
     """It takes no message; its heartbeats still count, and the other node is served."""
     near, far = pair(1)
     serving = asyncio.ensure_future(rig.hub.serve("n1", far))
@@ -741,7 +741,7 @@ async def test_a_change_of_address_keeps_identity_work_and_session(rig):
 
 
 @scenario
-async def test_a_wrong_clock_is_measured_recorded_and_told(rig):
+async def test_clock_skew_is_measured_recorded_and_reported(rig):
     agent = await Agent(rig, "n1").hello(skew_ms=-5000)
     await rig.until_node(NodeState.READY)
     assert rig.node().clock_skew_ms == -5000

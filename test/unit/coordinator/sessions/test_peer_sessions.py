@@ -273,7 +273,7 @@ def test_agent_that_switches_coordinators_stays_ready(route, away_s):
 
 
 @scenario
-async def test_a_half_open_session_gives_way_to_the_newer_one(rig):
+async def test_half_open_session_is_replaced_by_the_newer_one(rig):
     """The agent moved, and its old coordinator was not told: the connection there only looks alive."""
     old = Agent(rig, "n1", "c1")
     await rig.until_node(NodeState.READY)
@@ -408,7 +408,7 @@ def test_late_heartbeats_of_the_previous_agent_cause_no_identity_conflict(hub, l
 
 
 @pytest.mark.parametrize("calls_per_turn", [1, 32])
-def test_nodes_that_are_removed_together_are_told_to_stop_what_they_run(monkeypatch, calls_per_turn):
+def test_nodes_removed_together_all_stop_their_replicas(monkeypatch, calls_per_turn):
     """Also where so many others are to be told of it that most of them have to wait."""
     monkeypatch.setattr(dispatcher, "_CALLS_PER_TURN", calls_per_turn)
 
@@ -704,7 +704,7 @@ async def test_reports_of_a_silent_session_are_not_recorded(rig):
 
 
 @scenario
-async def test_agents_are_told_of_new_coordinators(rig):
+async def test_agents_learn_of_new_coordinators(rig):
     agent = Agent(rig, "n1", "c2")
     assert list((await agent.until("welcome")).coordinators) == list(rig.addresses)
     admin = c.AnnounceCoordinator(

@@ -190,7 +190,7 @@ async def test_applying_yields_to_the_event_loop(monkeypatch, tmp_path):
     await store.close()
 
 
-async def test_close_finishes_what_was_proposed(disk):
+async def test_close_finishes_pending_proposals(disk):
     store = await open_store(disk)
     tasks = [asyncio.ensure_future(put(store, f"n{i}", i)) for i in range(20)]
     await asyncio.sleep(0)
@@ -485,7 +485,7 @@ async def test_snapshots_are_written_and_the_log_is_compacted(disk):
     assert again.snapshot.index == 300
 
 
-async def test_writes_go_on_while_a_snapshot_is_encoded(tmp_path, monkeypatch):
+async def test_writes_continue_while_a_snapshot_is_encoded(tmp_path, monkeypatch):
     released = threading.Event()
     began = threading.Event()
     encode = LedgerMachine.encode
@@ -542,7 +542,7 @@ async def test_without_any_good_snapshot_a_whole_log_is_enough(disk):
     assert (await open_store(disk)).snapshot.state == store.snapshot.state
 
 
-async def test_a_log_that_lost_its_tail_behind_a_snapshot_goes_on_from_the_snapshot(disk):
+async def test_log_that_ends_before_the_snapshot_continues_from_it(disk):
     store = await open_store(disk, snapshot_entries=20)
     for i in range(40):
         await put(store, f"n{i}", i)
@@ -603,7 +603,7 @@ async def test_an_unknown_engine_is_refused(disk):
 # Watching
 
 
-async def test_a_watch_gets_every_batch_in_order_then_what_comes(disk):
+async def test_watch_gets_past_and_new_batches_in_order(disk):
     store = await open_store(disk)
     for i in range(5):
         await put(store, f"n{i}", i)
@@ -647,7 +647,7 @@ async def test_refused_commands_make_no_batch(disk):
     assert (await anext(watch)).index == 2
 
 
-async def test_a_watch_goes_on_over_a_restart_as_far_as_the_log_reaches(disk):
+async def test_watch_resumes_after_a_restart_within_the_retained_log(disk):
     store = await open_store(disk, snapshot_entries=30)
     for i in range(50):
         await put(store, f"n{i}", i)

@@ -120,7 +120,7 @@ def test_a_bad_change_is_skipped_alone(opened: Open, bad: RowChange) -> None:
     assert [row[:2] for row in rows(file, LINES)] == [(1, "a"), (2, "b")]
 
 
-def test_a_copy_holds_what_its_reader_saw_and_replaces_another_file(opened: Open) -> None:
+def test_copy_matches_its_read_view_and_replaces_another_file(opened: Open) -> None:
     source, target = opened(LINES), opened(LINES, name="b")
     target.write([(1, [AppendRow(LINES, "a")])])
     source.write([(1, [AppendRow(LINES, "a")]), (2, [AppendRow(LINES, "b")])])
@@ -134,7 +134,7 @@ def test_a_copy_holds_what_its_reader_saw_and_replaces_another_file(opened: Open
     assert (target.index, read(target, verified_count)) == (2, 2)
 
 
-def test_a_file_that_is_no_database_is_reported(opened: Open) -> None:
+def test_file_that_is_not_a_database_is_reported(opened: Open) -> None:
     file = opened(LINES)
     file.filesystem.make_dir(file.path.parent)
     with closing(file.filesystem.open_append(file.path)) as raw:

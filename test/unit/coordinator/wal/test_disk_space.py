@@ -58,7 +58,7 @@ def test_a_sync_has_a_new_size_to_write_once_in_hundreds_of_entries(disk):
     assert disk.used_bytes() == end_of_records(disk)
 
 
-def test_the_room_takes_none_on_a_real_disk(tmp_path):
+def test_preallocated_space_is_sparse_on_a_real_disk(tmp_path):
     log = opened(OsFilesystem(), tmp_path / "wal")
     log.append(entries(1, 3))
     found = (tmp_path / "wal" / file_name(1)).stat()
@@ -69,7 +69,7 @@ def test_the_room_takes_none_on_a_real_disk(tmp_path):
 
 
 @pytest.mark.parametrize("end", ["restart", "power_cut"])
-def test_after_a_kill_the_room_is_no_torn_tail(disk, end):
+def test_preallocated_space_is_not_a_torn_tail_after_a_kill(disk, end):
     log = opened(disk)
     log.append(entries(1, 5), hard_state=HardState(1, "m1"))
     getattr(disk, end)()
@@ -121,7 +121,7 @@ def test_zeros_behind_an_older_segment_are_damage(disk):
         opened(disk, segment_bytes=200)
 
 
-def test_a_record_torn_inside_the_room_is_cut_with_a_warning(disk):
+def test_torn_record_in_preallocated_space_is_cut_with_a_warning(disk):
     log = opened(disk)
     log.append(entries(1, 3))
     end = end_of_records(disk)
@@ -154,7 +154,7 @@ def test_zeros_before_a_record_that_came_later_are_damage(disk):
         opened(disk)
 
 
-def test_a_full_disk_refuses_what_goes_into_the_room_too():
+def test_full_disk_also_refuses_writes_into_preallocated_space():
     for seed in range(20):
         disk = SimDisk(seed)
         log = opened(disk)
@@ -177,7 +177,7 @@ def test_a_full_disk_refuses_what_goes_into_the_room_too():
         assert everything(opened(disk)) == entries(1, 4)
 
 
-def test_a_full_disk_goes_on_in_the_file_that_it_has():
+def test_full_disk_continues_in_the_current_segment():
     """There is no room to write the newest segment anew."""
     disk = SimDisk(1)
     opened(disk).append(entries(1, 3))
@@ -191,7 +191,7 @@ def test_a_full_disk_goes_on_in_the_file_that_it_has():
 
 
 @pytest.mark.parametrize("code", [errno.ENOSPC, errno.EFBIG, errno.EPERM, errno.EDQUOT, errno.EOPNOTSUPP])
-def test_a_file_system_that_gives_no_room_is_written_without(disk, monkeypatch, code):
+def test_log_works_without_preallocation(disk, monkeypatch, code):
     def refuse(*_):
         raise OSError(code, "no")
 
@@ -228,7 +228,7 @@ def test_a_full_file_system_that_cannot_cut_a_file_is_stopped_and_started(disk, 
     assert everything(opened(disk)) == entries(1, 4)
 
 
-def test_smaller_segments_than_before_leave_no_room_in_an_older_one(disk):
+def test_smaller_segment_size_leaves_no_preallocated_space_in_an_older_segment(disk):
     """The disk was full at the start, so that the file with its room is still the same."""
     opened(disk).append(entries(1, 9))
     disk.restart()

@@ -45,7 +45,7 @@ def test_a_collector_that_was_off_stays_off():
         gc.enable()
 
 
-def test_preferring_latency_freezes_what_exists():
+def test_prefer_latency_freezes_existing_objects():
     thresholds, interval = gc.get_threshold(), sys.getswitchinterval()
     try:
         gc_tuning.prefer_latency()
@@ -56,7 +56,7 @@ def test_preferring_latency_freezes_what_exists():
         sys.setswitchinterval(interval)
 
 
-def test_freezing_keeps_what_was_made_out_of_later_collections():
+def test_frozen_objects_are_excluded_from_later_collections():
     made = []
     try:
         before = gc.get_freeze_count()

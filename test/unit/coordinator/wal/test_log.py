@@ -45,7 +45,7 @@ def test_an_empty_log(disk):
     assert open_log(disk).last_index == 0
 
 
-def test_what_was_appended_is_read_back_now_and_after_a_restart(disk):
+def test_appended_entries_are_readable_before_and_after_a_restart(disk):
     log = open_log(disk, segment_bytes=300)
     written = entries(1, 30) + entries(31, 40, term=7)
     for start in range(0, 40, 4):
@@ -186,7 +186,7 @@ def test_a_full_disk_that_removes_nothing_is_opened_all_the_same(disk, monkeypat
     assert everything(open_log(disk, segment_bytes=200)) == entries(1, 8)
 
 
-def test_reset_goes_on_behind_a_snapshot(disk):
+def test_reset_continues_after_a_snapshot(disk):
     log = open_log(disk, segment_bytes=200)
     log.append(entries(1, 9), hard_state=HardState(5, "c1"))
     log.reset(1000, 4)
@@ -198,7 +198,7 @@ def test_reset_goes_on_behind_a_snapshot(disk):
     assert again.hard_state == HardState(5, "c1")
 
 
-def test_what_a_reset_left_of_the_old_log_is_void_whatever_is_missing_of_it(disk):
+def test_segments_left_by_a_reset_are_ignored_even_if_incomplete(disk):
     log = open_log(disk, segment_bytes=200)
     for i in range(1, 21):
         log.append(entries(i, i))
@@ -392,7 +392,7 @@ def test_a_failed_sync_ends_the_log_for_this_process(disk):
     assert everything(open_log(disk)) == entries(1, 3)
 
 
-def test_another_write_error_is_as_final(disk, monkeypatch):
+def test_other_write_errors_are_fatal_too(disk, monkeypatch):
     log = open_log(disk)
 
     def broken(*_):
@@ -476,7 +476,7 @@ def test_compaction_keeps_every_entry_behind_its_index():
         assert log.first_index <= to_index + 1
 
 
-def test_what_a_killed_process_left_unsynced_is_made_durable_before_it_is_served():
+def test_unsynced_entries_of_a_killed_process_are_synced_before_they_are_served():
     for seed in range(10):
         disk = SimDisk(seed)
         log = open_log(disk)

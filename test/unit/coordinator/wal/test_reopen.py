@@ -25,7 +25,7 @@ def entries(log: Log) -> list[bytes]:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_what_a_failed_sync_lost_is_written_anew(seed: int) -> None:
+def test_data_lost_by_a_failed_sync_is_rewritten(seed: int) -> None:
     """fsyncgate: the system's cache shows what is not on the disk, and the next sync says that all is well."""
     disk = SimDisk(seed)
     log = opened(disk)
@@ -44,7 +44,7 @@ def test_what_a_failed_sync_lost_is_written_anew(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_the_power_may_go_while_it_is_written_anew(seed: int) -> None:
+def test_power_loss_during_the_rewrite_is_safe(seed: int) -> None:
     disk = SimDisk(seed)
     log = opened(disk)
     for index in range(1, 6):

@@ -24,7 +24,7 @@ def test_a_new_disk_is_trusted_after_some_fast_syncs() -> None:
     assert pace.quick
 
 
-def test_interrupted_syncs_among_fast_ones_say_nothing() -> None:
+def test_interrupted_syncs_among_fast_ones_are_ignored() -> None:
     assert after(0.01, 0.0001, 0.02, 0.0001, 0.004).quick
 
 

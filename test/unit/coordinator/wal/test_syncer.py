@@ -65,7 +65,7 @@ async def member(tmp_path: Path) -> AsyncIterator[Member]:
     assert not member.thread.is_alive()
 
 
-async def test_what_comes_during_a_sync_is_durable_only_with_the_next_one(member: Member) -> None:
+async def test_write_during_a_sync_is_durable_only_after_the_next_one(member: Member) -> None:
     for index in range(FIRST, FIRST + 3):
         member.write(index)
     assert member.told.empty()
@@ -88,7 +88,7 @@ async def test_a_sync_that_the_system_refuses_acknowledges_nothing_and_ends_the_
         member.wal.sync()
 
 
-async def test_the_end_waits_for_the_sync_under_way(member: Member) -> None:
+async def test_close_waits_for_the_sync_in_progress(member: Member) -> None:
     member.write(FIRST)
     member.writer.stop()
     await member.writer.close()

@@ -61,7 +61,7 @@ def test_where_clocks_change(zone, expression, after, until, expected):
 
 
 @pytest.mark.parametrize(("zone", "expression", "after", "until", "expected"), [*FIXED, *ELAPSED])
-def test_one_after_the_other_is_the_same_as_all_at_once(zone, expression, after, until, expected):
+def test_next_due_agrees_with_due_between(zone, expression, after, until, expected):
     """From every second in between, too: who asks, and when, changes nothing."""
     schedule, at, end = Schedule(expression, zone), ms(after, zone), ms(until, zone)
     found = []
@@ -126,21 +126,21 @@ def test_expressions(expression, expected):
         ("99999999999 * * * *", "is not a valid minute"),
     ],
 )
-def test_what_is_wrong_and_where(expression, part):
+def test_invalid_expression_names_the_problem_and_field(expression, part):
     found = cron.problem(expression)
     assert found is not None
     assert part in found.message
     assert found.remedy
 
 
-def test_a_long_outage_costs_no_more_than_what_is_asked_for():
+def test_work_after_a_long_outage_is_bounded_by_the_limit():
     newest = cron.due_between(Schedule("* * * * *", BERLIN), 0, ms("2026-06-01T00:00"), 100)
     assert len(newest) == 100
     assert newest[-1] == ms("2026-06-01T00:00")
     assert newest[0] == newest[-1] - 99 * 60_000
 
 
-def test_nothing_is_due_when_time_stands_still_or_runs_back():
+def test_nothing_is_due_unless_time_advances():
     schedule, at = Schedule("* * * * *"), ms("2026-06-01T00:00")
     assert cron.due_between(schedule, at, at, 5) == ()
     assert cron.due_between(schedule, at, at - 3_600_000, 5) == ()
@@ -156,7 +156,7 @@ def test_the_zones_are_those_of_the_package():
             cron.next_due(Schedule("0 12 * * *", name), 0)
 
 
-def test_far_away_is_never():
+def test_distant_due_time_counts_as_never():
     schedule = Schedule("0 0 1 1 *", BERLIN)
     assert cron.next_due(schedule, 2**62) is None
     assert cron.next_due(schedule, -1) is None

@@ -95,7 +95,7 @@ def test_defaults():
     assert filled.schedule is None
 
 
-def test_other_workloads_are_filled_in_as_ever():
+def test_other_workload_types_keep_their_defaults():
     filled = defaults.spec_of(SERVICE)
     assert (filled.schedule, filled.completion) == (None, None)
     assert filled.rollout == defaults.ROLLOUT
@@ -180,7 +180,7 @@ def test_a_run_without_retries_fails_with_its_first_failure():
     assert (run.reason, run.failed, len(starts)) == ("BackoffLimitExceeded", 1, 1)
 
 
-def test_who_does_not_know_runs_without_retries_gets_none():
+def test_run_without_retries_requires_its_schema():
     once = replace(JOB, restart_policy=RestartPolicy(max_retries=NO_RETRIES))
     metadata = Metadata("once", "default")
     assert schema_of(PutWorkload(metadata, defaults.spec_of(JOB))) < schema_of(PutWorkload(metadata, once)) == 11

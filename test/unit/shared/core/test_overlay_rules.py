@@ -43,7 +43,7 @@ NOW = 1000.0
         ({"carried_at": NOW - 300, "asked_at": NOW - 15}, SessionAction.END_LOST),
     ],
 )
-def test_what_a_session_needs(changes, needs):
+def test_session_maintenance_action(changes, needs):
     session = Condition(**{"begun_by": "a", "since": 0.0, "carried_at": NOW, "sent_at": NOW, **changes})
     assert paths.care(session, now=NOW, here="a") is needs
 
@@ -76,7 +76,7 @@ def ip_packet(payload=b"", *, protocol=17, fragment=0):
 
 
 @given(st.binary(max_size=1300))
-def test_a_sender_is_told_that_there_is_no_way(payload):
+def test_sender_gets_icmp_unreachable(payload):
     answer = packets.unreachable(ip_packet(payload))
     assert packets.addresses(answer) == (b"\x0a\xa0\x01\x09", b"\x0a\xa0\x00\x09")
     assert answer[9] == 1
@@ -93,7 +93,7 @@ def ipv6_packet(payload=b"", *, protocol=17, source="10.160.0.9"):
     return struct.pack("!IHBB", 6 << 28, len(payload), protocol, 64) + ends + payload
 
 
-def test_each_address_has_one_of_ipv6_beside_it():
+def test_each_address_has_an_embedded_ipv6_address():
     assert IPV6.network.is_private
     assert IPv6Address(IPV6.of("10.160.1.9")) in IPV6.network
     assert IPv6Network(IPV6.of("10.160.1.0/24")).num_addresses == 256
@@ -103,7 +103,7 @@ def test_each_address_has_one_of_ipv6_beside_it():
 
 
 @given(st.binary(max_size=1300))
-def test_a_sender_of_ipv6_is_told_that_there_is_no_way(payload):
+def test_ipv6_sender_gets_icmp_unreachable(payload):
     packet = ipv6_packet(payload)
     assert packets.addresses(packet, IPV6) == (b"\x0a\xa0\x00\x09", b"\x0a\xa0\x01\x09")
     assert packets.addresses(packet) is None
@@ -117,7 +117,7 @@ def test_a_sender_of_ipv6_is_told_that_there_is_no_way(payload):
     assert packets.unreachable(answer, IPV6) == b""
 
 
-def test_what_a_router_says_of_a_port():
+def test_nat_pmp_port_mapping_responses():
     assert natpmp.asks_port(8445, lifetime_s=7200).hex() == "0001000020fd20fd00001c20"
     opened = bytes.fromhex("0081000000000010 20fd c350 00001c20")
     assert natpmp.read_port(opened, 8445) == natpmp.PortMapping(50000, 7200)

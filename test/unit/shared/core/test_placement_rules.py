@@ -27,7 +27,7 @@ def found(**placement):
         },
     ],
 )
-def test_what_is_well_formed(placement):
+def test_valid_placements(placement):
     assert found(**placement) == []
 
 
@@ -82,7 +82,7 @@ def test_each_mistake_names_its_path(placement, path, message):
     assert found(**placement) == [(f"spec.placement.{path}", message)]
 
 
-def test_a_term_is_about_the_node_unless_it_says_otherwise():
+def test_topology_key_defaults_to_node():
     spec = service(placement=Placement(affinity=(Affinity("db"), Affinity("db", topology_key="zone"))))
     _, filled = defaults.apply(Metadata("web"), spec)
     assert [term.topology_key for term in filled.placement.affinity] == ["node", "zone"]

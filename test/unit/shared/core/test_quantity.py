@@ -75,7 +75,7 @@ def test_refuses(parse: Callable[[str], int], text: str, message: str) -> None:
 
 @pytest.mark.parametrize(("parse", "write"), PAIRS)
 @given(value=st.integers(0, 2**63 - 1) | st.integers(0, 10**7))
-def test_what_is_written_reads_back(parse: Callable[[str], int], write: Callable[[int], str], value: int) -> None:
+def test_formatted_quantity_round_trips(parse: Callable[[str], int], write: Callable[[int], str], value: int) -> None:
     assert parse(write(value)) == value
 
 

@@ -12,14 +12,14 @@ class Thing:
     __hash__ = None
 
 
-def test_each_object_is_asked_about_once():
+def test_each_object_is_computed_once():
     asked = []
     answers = remembered(lambda thing: asked.append(thing) or len(asked))
     first, second = Thing(), Thing()
     assert [answers(first), answers(second), answers(first), answers(second)] == [1, 2, 1, 2]
 
 
-def test_objects_that_are_gone_leave_no_answers_to_those_that_come_after():
+def test_freed_objects_leave_no_stale_results():
     """The identity of an object that is gone may be that of the next one."""
     answers = remembered(lambda number: number[0])
     assert [answers([number]) for number in range(5 * KEPT)] == list(range(5 * KEPT))

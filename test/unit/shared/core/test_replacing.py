@@ -82,6 +82,6 @@ def test_names_of_fields_and_other_kinds_of_classes_make_no_difference():
         replace(3, nonsense=1)
 
 
-def test_fields_may_have_the_names_of_what_the_generated_code_uses():
+def test_field_names_do_not_collide_with_generated_code():
     assert replace(Named(), value=1) == Named(1)
     assert replace(Named(), made="y", KEEP=2) == Named(0, "y", 2)

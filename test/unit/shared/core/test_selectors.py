@@ -47,7 +47,7 @@ def test_matches(text: str, expected: bool) -> None:
     "text",
     ["=", "a=b,", ",a", "a=b c", "a in b", "a in (b", "a in", "(a)", "a=b=c", "!", "-a=b", "a=-b", "a/=b", "a" * 5000],
 )
-def test_refuses_what_it_cannot_read(text: str) -> None:
+def test_invalid_selector_is_refused(text: str) -> None:
     with pytest.raises(InvalidArgument) as refused:
         selectors.parse(text)
     assert refused.value.reason == "BadSelector"
@@ -72,7 +72,7 @@ def test_written_back_it_reads_the_same(text: str) -> None:
     ],
     ids=["terms", "values", "text", "spaces", "words"],
 )
-def test_what_would_cost_too_much_is_refused_at_once(text: str) -> None:
+def test_oversized_selector_is_refused_at_once(text: str) -> None:
     with pytest.raises(InvalidArgument):
         selectors.parse(text)
 

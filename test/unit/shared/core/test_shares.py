@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from cloudless.core import shares
 
 
-def test_each_namespace_gets_most_of_what_the_earlier_ones_left():
+def test_each_namespace_gets_most_of_the_remaining_pool():
     held = []
     for _ in range(4):
         held.append(shares.room(1024, used=sum(held), own=0))
@@ -15,7 +15,7 @@ def test_each_namespace_gets_most_of_what_the_earlier_ones_left():
 
 
 @given(st.integers(1, 200), st.integers(0, 250))
-def test_room_is_the_same_in_one_piece_and_in_many_and_never_overfills_the_pool(pool, others):
+def test_share_is_independent_of_request_size_and_never_exceeds_the_pool(pool, others):
     own = 0
     while shares.room(pool, used=others + own, own=own):
         own += 1

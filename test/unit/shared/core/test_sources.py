@@ -38,7 +38,7 @@ def test_the_sources_that_all_containers_and_classes_have_in_common(wanted, expe
     assert bool(violations(wanted)) == (not expected)
 
 
-def test_a_container_narrowed_to_one_source_keeps_what_goes_with_it():
+def test_container_narrowed_to_one_source_keeps_that_sources_fields():
     container = Container(name="c", **IMAGE, **MODULE, **PROCESS, command=("run",), args=("-v",))
     for source, command, args in (
         (Source.IMAGE, ("run",), ("-v",)),

@@ -54,7 +54,7 @@ def test_hooks_before_the_request_to_stop(hook: PreStop) -> None:
     assert paths(stopping(hook)) == []
 
 
-def test_the_least_workload_is_well_formed() -> None:
+def test_minimal_workload_is_valid() -> None:
     assert paths() == []
 
 
@@ -130,7 +130,7 @@ def test_a_workload_scaled_to_nothing_may_keep_its_rollout() -> None:
 
 
 @pytest.mark.parametrize(("replicas", "possible"), [(0, True), (1, False), (2, True), (3, True)])
-def test_a_workload_is_scaled_to_what_its_spec_allows(replicas, possible):
+def test_scale_is_validated_against_the_spec(replicas, possible):
     spec = replace(SPEC, replicas=3, rollout=Rollout(min_available=2))
     assert (validation.validate_scale(spec, replicas) == ()) is possible
     assert (paths(replace(spec, replicas=replicas)) == []) is possible
@@ -198,7 +198,7 @@ def test_values_of_labels(text: str, valid: bool) -> None:
     assert is_label_value(text) is valid
 
 
-def test_names_and_keys_that_come_again_are_judged_alike() -> None:
+def test_repeated_names_and_keys_get_the_same_result() -> None:
     texts = [f"web-{number}" for number in range(5000)]  # more than are remembered
     assert all(is_dns_label(text) and is_label_key(text) for text in (*texts, *texts))
     for _ in range(2):

@@ -315,7 +315,7 @@ def test_reliability_refresh_is_staggered_after_six_hours():
         (ReplicaPhase.PREPARING, ReplicaPhase.STARTING, False),
     ],
 )
-def test_what_counts_as_a_failed_start(was, phase, counts):
+def test_failed_start_classification(was, phase, counts):
     assert node_health.failed_to_start(ReplicaStatus(phase=was), ReplicaStatus(phase=phase)) is counts
 
 

@@ -51,7 +51,7 @@ def drain(fabric):
         ({"min_available": "2"}, 2),
     ],
 )
-def test_a_drain_without_room_stops_what_the_budget_allows_across_workloads(amount, required):
+def test_drain_without_capacity_respects_the_budget_across_workloads(amount, required):
     fabric = fabric_with(counts=(3, 4), **amount)
     assert (status(fabric).expected, status(fabric).allowed) == (7, 7 - required)
     drain(fabric)
@@ -63,7 +63,7 @@ def test_a_drain_without_room_stops_what_the_budget_allows_across_workloads(amou
 
 
 @pytest.mark.parametrize("strategy", [RolloutStrategy.ROLLING_UPDATE, RolloutStrategy.RECREATE])
-def test_a_drain_with_room_finishes_and_never_breaks_the_budget(strategy):
+def test_drain_with_capacity_finishes_within_the_budget(strategy):
     fabric = fabric_with(rollout=Rollout(strategy), max_unavailable="1")
     fabric.join("b")
     seen, copies = [], []

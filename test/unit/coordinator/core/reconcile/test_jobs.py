@@ -182,7 +182,7 @@ def test_parallelism_changes_in_place(fabric):
     assert (fabric.story(), len(fabric.active())) == ([(1, "Running")], 2)
 
 
-def test_a_run_waits_for_room(fabric):
+def test_run_waits_for_capacity(fabric):
     put(fabric, cpu_millis=9_000)
     assert fabric.story() == [(1, "Running")]
     (pending,) = fabric.replicas("work")

@@ -116,7 +116,7 @@ def test_a_node_that_joins_gets_its_share_and_the_old_one_stops_last(crowded):
     assert events[::-1].index("replica.ready") > events[::-1].index("scheduling.reschedule")
 
 
-def test_the_decision_and_the_event_say_what_is_better(crowded):
+def test_decision_and_event_explain_the_move(crowded):
     goes, comes = crowded.until_moving()
     stored = comes.placement
     assert [shown.node_id for shown in stored.candidates] == ["b", "a"]
@@ -482,7 +482,7 @@ def test_a_successor_that_does_not_become_ready_is_given_up(crowded):
 
 
 @pytest.mark.parametrize("state", [NodeState.UNREACHABLE, NodeState.LOST])
-def test_a_successor_whose_node_goes_away_leaves_things_as_they_were(crowded, state):
+def test_losing_the_successors_node_keeps_the_old_replica(crowded, state):
     goes, _ = crowded.until_moving()
     crowded.fabric.apply(c.ReportNode("b", state))
     crowded.fabric.settle()
@@ -604,6 +604,6 @@ def test_move_to_a_node_cordoned_since_the_plan_is_ignored(crowded):
 
 
 @pytest.mark.parametrize(("word", "valid"), [("true", True), ("false", True), ("yes", False), ("", False)])
-def test_the_annotation_says_true_or_false(word, valid):
+def test_annotation_must_be_true_or_false(word, valid):
     found = validate_metadata(Metadata("web", NAMESPACE, annotations={REBALANCE: word}))
     assert not found if valid else [v.path for v in found] == [f"metadata.annotations.{REBALANCE}"]

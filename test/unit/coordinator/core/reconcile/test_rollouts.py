@@ -590,7 +590,7 @@ def test_a_replica_that_is_ready_between_crashes_replaces_no_healthy_one():
     assert web.phase is RolloutPhase.FAILED
 
 
-def test_a_rollout_goes_on_once_a_restarted_replica_stays_ready():
+def test_rollout_continues_once_a_restarted_replica_stays_ready():
     web = with_a_new_replica_that_crashed()
     report(web, 2, ReplicaPhase.READY, restarts=1)
     web.advance(10_000)
@@ -736,7 +736,7 @@ def test_owner_eviction_moves_replicas_or_stops_them_down_to_min_available(room,
 # -- what people see --------------------------------------------------------------------------------------
 
 
-def test_the_status_says_how_the_rollout_stands():
+def test_status_reports_rollout_progress():
     web = Web(canary((50, MANUAL)))
     assert workload_view(web.fabric.state, web.record).status.message == ""
     web.put("web:2")
@@ -746,7 +746,7 @@ def test_the_status_says_how_the_rollout_stands():
     assert workload_view(web.fabric.state, web.record).status.message == "paused by `rollout pause`"
 
 
-def test_a_drain_without_room_elsewhere_says_so():
+def test_drain_without_capacity_elsewhere_is_reported():
     fabric = Fabric()
     fabric.join("a")
     fabric.put("web", service(rollout=Rollout(ROLLING, 1, 0, 1)))
@@ -796,7 +796,7 @@ def test_a_small_difference_preempts_nothing(priority):
     assert len(fabric.ready("low")) == 4
 
 
-def test_a_system_workload_makes_room_on_each_of_its_nodes():
+def test_system_workload_preempts_on_each_of_its_nodes():
     fabric = crowded()
     fabric.put("web", service(kind=WorkloadType.SYSTEM))
     fabric.settle()

@@ -107,7 +107,7 @@ def test_unknown_and_deleted_workloads_need_no_plan():
     assert plan(fabric) == type(plan(fabric))()
 
 
-def test_pending_replicas_wait_without_noise_until_there_is_room():
+def test_pending_replicas_cause_no_writes_until_there_is_capacity():
     fabric = fabric_of("a", cpu_millis=250)
     fabric.put("web", service(replicas=4))
     fabric.settle()
@@ -124,7 +124,7 @@ def test_pending_replicas_wait_without_noise_until_there_is_room():
     assert {r.id for r in pending} <= {r.id for r in fabric.ready("web")}
 
 
-def test_room_that_another_workload_frees_is_used():
+def test_capacity_freed_by_another_workload_is_used():
     fabric = fabric_of("a", cpu_millis=200)
     fabric.put("other", service(replicas=2))
     fabric.settle()
@@ -258,7 +258,7 @@ def test_a_lost_node_is_replaced_at_once_and_tidied_up_when_it_returns(away):
     assert len(away.replicas("web")) == 3
 
 
-def test_deleting_a_workload_on_a_lost_node_comes_to_an_end(away):
+def test_deletion_of_a_workload_on_a_lost_node_completes(away):
     away.apply(c.DeleteWorkload(NAMESPACE, "web"))
     away.settle()
     assert KEY in away.state.workloads  # a may still be running it
@@ -289,7 +289,7 @@ def test_a_drain_moves_the_work_without_a_gap():
 
 
 @pytest.mark.parametrize(("min_available", "left"), [(2, 2), (1, 1), (0, 0)])
-def test_a_drain_without_room_elsewhere_respects_min_available(min_available, left):
+def test_drain_without_capacity_elsewhere_respects_min_available(min_available, left):
     fabric = fabric_of("a", "b", cpu_millis=200)
     fabric.put("web", service(replicas=2, rollout=Rollout(ROLLING, 1, 0, min_available)))
     fabric.put("other", service(replicas=2))
@@ -434,7 +434,7 @@ def test_a_restart_replaces_every_replica():
     assert not before & {r.id for r in fabric.replicas("web")}
 
 
-def test_a_rollout_goes_on_over_one_that_is_under_way():
+def test_new_rollout_supersedes_one_in_progress():
     fabric = fabric_of("a", "b")
     fabric.put("web", service(replicas=3))
     fabric.settle()

@@ -82,7 +82,7 @@ def test_system_replica_leaves_a_node_that_evicts_it(fabric, command):
     assert all(r.node_id for r in fabric.replicas("each"))
 
 
-def test_a_node_out_of_reach_is_waited_for_and_a_lost_one_given_up(fabric):
+def test_replica_waits_on_an_unreachable_node_and_is_marked_lost_on_a_lost_one(fabric):
     fabric.apply(c.ReportNode("a", NodeState.UNREACHABLE))
     fabric.advance(10**6)
     assert fabric.places("each") == ["a", "b", "c"]
@@ -141,7 +141,7 @@ def test_failures_back_off_on_the_same_node(fabric):
     assert {r.node_id: r.attempt for r in fabric.ready("each")} == {"a": 3, "b": 0, "c": 0}
 
 
-def test_failures_back_off_beside_a_node_without_room(fabric):
+def test_failures_back_off_while_another_node_is_full(fabric):
     """The pending replica has not failed, and does not stand in for the one that did."""
     fabric.join("a-small", info=device(cpu_millis=10))
     fabric.settle()

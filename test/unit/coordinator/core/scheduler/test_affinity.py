@@ -64,7 +64,7 @@ def test_affinity_without_a_matching_workload_is_explained(four):
     assert decision.rejections[0].reason == "affinity: a workload with app=web,tier=data is not in the same zone"
 
 
-def test_affinity_to_itself_lets_the_first_one_choose(four):
+def test_self_affinity_lets_the_first_replica_go_anywhere(four):
     together = Placement(affinity=(Affinity(topology_key="zone", required=True),), zones=("z2",))
     chosen = nodes_of(decide(four, together, 4))
     assert set(chosen) == {"c", "d"}
@@ -132,7 +132,7 @@ def test_preferred_anti_affinity_rejects_no_node_for_others(four):
 # -- spread -----------------------------------------------------------------------------------------------
 
 
-def test_a_required_spread_leaves_pending_what_would_break_it():
+def test_replicas_that_would_violate_a_required_spread_stay_pending():
     fabric = Fabric()
     fabric.join("a", zone="z1")
     fabric.join("b", zone="z2", info=device(cpu_millis=100))

@@ -334,7 +334,7 @@ def test_host_ports_are_not_shared_while_a_coordinator_would_not_understand_it()
     assert [d.node_id for d in decide(fabric, shared, 2)] == ["a", "a"]
 
 
-def test_host_ports_of_processes_are_for_one_alone_even_where_nodes_can_share():
+def test_host_ports_of_processes_are_never_shared():
     fabric = Fabric()
     fabric.join("a", info=sharing_device())
     process = with_container(PROCESS, ports=(ContainerPort("http", 80, Protocol.TCP, 8080),))

@@ -95,7 +95,7 @@ def test_utilization(used, own, wanted, expected):
     assert value == pytest.approx(expected)
 
 
-def test_utilization_counts_what_the_node_holds_of_the_workload_against_it():
+def test_utilization_penalizes_replicas_of_the_same_workload():
     """As the terms appear one after another on a node of 500m and much memory, for replicas of 50m."""
     ask, much = ResourceAmounts(50, 2**26), ResourceAmounts(cpu_millis=500, memory_bytes=24 * 2**30)
 
@@ -157,7 +157,7 @@ def test_a_larger_skew_packs_within_it(three):
     assert sorted(placed) == ["a", "a", "a", "b", "b", "c"]
 
 
-def test_spread_is_a_wish_that_yields_when_a_zone_is_full():
+def test_preferred_spread_yields_when_a_zone_is_full():
     fabric = Fabric()
     fabric.join("a")
     fabric.join("b", info=device(cpu_millis=100))
@@ -208,7 +208,7 @@ def test_the_steadier_node_wins():
     assert decide(fabric, service(), now_ms=fabric.now_ms)[0].node_id == "b"
 
 
-def test_a_node_to_be_avoided_is_avoided_while_there_is_another(three):
+def test_prefer_no_schedule_taint_is_avoided_while_there_is_another_node(three):
     taint = Taint("old", "", TaintEffect.PREFER_NO_SCHEDULE)
     three.apply(c.UpdateNode("a", set_taints=(taint,)))
     assert decide(three, service())[0].node_id == "b"

@@ -101,7 +101,7 @@ def test_each_ordinal_follows_its_own_volume():
     assert [decide(state, record, ordinal=ordinal).node_id for ordinal in (0, 1)] == ["a", "b"]
 
 
-def test_preemption_makes_room_on_the_volumes_node_only():
+def test_preemption_is_limited_to_the_volumes_node():
     fabric = fabric_of(a={}, b={})
     fabric.put("filler", replace(service(replicas=2, cpu_millis=4000), priority=0))
     fabric.settle()

@@ -38,13 +38,13 @@ def test_a_fragment_is_the_sum_of_requests_and_of_limits_where_nothing_is_reques
     assert resources.fragment_of(spec) == ResourceAmounts(300, 30, 7, 3, pids=5)
 
 
-def test_sums_stop_where_the_log_can_no_longer_hold_them():
+def test_sums_saturate_at_the_largest_log_integer():
     huge = ResourceAmounts(2**63 - 1, 1)
     assert resources.plus(huge, huge) == ResourceAmounts(2**63 - 1, 2)
     assert resources.minus(resources.plus(huge, huge), huge) is None
 
 
-def test_only_what_replicas_run_is_part_of_the_template():
+def test_template_omits_fields_that_replicas_do_not_run():
     spec = service(replicas=3)
     assert resources.template_of(spec) == resources.template_of(service(replicas=5, rollout=Rollout(max_surge=4)))
     assert resources.template_of(spec) != resources.template_of(service(replicas=3, image="web:2"))

@@ -90,7 +90,7 @@ def test_a_repeated_admission_changes_nothing() -> None:
         (dataclasses.replace(enroll("c2"), version="1" * 65), ("invalid_argument", "BadCoordinator")),
     ],
 )
-def test_who_is_not_admitted(command: c.EnrollCoordinator, expected: tuple[str, str]) -> None:
+def test_refused_enrolments(command: c.EnrollCoordinator, expected: tuple[str, str]) -> None:
     fabric = Fabric()
     fabric.apply(announce("c1"))
     for name in ("c2", "c3", "gone", "joined"):
@@ -131,7 +131,7 @@ def test_no_node_enrols_with_a_coordinators_token() -> None:
         ({"coordinator_id": "gone"}, ("conflict", "CoordinatorIdUsed")),
     ],
 )
-def test_tokens_of_coordinators_that_are_not_made(fields: dict[str, Any], expected: tuple[str, str]) -> None:
+def test_invalid_coordinator_tokens_are_refused(fields: dict[str, Any], expected: tuple[str, str]) -> None:
     fabric = Fabric()
     fabric.apply(announce("c1"))
     fabric.apply(announce("gone"))
@@ -156,7 +156,7 @@ def test_an_announcement_creates_updates_or_changes_nothing() -> None:
     assert (quiet.result.changed, types(quiet)) == ("updated", [])
 
 
-def test_an_announcement_keeps_what_the_admission_said() -> None:
+def test_announcement_keeps_the_enrolment_fields() -> None:
     fabric = Fabric()
     token(fabric, "c2")
     fabric.apply(enroll("c2"))
@@ -246,7 +246,7 @@ def test_events_that_are_not_recorded(command: c.RecordEvent, reason: str) -> No
     assert refusal(Fabric().apply(command)) == ("invalid_argument", reason)
 
 
-def test_a_state_without_coordinators_is_written_as_the_schema_before_wrote_it() -> None:
+def test_state_without_coordinators_keeps_the_previous_snapshot_format() -> None:
     fabric = Fabric()
     fabric.join("n1")
     assert snapshot.encode(fabric.state, index=1, term=1)[:2] == b"\x08\x01"
@@ -284,7 +284,7 @@ def removed(state: State, name: str) -> State:
         (fabric_of(c1=3, c2=3), 2, 3, 2),
     ],
 )
-def test_what_all_understand(state: State, known: int, level: int, schema: int) -> None:
+def test_level_is_the_schema_that_all_members_support(state: State, known: int, level: int, schema: int) -> None:
     assert versions.level(state) == level
     assert versions.schema_of_all(state, known=known) == schema
     assert (held_back(EVENT, state, known=known) is None) is (schema >= 2)
@@ -295,7 +295,7 @@ def held_back(command: c.Command, state: State, **known: int) -> FailedPrecondit
     return versions.refusal(command, state, needed=schema_of(command), **known)
 
 
-def test_the_refusal_names_who_is_behind() -> None:
+def test_refusal_names_the_outdated_coordinator() -> None:
     refused = held_back(EVENT, fabric_of(c1=2, c2=1, c3=1))
     assert refused is not None
     assert refused.reason == "UpgradeNotFinished"
@@ -306,7 +306,7 @@ def test_the_refusal_names_who_is_behind() -> None:
     assert "this coordinator" in own.message
 
 
-def test_what_the_gate_stands_on_is_never_held_back() -> None:
+def test_foundation_commands_are_never_held_back() -> None:
     state = fabric_of(c1=1, c2=1)
     made = c.CreateToken(JoinToken("j", coordinator_id="c3", max_uses=1))
     for command in (announce("c1"), enroll("c3"), c.RemoveCoordinator("c2"), made):
@@ -364,7 +364,7 @@ def test_an_upgrade_one_member_after_the_other() -> None:
     assert back.result.reason == "CoordinatorTooOld", "its log holds what that version does not understand"
 
 
-def test_without_the_gate_members_would_part() -> None:
+def test_members_diverge_without_the_version_gate() -> None:
     new, old = Member("c1", 2), Member("c2", 1)
     for member in (old, new):
         commit([new, old], member.entry(member.announcement()))
@@ -375,7 +375,7 @@ def test_without_the_gate_members_would_part() -> None:
     assert snapshot.state_hash(new.state) != snapshot.state_hash(old.state)
 
 
-def test_who_is_older_than_the_log_is_told_so() -> None:
+def test_coordinator_older_than_the_log_is_refused() -> None:
     assert versions.too_old(fabric_of(c1=2, c2=1), "c2", schema=1) is None
     assert versions.too_old(fabric_of(), "c1", schema=1) is None
     refused = versions.too_old(fabric_of(c1=2, c2=2), "c2", schema=1)

@@ -47,7 +47,7 @@ class Log:
         return self.state.workloads["default", "web"].generation
 
 
-def test_a_repeat_whose_answer_is_forgotten_is_refused_and_not_done_again() -> None:
+def test_retry_with_an_evicted_result_is_refused() -> None:
     log = Log()
     sent_at = log.index
     assert log.apply(RESTART, "once").accepted
@@ -61,7 +61,7 @@ def test_a_repeat_whose_answer_is_forgotten_is_refused_and_not_done_again() -> N
     assert log.generation == 2
 
 
-def test_a_repeat_that_was_never_done_is_done_while_its_answer_would_be_remembered() -> None:
+def test_unapplied_retry_is_applied_within_the_cache_horizon() -> None:
     log = Log()
     log.others(7)
     assert log.state.answers_since == log.index - 2
@@ -76,7 +76,7 @@ def test_nothing_is_refused_before_anything_was_forgotten() -> None:
 
 
 @pytest.mark.parametrize("schema", [schemas.REPEATS_SCHEMA - 1, schemas.REPEATS_SCHEMA])
-def test_a_plan_takes_nobodys_place_once_every_member_knows_of_that(schema: int) -> None:
+def test_plan_results_are_not_cached_once_all_members_support_that(schema: int) -> None:
     log = Log()
     log.apply(c.AnnounceCoordinator("c1", "1", schema), "announced")
     assert log.apply(RESTART, "once").accepted
@@ -85,7 +85,7 @@ def test_a_plan_takes_nobodys_place_once_every_member_knows_of_that(schema: int)
     assert ("once" in log.state.results) is (schema == schemas.REPEATS_SCHEMA)
 
 
-def test_only_software_that_knows_of_it_reads_since_when_a_request_may_be_there() -> None:
+def test_since_index_requires_its_schema() -> None:
     entry = log_entry.Entry(schemas.REPEATS_SCHEMA, "r", 1, "a", c.NoOp(), since_index=5)
     data = log_entry.encode(entry)
     assert log_entry.decode(data) == entry
@@ -101,7 +101,7 @@ def test_only_software_that_knows_of_it_reads_since_when_a_request_may_be_there(
 # -- how far the log was ----------------------------------------------------------------------------------
 
 
-def test_a_request_stands_behind_what_was_there_when_it_was_sent() -> None:
+def test_request_index_is_after_the_entries_that_preceded_its_send_time() -> None:
     reached = IndexTimeline()
     assert reached.since(100.0) == 1
     for index in range(1, 101):
@@ -115,7 +115,7 @@ PAUSES_S = st.integers(0, 2048).map(lambda number: number / 1024)  # which add u
 
 
 @given(st.lists(st.tuples(PAUSES_S, st.integers(0, 50), st.integers(0, 50)), min_size=1, max_size=40), st.data())
-def test_no_request_is_taken_for_newer_than_it_is(steps: list[tuple[float, int, int]], data: st.DataObject) -> None:
+def test_since_index_is_never_too_high(steps: list[tuple[float, int, int]], data: st.DataObject) -> None:
     """However far a coordinator is behind: of each step it knows how long it took, how many entries came into the log,
     and how many were applied here."""
     reached, now_s, length, applied = IndexTimeline(), 0.0, 0, 0
@@ -131,14 +131,14 @@ def test_no_request_is_taken_for_newer_than_it_is(steps: list[tuple[float, int, 
     assert 1 <= reached.since(sent_s + TRANSIT_S) <= earliest
 
 
-def test_the_last_entry_before_a_silence_counts() -> None:
+def test_last_entry_before_an_idle_period_counts() -> None:
     reached = IndexTimeline()
     for index in range(1, 9):
         reached.note(index, index / 100)
     assert reached.since(60) == 9
 
 
-def test_a_coordinator_that_has_just_started_goes_by_the_stamps_of_events() -> None:
+def test_restarted_coordinator_uses_event_timestamps() -> None:
     def since(*times_ms: int, ago_s: float) -> int:
         events = [Event(index=index, time_ms=at_ms) for index, at_ms in enumerate(times_ms, 1)]
         reached = IndexTimeline.by(reversed(events), now_ms=100_000, at_s=7.0)

@@ -74,7 +74,7 @@ def test_no_node_takes_a_network_that_is_not_the_fabrics(fabric):
     assert says(fabric, "a", "").refused == ""
 
 
-def test_a_subnet_of_the_operators_lies_in_the_fabrics_network_or_in_one_that_administrators_list(fabric):
+def test_configured_subnet_must_be_in_an_allowed_network(fabric):
     assert says(fabric, "a", "10.170.0.0/16").subnets == ("10.170.0.0/16",)
     assert says(fabric, "b", "10.88.7.0/24", own_subnets=("10.99.0.0/16", "10.88.0.0/16")).subnets == ("10.88.7.0/24",)
     assert says(fabric, "b", "10.88.7.0/24").subnets == ("10.88.7.0/24",), "a node keeps what it has"
@@ -97,7 +97,7 @@ def test_a_node_has_no_more_than_its_share_however_often_it_moves(fabric):
     assert says(fabric, "b", small[1], held=small).subnets == small[::-1]
 
 
-def test_a_coordinator_that_does_not_know_the_reason_is_not_told_it(fabric):
+def test_refusal_reason_is_omitted_for_an_older_coordinator(fabric):
     member = Coordinator("c1", schema=10)
     state = dataclasses.replace(fabric.state, coordinators=fabric.state.coordinators.set("c1", member))
     command = places.report(state, "a", NodeEndpoints(subnet="8.8.8.0/24"), replicas=REPLICAS, seen="")
@@ -113,7 +113,7 @@ def test_a_subnet_is_held_while_replicas_have_addresses_of_it(fabric):
     assert report(fabric, "c").subnets == ("10.160.0.0/24",)
 
 
-def test_a_fabric_that_is_full_says_what_to_do(fabric):
+def test_exhausted_subnet_pool_gives_a_remedy(fabric):
     report(fabric, "a", replicas="10.5.0.0/24")
     full = report(fabric, "b", replicas="10.5.0.0/24")
     assert full.subnets == ()
@@ -121,7 +121,7 @@ def test_a_fabric_that_is_full_says_what_to_do(fabric):
 
 
 @pytest.mark.parametrize("endpoint", ["", "host:1", "1.2.3.4", "1.2.3.4:0", "::1:1x", "1.2.3.4:99999", "[1.2.3.4:5"])
-def test_what_is_no_endpoint_is_refused(fabric, endpoint):
+def test_invalid_endpoint_is_refused(fabric, endpoint):
     assert refusal(fabric.apply(c.ReportNetwork("a", REPLICAS, endpoints=(endpoint,)))) == (
         "invalid_argument",
         "BadEndpoint",

@@ -94,7 +94,7 @@ def test_a_bad_token_is_refused(fabric, change, reason):
     assert refusal(fabric.apply(c.CreateToken(dataclasses.replace(TOKEN, **({"id": "n"} | change)))))[1] == reason
 
 
-def test_a_new_token_starts_unused_whatever_it_says(fabric):
+def test_new_token_always_starts_unused(fabric):
     fabric.apply(c.CreateToken(dataclasses.replace(TOKEN, id="n", uses=9, used_by=("x",), revoked=True)))
     token = fabric.state.tokens["n"]
     assert (token.uses, token.used_by, token.revoked, token.created_by) == (0, (), False, "user/test")
@@ -129,7 +129,7 @@ def test_a_device_states_labels_of_its_own(fabric):
     assert refusal(fabric.apply(c.ReportNode("edge-1", None, "", bad))) == ("invalid_argument", "BadLabel")
 
 
-def test_what_a_node_says_cannot_fill_the_memory_with_events(fabric):
+def test_event_texts_from_a_node_are_truncated(fabric):
     fabric.apply(ENROL)
     applied = fabric.apply(c.ReportNode("edge-1", NodeState.READY, "x" * 100_000))
     assert [len(event.description) for event in applied.events] == [1024]

@@ -72,7 +72,7 @@ def test_a_placement_reserves_its_fragment(fabric):
         (c.ReportNode("a", device=device(memory_bytes=63 * MIB)), "memory"),
     ],
 )
-def test_what_no_longer_fits_stays_pending_with_the_reason(fabric, prepare, filter_name):
+def test_placement_that_no_longer_fits_stays_pending_with_the_reason(fabric, prepare, filter_name):
     assert fabric.apply(prepare).result.accepted
     applied = fabric.apply(plan(planned("web-1", "a"), planned("web-2", "b")))
     assert applied.result.accepted
@@ -139,7 +139,7 @@ ABLE = Feature("containerd.shared-host-ports", available=True)
     ],
     ids=["able", "not able", "of something else", "processes"],
 )
-def test_replicas_of_one_workload_share_a_host_port_where_entry_and_node_say_so(feature, spec, placed):
+def test_host_port_is_shared_if_the_entry_and_the_node_allow_it(feature, spec, placed):
     fabric = Fabric()
     fabric.join("a", info=dataclasses.replace(device(), features=(feature,)))
     fabric.put("p", spec)
@@ -218,7 +218,7 @@ def test_an_available_replica_is_not_stopped_on_an_outdated_view(fabric):
 
 
 @pytest.mark.parametrize("known", [True, False])
-def test_what_became_ready_after_the_plan_was_stopped_as_what_serves_nobody(fabric, known):
+def test_replica_that_became_ready_after_the_plan_is_not_stopped_as_unready(fabric, known):
     """Such a stop is for the next plan to decide, and so are the placements that count on it; entries from before
     rollouts were remembered have the effect that they always had."""
     progress = RolloutProgress(generation=1, phase=RolloutPhase.PROGRESSING) if known else None
@@ -245,7 +245,7 @@ def test_a_node_that_went_away_after_the_plan_counts_as_well(fabric):
     assert fabric.apply(plan(stops=("web-2",), at=seen)).result.changed == "unchanged"
 
 
-def test_what_made_room_for_others_after_the_plan_counts_as_well(fabric):
+def test_preemption_after_the_plan_counts_as_lost_availability(fabric):
     """Two plans of the same moment: one takes a replica of the workload, the other was drawn up with it."""
     fabric.put("urgent", dataclasses.replace(service(), priority=90))
     fabric.apply(plan(planned("web-1", "a"), planned("web-2", "b")))
@@ -259,7 +259,7 @@ def test_what_made_room_for_others_after_the_plan_counts_as_well(fabric):
     assert fabric.apply(plan(stops=("web-2",), at=len(fabric.log))).result.changed == "updated"
 
 
-def test_what_a_workload_stopped_itself_counts_for_those_who_want_its_room(fabric):
+def test_stops_by_the_victims_own_plans_count_against_a_preemption(fabric):
     fabric.put("urgent", dataclasses.replace(service(), priority=90))
     fabric.apply(plan(planned("web-1", "a"), planned("web-2", "b")))
     for node, replica in (("a", "web-1"), ("b", "web-2")):
@@ -275,7 +275,7 @@ def test_what_a_workload_stopped_itself_counts_for_those_who_want_its_room(fabri
 
 @pytest.mark.parametrize("known", [True, False])
 @pytest.mark.parametrize("with_room", [True, False])
-def test_what_went_with_its_device_after_the_plan_counts_as_well(fabric, known, with_room):
+def test_replica_removed_with_its_device_after_the_plan_counts_as_lost_availability(fabric, known, with_room):
     """With the device, or with the room there: neither plans of the workload nor those who want its room may stop the
     replica that is left, once every coordinator goes by that."""
     schema = schemas.RECOUNTED_SCHEMA - (not known)
@@ -356,7 +356,7 @@ def test_reports_follow_the_lifecycle(fabric, before, after):
         assert applied.changes == ()
 
 
-def test_reports_of_others_and_of_nothing_are_ignored(fabric):
+def test_reports_on_foreign_or_unknown_replicas_are_ignored(fabric):
     fabric.apply(plan(planned("web-1", "a"), planned("web-2")))
     for node, replica, why in (
         ("b", "web-1", "belongs to node a"),
@@ -377,7 +377,7 @@ def test_a_repeated_report_changes_nothing(fabric):
     assert report(fabric, "a", "web-1", P.READY).changes == ()
 
 
-def test_restarts_and_readiness_are_told(fabric):
+def test_restarts_and_readiness_changes_emit_events(fabric):
     fabric.apply(plan(planned("web-1", "a")))
     told = []
     for phase, restarts in ((P.STARTING, 0), (P.READY, 0), (P.RUNNING, 0), (P.STARTING, 1), (P.FAILED, 1)):
@@ -387,7 +387,7 @@ def test_restarts_and_readiness_are_told(fabric):
     assert told == ["replica.ready", "replica.unready", "replica.restarted", "replica.failed"]
 
 
-def test_the_end_of_a_drain_is_told(fabric):
+def test_finished_drain_emits_an_event(fabric):
     fabric.apply(plan(planned("web-1", "a")))
     fabric.apply(c.UpdateNode("a", draining=True))
     fabric.apply(plan(stops=("web-1",)))

@@ -49,7 +49,7 @@ def test_create_then_put_again_changes_nothing(fabric):
         (dataclasses.replace(META, annotations={"a": "b"}), service(), 1),
     ],
 )
-def test_only_a_change_of_what_replicas_run_makes_a_generation(fabric, metadata, spec, generation):
+def test_only_a_template_change_creates_a_generation(fabric, metadata, spec, generation):
     fabric.put("web", service())
     applied = fabric.apply(c.PutWorkload(metadata, spec))
     assert applied.result.changed == "updated"
@@ -72,7 +72,7 @@ def test_expected_revision(fabric, exists, expected, accepted):
         assert refusal(applied) == ("conflict", "RevisionMismatch")
 
 
-def test_a_put_that_is_for_what_exists_makes_nothing(fabric):
+def test_update_only_put_creates_nothing(fabric):
     change = c.PutWorkload(META, service(image="web:2"), c.EXISTS)
     assert refusal(fabric.apply(change)) == ("not_found", "WorkloadUnknown")
     fabric.put("web", service())
@@ -96,11 +96,11 @@ def test_a_put_that_is_for_what_exists_makes_nothing(fabric):
         ),
     ],
 )
-def test_what_would_break_the_state_is_refused(fabric, metadata, spec, reason):
+def test_workload_that_would_break_an_invariant_is_refused(fabric, metadata, spec, reason):
     assert refusal(fabric.apply(c.PutWorkload(metadata, spec))) == ("invalid_argument", reason)
 
 
-def test_history_keeps_what_runs_and_the_newest(fabric):
+def test_history_keeps_running_and_recent_generations(fabric):
     fabric.join("a")
     fabric.put("web", service(image="web:1"))
     fabric.settle()
@@ -233,7 +233,7 @@ def test_a_refusal_is_remembered_too(fabric):
     assert KEY in fabric.state.workloads
 
 
-def test_only_so_many_answers_are_remembered_oldest_first():
+def test_result_cache_evicts_the_oldest_first():
     state = State.empty("t")
     state = dataclasses.replace(state, results=DedupCache(BoundedLog(3)))
     for n in range(5):
@@ -252,7 +252,7 @@ def test_garbage_is_refused_and_changes_nothing(fabric):
         assert applied.result.code == "invalid_argument"
 
 
-def test_a_bug_is_an_answer_in_production_and_an_exception_in_tests(fabric, monkeypatch):
+def test_bug_in_apply_is_a_refusal_unless_strict(fabric, monkeypatch):
     def broken(t, command):
         t.remove_tokens(["x"])  # KeyError after a write would be lost as well
         raise AssertionError

@@ -80,7 +80,7 @@ def test_a_deferred_peer_learns_that_its_entries_are_committed() -> None:
     assert (to, message.commit_index) == ("c", 2)
 
 
-def test_a_leader_whose_disk_is_the_slowest_defers_nobody() -> None:
+def test_leader_with_the_slowest_disk_defers_no_peer() -> None:
     leader = leader_of("abc")
     leader.auto_sync = False
     leader.feed(ev.Propose(1))

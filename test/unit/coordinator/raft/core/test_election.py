@@ -161,7 +161,7 @@ def test_a_refusal_with_a_higher_term_ends_a_candidacy() -> None:
     assert (member.state.role, member.state.term) == (Role.FOLLOWER, 8)
 
 
-def test_a_leader_without_a_majority_stands_down_and_answers_its_callers() -> None:
+def test_leader_without_a_majority_steps_down_and_answers_its_callers() -> None:
     leader = CoreMember("a").lead()
     leader.acknowledge("b", "c")
     leader.feed(ev.Read(1))

@@ -59,7 +59,7 @@ def test_an_entry_of_an_earlier_term_is_not_committed_by_counting() -> None:
     assert leader.state.commit_index == 3
 
 
-def test_a_leader_counts_itself_only_with_what_is_on_its_disk() -> None:
+def test_leader_counts_only_its_own_durable_entries() -> None:
     leader = CoreMember("a").lead()
     leader.acknowledge("b", "c")
     leader.effects.clear()
@@ -167,7 +167,7 @@ def test_malformed_entries_are_ignored(bad: tuple) -> None:
     assert terms(follower) == [1]
 
 
-def test_a_stale_leader_is_told_the_term() -> None:
+def test_stale_leader_learns_the_current_term() -> None:
     follower = CoreMember("b", term=5)
     answer = follower.receive("a", AppendEntries(4, 0, 0, 0, 3))
     assert answer == [("a", AppendResponse(5, False, 0, 3, 0))]
@@ -237,7 +237,7 @@ def test_unreachable_peer_is_probed_with_heartbeats() -> None:
     assert appends(sent) == [("b", 1, 4)]
 
 
-def test_idle_followers_hear_of_a_commit_at_once() -> None:
+def test_idle_followers_learn_of_a_commit_at_once() -> None:
     leader = CoreMember("a").lead()
     leader.acknowledge("b", "c")
     leader.feed(ev.Propose(1))

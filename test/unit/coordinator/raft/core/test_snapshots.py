@@ -28,7 +28,7 @@ def asked(leader: CoreMember) -> list[tuple[int, int]]:
     return [(e.index, e.offset) for e in leader.took(fx.SendSnapshot) if isinstance(e, fx.SendSnapshot)]
 
 
-def test_a_member_that_needs_what_was_compacted_gets_a_snapshot_and_then_entries() -> None:
+def test_member_behind_the_compacted_log_gets_a_snapshot_and_then_entries() -> None:
     leader = behind()
     assert asked(leader) == [(0, 0)]
     assert leader.state.progress["b"].mode is Mode.SNAPSHOT
@@ -220,7 +220,7 @@ def test_persist_of_a_log_replaced_by_a_snapshot_is_ignored() -> None:
     assert member.state.durable_index == 51
 
 
-def test_the_log_is_not_compacted_beyond_what_is_committed() -> None:
+def test_log_is_not_compacted_beyond_the_commit_index() -> None:
     member = receiver([1, 1, 2]).follow("a", 3, commit_index=2)
     member.feed(ev.Compacted(9, 8, 7))
     assert member.state.log.base_index == 0
