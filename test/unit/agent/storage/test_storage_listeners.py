@@ -74,7 +74,7 @@ def test_the_doctor_reports_damage_and_an_unusable_certificate(tmp_path):
     assert "1 chunk(s)" in texts
 
 
-async def test_a_device_without_the_libraries_says_so(tmp_path, monkeypatch):
+async def test_missing_libraries_are_reported(tmp_path, monkeypatch):
     monkeypatch.setattr(support, "missing", lambda: "blake3 is missing")
     launcher = StorageLauncher(AgentConfig(data_dir=tmp_path), boot_id="")
     assert [feature.available for feature in launcher.features(GIB)] == [False, False]

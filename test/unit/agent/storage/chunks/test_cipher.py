@@ -28,7 +28,7 @@ def test_chunks_and_shards_of_format_1_are_read(case):
 @pytest.mark.parametrize(
     "data", [b"x", NOISE, bytes(CHUNK_BYTES), NOISE[:500_000] + bytes(50_000) + NOISE[:490_000]], ids=len
 )
-def test_data_comes_back_and_never_exceeds_the_limit(data):
+def test_data_round_trips_within_the_size_limit(data):
     chunk = CIPHER.encrypt(data)
     assert CIPHER.decrypt(chunk, len(data)) == data
     assert len(chunk) <= STORED_BYTES_MAX

@@ -91,7 +91,7 @@ def now():
 
 @pytest.mark.parametrize("size", [0, 1, 4096, 4097, CHUNK_BYTES, CHUNK_BYTES + 1, 3 * CHUNK_BYTES])
 @on_virtual_time
-async def test_a_body_comes_back_and_only_a_small_one_is_inline(size):
+async def test_body_round_trips_and_only_a_small_one_is_inline(size):
     store = Store(5)
     blob = await store.write(DATA[:size], piece=2 * CHUNK_BYTES + 5 if size % 2 else 4000)
     assert (blob.size, await store.read(blob)) == (size, DATA[:size])
@@ -118,7 +118,7 @@ async def test_a_hanging_holder_delays_an_upload_once_and_is_not_recorded():
 
 
 @on_virtual_time
-async def test_other_holders_stand_in_for_those_that_fail_or_hang():
+async def test_failed_or_hanging_holders_are_replaced():
     store = Store(5)
     store.faults = {"n1": "hang", "n2": "hang", "n3": DiskFull("full")}
     blob = await store.write()
@@ -191,7 +191,7 @@ async def test_a_commit_adds_copies_when_holders_have_joined_since_the_write():
 
 
 @on_virtual_time
-async def test_a_read_passes_over_a_missing_copy_and_waits_once_for_a_hanging_holder():
+async def test_read_skips_a_missing_copy_and_waits_once_for_a_hanging_holder():
     store = Store()
     blob = await store.write()
     store.chunks["n1"].clear()

@@ -109,7 +109,7 @@ async def test_refusals_reach_the_client_with_their_cause(pair):
         await pair.client.put("h", NAME, DATA, 5)
 
 
-async def test_a_resting_holder_serves_reads_and_takes_nothing(pair):
+async def test_resting_holder_serves_reads_and_refuses_writes(pair):
     await pair.client.put("h", NAME, DATA, 5)
     pair.terms.resting = "OutsideHours"
     with pytest.raises(FailedPrecondition, match="OutsideHours"):
@@ -205,7 +205,7 @@ async def closed(reader: asyncio.StreamReader) -> None:
         assert await asyncio.wait_for(reader.read(), 60) == b""
 
 
-async def test_connections_without_a_handshake_are_limited_and_keep_nobody_out(pair, monkeypatch):
+async def test_pending_handshakes_are_limited_and_block_no_client(pair, monkeypatch):
     monkeypatch.setattr(tls_listener, "HANDSHAKES_MAX", 3)
     monkeypatch.setattr(tls_listener, "HANDSHAKE_TIMEOUT_S", 1000)
     address = pair.listener.getsockname()

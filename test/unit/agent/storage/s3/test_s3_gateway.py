@@ -303,7 +303,7 @@ async def test_an_endless_head_is_cut_off(client):
     assert await until_closed(reader) == b""
 
 
-async def test_idle_connections_make_way_for_new_ones(client, monkeypatch):
+async def test_idle_connections_are_evicted_for_new_ones(client, monkeypatch):
     monkeypatch.setattr(connections, "CONNECTIONS_MAX", 2)
     busy, writer = await client.begin("PUT", "/b/k", b"data", {"Expect": "100-continue"})
     await busy.readuntil(b"\r\n\r\n")
@@ -378,7 +378,7 @@ def selected(method: str, target: str, headers: dict[str, str]) -> str:
         return error.code
 
 
-def test_every_operation_of_the_api_model_is_itself_or_not_implemented():
+def test_every_api_operation_is_routed_correctly_or_not_implemented():
     model = Session().get_service_model("s3")
     same = {"GetBucketLifecycle", "PutBucketLifecycle", "ListDirectoryBuckets"}  # as another, on the wire
     supported = set()
@@ -410,7 +410,7 @@ def test_every_operation_of_the_api_model_is_itself_or_not_implemented():
         "x-amz-write-offset-bytes:0",
     ],
 )
-def test_a_header_that_asks_for_more_is_not_implemented(header):
+def test_unsupported_header_is_not_implemented(header):
     assert selected("PUT", "/b/k", dict([header.split(":", 1)])) == "NotImplemented"
 
 

@@ -70,7 +70,7 @@ def test_a_changed_request_is_refused(form):
     assert refusal(f"{target}&partNumber=3", headers) == "InvalidArgument"
 
 
-def test_time_is_that_of_the_fabric():
+def test_signature_time_is_checked_against_the_fabric_clock():
     check(*signed("header"), later_ms=10 * 60_000)
     for later_ms in (HOUR_MS, -HOUR_MS):
         assert refusal(*signed("header"), later_ms=later_ms) == "RequestTimeTooSkewed"
@@ -80,7 +80,7 @@ def test_time_is_that_of_the_fabric():
             assert refusal(*signed(form), later_ms=later_ms) == "AccessDenied"
 
 
-def test_a_path_may_be_escaped_otherwise_than_it_was_signed():
+def test_path_escaping_may_differ_from_the_signed_form():
     target, headers = signed("presigned", "a(b)")
     assert check(target.replace("%28", "("), headers).key == "a(b)"
 
