@@ -36,7 +36,7 @@ class Settings:
         self.flags: dict[str, Any] = {}
 
     def update(self, flags: Mapping[str, Any]) -> None:
-        """Takes the flags that were given; called from the outer command to the inner one."""
+        """Records the flags that are set. Called for the outer command first, so the inner one wins."""
         self.flags.update({name: value for name, value in flags.items() if value is not None})
 
     def text(self, flag: str, variable: str) -> str:
@@ -80,8 +80,6 @@ class App:
         self.rotated: Credentials | None = None  # new credentials obtained after a CA rotation
         self.learnt: tuple[str, ...] = ()  # the coordinators' addresses, if they differ from the context's
 
-    # output
-
     def print(self, text: str = "", *, end: str = "\n") -> None:
         """Writes to stdout. Control characters are escaped on a terminal, and passed unchanged otherwise."""
         shown = sys.stdout.isatty()
@@ -119,8 +117,6 @@ class App:
         """Whether to colour: on a terminal, unless NO_COLOR is set (https://no-color.org)."""
         return stream.isatty() and not self.environment.get("NO_COLOR") and self.environment.get("TERM") != "dumb"
 
-    # context and client
-
     @property
     def config_path(self) -> Path:
         from cloudless import contexts
@@ -150,7 +146,7 @@ class App:
 
     @property
     def namespace(self) -> str:
-        """The namespace asked for, else the context's."""
+        """The namespace from the flag or the environment, else the context's."""
         return self.settings.text("namespace", "CLOUDLESS_NAMESPACE") or self.context.namespace
 
     @property
@@ -167,7 +163,7 @@ class App:
                 reason="BadContext",
                 remedy="import a complete context with `cloudlessctl config import FILE`",
             )
-        # The addresses of CLOUDLESS_API may be a relay, behind which the coordinators' own are unreachable.
+        # CLOUDLESS_API may name a relay, in which case the coordinators' own addresses are unreachable.
         return self.client_at(context.coordinators, on_learnt=None if context.name == "environment" else self._learn)
 
     @property
@@ -188,7 +184,7 @@ class App:
         timeout_ms: int | None = None,
         on_learnt: Callable[[tuple[str, ...]], None] | None = None,
     ) -> Client:
-        """A client of the chosen context for these coordinators; close it."""
+        """A client for these coordinators, using the selected context. The caller closes it."""
         from cloudless.ctl.client.client import Client
         from cloudless.identity.channel import LINEARIZABLE, STALE
 

@@ -15,7 +15,7 @@ def usage(message: str, remedy: str = "") -> InvalidArgument:
 
 
 def duration_ms(text: str, what: str) -> int:
-    """Milliseconds of `30s`, `1m30s`, `250ms`."""
+    """Parses a duration such as `30s`, `1m30s` or `250ms`."""
     try:
         return quantity.parse_duration(text)
     except quantity.QuantityError as error:
@@ -53,7 +53,7 @@ def read_input(name: str, bytes_max: int = -1, remedy: str = "check the path") -
 
 
 def pairs(texts: Iterable[str], what: str) -> dict[str, str]:
-    """`a=b` each, or several joined by commas."""
+    """Parses `a=b` pairs; one text may hold several, joined by commas."""
     found: dict[str, str] = {}
     for text in texts:
         for part in text.split(","):
@@ -65,7 +65,7 @@ def pairs(texts: Iterable[str], what: str) -> dict[str, str]:
 
 
 def label_changes(texts: Iterable[str]) -> tuple[dict[str, str], list[str]]:
-    """What `KEY=VALUE` sets, and the keys that `KEY-` removes."""
+    """Returns the labels that `KEY=VALUE` sets, and the keys that `KEY-` removes."""
     changed: dict[str, str] = {}
     removed: list[str] = []
     for text in texts:

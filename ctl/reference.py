@@ -43,7 +43,6 @@ script, is an error. Output to files and pipes is UTF-8 in every locale.
 
 
 def lines() -> Iterator[str]:
-    """The whole reference, line by line."""
     yield _INTRO
     yield "\n## Global flags\n"
     with Context(root, info_name="cloudlessctl", obj=App(environment={})) as context:
@@ -99,7 +98,6 @@ def _options(params: list[Parameter], context: Context) -> Iterator[str]:
 
 
 def main() -> None:
-    """Prints the reference."""
     print("\n".join(line.rstrip("\n") if line == _INTRO else line for line in lines()))
 
 

@@ -122,7 +122,6 @@ _SHELLS: Final[Mapping[str, type[_Bash | _Zsh | _Fish]]] = {"bash": _Bash, "zsh"
 
 
 def script(app: App, shell: str) -> str:
-    """The completion script for `shell`: bash, zsh or fish."""
     return _SHELLS[shell](app).source()
 
 

@@ -51,6 +51,6 @@ def timeout_ms(timeout: str, *, wait: bool) -> int | None:
 
 
 def workflow_name(text: str) -> str:
-    """Of `NAME` or `workflow/NAME`."""
+    """Accepts `NAME` or `workflow/NAME`."""
     kind, slash, name = text.partition("/")
     return name if slash and name and kind.lower() in registered("Workflow").names else text

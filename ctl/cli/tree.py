@@ -148,7 +148,6 @@ class Command(TyperCommand):
 
     @property
     def valued_flags(self) -> set[str]:
-        """The flags that take a value."""
         options = [param for param in self.params if isinstance(param, TyperOption)]
         return {flag for option in options if not option.is_flag for flag in option.opts}
 

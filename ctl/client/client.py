@@ -15,7 +15,7 @@ class Client(Transport):
     timeout_hint = "--request-timeout gives it more time"
 
     def _abandons(self, held: object) -> bool:
-        """After a signal, cleaning up is left to the program's end: see `signals.keep`."""
+        """After a signal, cleanup is deferred until the program exits: see `signals.keep`."""
         if not signals.has_arrived():
             return False
         signals.keep(held)

@@ -52,7 +52,7 @@ def _method(verb: str, type_name: str) -> str:
 
 
 def _ttl_ms(text: str) -> int:
-    """Also takes whole days, which other durations have no use for."""
+    """Also accepts whole days, unlike other duration flags."""
     if days := re.fullmatch(r"([1-9][0-9]{0,4})d", text):
         return int(days[1]) * 24 * 3_600_000
     if text and not duration_ms(text, "--ttl"):

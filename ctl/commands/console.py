@@ -89,7 +89,7 @@ def _log_to_stderr() -> None:
 
 
 def redirect_file(directory: Path, url: str) -> str:
-    """The URL of a file that leads to `url`. Other users can read a browser's arguments, but not this file."""
+    """Writes a file that redirects to `url` and returns its URL. Unlike a browser's arguments, it is private."""
     file = directory / "console.html"
     link = html.escape(url)
     file.write_text(f'<!doctype html><meta http-equiv="refresh" content="0;url={link}"><a href="{link}">Cloudless</a>')

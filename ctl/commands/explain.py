@@ -52,7 +52,6 @@ _WRITERS: Final[Mapping[str, Callable[[int], str]]] = {
 
 
 def type_words(kind: Type) -> str:
-    """Describes a type for users."""
     if kind.kind == "list":
         assert kind.item is not None
         return "list of objects" if kind.item.kind == "object" else "list of texts"
@@ -243,7 +242,6 @@ def _collect(value: Any, path: str, found: dict[str, Any]) -> None:
 
 
 def paths() -> list[str]:
-    """Every path that can be explained."""
 
     def below(cls: Any, path: str) -> list[str]:
         found = [path]

@@ -88,7 +88,7 @@ get = command("get", help=_help())(show)
 
 
 def show_items(app: App, resource: Resource, items: list[Any], query: Query, *, format: str, no_headers: bool) -> None:
-    """As `show`, for the items that the caller has chosen from a query."""
+    """Like `show`, for items that the caller has selected from a query's result."""
     if format in _TABLES:
         _table(app, resource, items, format=format, no_headers=no_headers, query=query)
     else:
@@ -106,7 +106,7 @@ def _show_types(
     no_headers: bool,
     sort_by: str,
 ) -> None:
-    """Lists each type: one table after another, or all items in one piece of data."""
+    """Lists several types: one table each, or a single list for the data formats."""
     mixed = _ALL in map(str.lower, types)
     if watch and (mixed or len(types) > 1):
         raise usage("-w watches one type", "give a single type")

@@ -23,7 +23,7 @@ def explain_placement(app: App, words: tuple[str, ...], format: str) -> None:
 
 
 def ask(app: App, namespace: str, name: str, replica: str = "") -> Any:
-    """Where one more replica of a workload would go now, and why `replica` is where it is."""
+    """Asks where another replica of the workload would be placed now, and why `replica` is on its node."""
     request = control_pb2.ExplainPlacementRequest(namespace=namespace, name=name, replica_id=replica)
     return app.client.call("Planning", "ExplainPlacement", request)
 
@@ -42,7 +42,6 @@ def _named(words: tuple[str, ...]) -> tuple[str, str]:
 
 
 def lines(name: str, replica: str, answer: Any) -> Iterator[str]:
-    """Formats the answer as text."""
     if answer.HasField("recorded"):
         yield from describe.block(f"Recorded placement of replica {replica}", placement(answer.recorded))
         yield ""

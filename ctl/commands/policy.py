@@ -93,7 +93,6 @@ def evaluate(
 
 
 def _finding(finding: Any) -> str:
-    """A finding in one line."""
     name = f"{finding.policy_namespace}/{finding.policy}" if finding.policy_namespace else finding.policy
     where = f"{finding.field}: " if finding.field else ""
     return f"policy {name}, rule {finding.rule}: {where}{finding.message}"

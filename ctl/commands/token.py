@@ -20,14 +20,14 @@ from cloudless.ctl.output.times import instant
 token = group("token", "Create, list and revoke join tokens.")
 
 
-# What a token assigns to the nodes that join with it.
+# Attributes that a token assigns to the nodes that join with it.
 Region = Annotated[str, typer.Option("--region", metavar="REGION", help="Region of the joining nodes.")]
 Zone = Annotated[str, typer.Option("--zone", metavar="ZONE", help="Zone of the joining nodes.")]
 Labels = Annotated[tuple[str, ...], options.label("joining nodes")]
 
 
 def make(app: App, pattern: str, *, region: str, zone: str, labels: Sequence[str], ttl: str, uses: int) -> Any:
-    """A new token and its text. `pattern`: names of nodes that it admits; `ttl` "": the coordinator's default."""
+    """Returns a new token and its text. `pattern` limits node names; an empty `ttl` selects the default."""
     request = control_pb2.CreateTokenRequest(
         node_pattern=pattern,
         region=region,

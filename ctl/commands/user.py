@@ -47,7 +47,6 @@ def _binding(text: str) -> Any:
 
 
 def role_bindings(app: App, texts: Sequence[str]) -> list[Any]:
-    """The bindings that `--role` flags name."""
     bindings = [_binding(text) for text in texts]
     namespace = app.explicit_namespace
     if namespace and any(binding.namespace == "*" for binding in bindings):

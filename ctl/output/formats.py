@@ -17,7 +17,7 @@ _AS_IS: Final = frozenset({"Protocol"})
 
 
 def word(enum: Any, number: int) -> str:
-    """An enum's number as the word that the domain and the manifest use; empty when unspecified."""
+    """The domain and manifest spelling of an enum value; empty when unspecified."""
     value = enum.values_by_number.get(number)
     if number == 0 or value is None:
         return ""
@@ -30,12 +30,11 @@ def word(enum: Any, number: int) -> str:
 
 
 def field_word(message: Any, field: str) -> str:
-    """The word of an enum field."""
     return word(message.DESCRIPTOR.fields_by_name[field].enum_type, getattr(message, field))
 
 
 def plain(message: Any) -> dict[str, Any]:
-    """A message as JSON values: keys in lowerCamelCase, numbers as numbers, every field but absent messages."""
+    """A message as JSON values, with lowerCamelCase keys and unquoted numbers. Omits only absent messages."""
     values: dict[str, Any] = {}
     for field in message.DESCRIPTOR.fields:
         value = getattr(message, field.name)
@@ -62,7 +61,7 @@ def _plain(field: Any, value: Any) -> Any:
 
 
 def check(text: str) -> str:
-    """A value of `-o`. Raises InvalidArgument for one that is not known."""
+    """Validates a value of `-o`. Raises InvalidArgument."""
     if text.startswith("jsonpath="):
         from cloudless.ctl.output import jsonpath
 
@@ -82,7 +81,6 @@ def either(choices: Sequence[str]) -> str:
 
 
 def print_data(app: App, format: str, value: Any) -> None:
-    """`value` as `-o json` or `-o yaml` asks."""
     app.print(to_json(value) if format == "json" else to_yaml(value).rstrip("\n"))
 
 

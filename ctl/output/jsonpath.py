@@ -29,7 +29,7 @@ Step = Callable[[list[Any]], list[Any]]
 
 @dataclass
 class _Block:
-    """Text, a path, or a range over a path with what is inside it."""
+    """Literal text, a path, or a range over a path with its body."""
 
     text: str = ""
     path: list[Step] | None = None
@@ -37,7 +37,7 @@ class _Block:
 
 
 def parse(template: str) -> list[_Block]:
-    """Raises InvalidArgument that shows where a template is not understood."""
+    """Raises InvalidArgument with the position of the syntax error."""
     if not template:
         raise usage("the jsonpath template is empty", "write one such as {.items[*].metadata.name}")
     if "{" not in template:
@@ -73,7 +73,6 @@ def parse(template: str) -> list[_Block]:
 
 
 def render(template: str, value: Any) -> str:
-    """The text that a template makes of a value."""
     return "".join(_render(parse(template), value))
 
 

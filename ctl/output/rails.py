@@ -18,7 +18,7 @@ from typing import Final
 LANES_MAX: Final = 10  # more lines cannot be followed by eye
 _MERGE_FROM: Final = 3  # lines with the same targets stay apart in the first lanes, which saves rows
 
-Lanes = list[frozenset[str]]  # the nodes to which each lane leads; none: it is free
+Lanes = list[frozenset[str]]  # the nodes that each lane leads to; empty for a free lane
 
 
 @dataclass(frozen=True, slots=True)

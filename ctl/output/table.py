@@ -40,13 +40,12 @@ def safe(text: object) -> str:
 
 
 def columns(header: Sequence[str], rows: Sequence[Sequence[str]]) -> list[int]:
-    """How wide each column must be."""
     return [max(width(line[at]) for line in (header, *rows)) for at in range(len(header))]
 
 
 def row(cells: Sequence[str], widths: list[int], paint: Callable[[str], str] = str) -> str:
-    """One line of a table; the last column is not padded, or lines would wrap for nothing. `widths` grows where a cell
-    needs it."""
+    """One line of a table; the last column is not padded, to avoid needless wrapping. `widths` grows where a cell needs
+    it."""
     clean = [safe(cell) for cell in cells]
     for at, cell in enumerate(clean):
         widths[at] = max(widths[at], width(cell))
@@ -54,14 +53,12 @@ def row(cells: Sequence[str], widths: list[int], paint: Callable[[str], str] = s
 
 
 def layout(header: Sequence[str], rows: Sequence[Sequence[str]], *, show_header: bool = True) -> list[str]:
-    """The lines of a table."""
     lines = [header, *rows] if show_header else list(rows)
     widths = columns(lines[0], lines[1:]) if lines else []
     return [row(line, widths) for line in lines]
 
 
 def show(app: App, header: Sequence[str], rows: Sequence[Sequence[object]], *, show_header: bool = True) -> None:
-    """Prints a table to stdout."""
     cells = [[safe(cell) for cell in line] for line in rows]
     if not app.colour(sys.stdout):
         app.print_lines(layout(header, cells, show_header=show_header))
@@ -70,12 +67,12 @@ def show(app: App, header: Sequence[str], rows: Sequence[Sequence[object]], *, s
     lines = [row(each, widths, lambda cell: _painted(cell, style(cell))) for each in cells]
     if show_header:
         lines.insert(0, row(header, widths, lambda name: _painted(name, "bold")))
-    sys.stdout.write("".join(f"{line}\n" for line in lines))  # `print` would take the colours out
+    sys.stdout.write("".join(f"{line}\n" for line in lines))  # `print` would escape the colour codes
     sys.stdout.flush()
 
 
 def with_colour(line: str, state: str) -> str:
-    """The line of a table, with the cell `state` in its colour."""
+    """Colours the cell `state` in a table line."""
     return line.replace(_GAP + state, _GAP + _painted(state, style(state)), 1)
 
 

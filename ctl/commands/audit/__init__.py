@@ -1,1 +1,1 @@
-"""`audit`: the commands, the export format (`export_file`), and the check of the hash chain (`verification`)."""
+"""`audit`: lists, exports and verifies the audit log."""

@@ -18,7 +18,7 @@ LINE_BYTES_MAX: Final = 128 * 1024
 
 @quick_frozen
 class Header:
-    """Not signed. `coordinator` is the one whose copy of the log this is."""
+    """Not signed. `coordinator` names the coordinator that the log was read from."""
 
     format: int = FORMAT
     trust_domain: str = ""

@@ -164,7 +164,7 @@ def _objects(client: Any, origin: Location, *, recursive: bool) -> Iterator[tupl
 
 
 def _download(transfers: Transfers, place: Location, target: str, relative: str | None, job: Job) -> Any:
-    """`relative`: the path below the directory `target`; None: `target` is the file."""
+    """If `relative` is None, `target` is the file. Otherwise the file is at `relative` below `target`."""
     file: Any
     if relative is not None and relative.endswith("/") and not job.size_bytes:  # how consoles mark an empty folder
         local_files.make_directory(target, relative[:-1])

@@ -30,7 +30,7 @@ class Location(NamedTuple):
 
     @property
     def folder(self) -> str:
-        """The prefix of the keys below it: `2024` is not the folder of `2024-old/a`."""
+        """The prefix of the keys below it, with a slash so that `2024` does not match `2024-old/a`."""
         return self.key if not self.key or self.key.endswith("/") else self.key + "/"
 
 

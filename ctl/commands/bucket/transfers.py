@@ -36,7 +36,7 @@ class Job:
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
     def on_queued(self, future: Any, **_: Any) -> None:
-        if self.etag:  # spares a HEAD request
+        if self.etag:  # saves a HEAD request
             future.meta.provide_transfer_size(self.size_bytes)
             future.meta.provide_object_etag(self.etag)
 

@@ -120,8 +120,8 @@ def download(app: App, source: Place, to: str, *, container: str) -> int:
 
 
 def compare(app: App, start: Any) -> Any | None:
-    """The node's answer to `start.compare`. None if it, or the coordinator, is of a release that does not know the
-    request and downloads `start.path` instead. Raises CloudlessError."""
+    """The node's answer to `start.compare`. None if it, or the coordinator, is too old to know the request and
+    downloads `start.path` instead. Raises CloudlessError."""
     try:
         with contextlib.closing(_answers(app, start)) as messages:
             for message in messages:

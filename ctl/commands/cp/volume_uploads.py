@@ -26,8 +26,8 @@ _UPLOADING: Final = "compose.cloudless.dev/uploading"  # annotation, until `appl
 
 
 def upload_all(app: App, parsed: Parsed, *, timeout_ms: int) -> None:
-    """Fills the volumes that hold nothing yet, and completes an upload that was interrupted. Any other volume holds
-    the data of an application, a restore or `cp`, and is left alone. Raises CloudlessError."""
+    """Fills empty volumes, and completes an upload that was interrupted. Any other volume holds the data of an
+    application, a restore or `cp`, and is left alone. Raises CloudlessError."""
     volumes = {each.key: each for each in parsed.of(VolumeManifest)}
     due = {(each.namespace, each.volume): each for each in parsed.uploads if _is_due(app, each, timeout_ms)}
     for key, each in due.items():
@@ -68,7 +68,7 @@ def _is_due(app: App, wanted: VolumeUpload, timeout_ms: int) -> bool:
 
 
 def _node_for(app: App, parsed: Parsed, volumes: list[VolumeManifest], wanted: VolumeUpload) -> str:
-    """Where the volume is, or where the scheduler would create it."""
+    """The volume's node, or the one on which the scheduler would create it."""
     try:
         if node := STUB.get(app, wanted.namespace, wanted.volume).status.node_id:
             return str(node)

@@ -58,7 +58,6 @@ class ActionScreen(Screen[None]):
         return False
 
     def tick(self) -> None:
-        """Brings the screen up to date, as cheaply as it can."""
         outage = self.app.cache.outage
         banner = self.query_one("#outage", Static)
         self.set_class(outage is not None, "-stale")
@@ -73,8 +72,6 @@ class ActionScreen(Screen[None]):
         if action not in _FOR:
             return True
         return self.target is not None and self.target[0] in _FOR[action]
-
-    # key actions
 
     def action_logs(self) -> None:
         assert self.target is not None, "check_action requires a target"

@@ -21,7 +21,6 @@ Key = tuple[str, str]  # namespace (empty where names are unique without it), na
 
 
 def key_of(resource: Resource, item: Any) -> Key:
-    """The key of an item in the cache."""
     return resource.namespace(item) if resource is WORKLOAD else "", resource.name(item)
 
 
@@ -44,8 +43,6 @@ class ResourceCache:
         self._complete: set[str] = set()
         self.refusals: dict[str, CloudlessError] = {}  # by kind: why the caller may not see it
         self.outage: Outage | None = None
-
-    # for the feeds
 
     def begin(self, resource: Resource) -> None:
         """Starts a full listing. Known items stay until it is complete."""
@@ -92,8 +89,6 @@ class ResourceCache:
                 if known is not None and view.node.revision >= known.node.revision:
                     table["", view.node.id] = view
             self._versions[NODE.plural] += 1
-
-    # for the screen
 
     def items(self, resource: Resource) -> list[Any]:
         """The items of a kind, in order of arrival."""

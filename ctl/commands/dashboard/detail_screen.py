@@ -75,14 +75,11 @@ class DetailScreen(ActionScreen):
         return self._resource, self._item
 
     def action_logs(self) -> None:
-        """Opens the logs of the selected replica."""
         selected = self.query_one(Listing).selected if self._has_replicas else None
         if selected is None:
             super().action_logs()
         else:
             self.open_logs(REPLICA, selected)
-
-    # refreshing
 
     def tick(self) -> None:
         super().tick()

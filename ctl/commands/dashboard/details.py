@@ -47,7 +47,6 @@ def _or_error(lines: Any) -> Iterator[str]:
 
 
 def error_lines(error: CloudlessError) -> Iterator[str]:
-    """Formats an error and its hint as the other commands do."""
     yield sanitize(f"error: {error.message or error.reason}")
     if error.remedy:
         yield sanitize(f"hint: {error.remedy}")

@@ -59,10 +59,7 @@ class Listing(ScrollView, can_focus=True):
 
     @property
     def selected(self) -> Any | None:
-        """The item under the cursor."""
         return self._items[self._cursor] if self._items else None
-
-    # content
 
     def show(
         self, view: View, items: Sequence[Any], at: TableContext, *, words: Sequence[str], scoped: bool, empty: str
@@ -129,8 +126,6 @@ class Listing(ScrollView, can_focus=True):
         self._arrange()
         self._reveal()
 
-    # rendering
-
     def render_line(self, y: int) -> Strip:
         width, base = self.size.width, self.rich_style
         if y == 0:
@@ -144,15 +139,13 @@ class Listing(ScrollView, can_focus=True):
         return self._strip(self._cells(self._items[row]), width, base, own)
 
     def _strip(self, cells: Sequence[str], width: int, base: Style, own: Style | None) -> Strip:
-        """`own` is the style of the whole line; without it, states have their colours."""
+        """`own` styles the whole line; without it, each state cell gets its colour."""
         line, segments = base + own if own else base, []
         for at, wide in self._layout:
             colour = "" if own else table.style(cells[at])
             segments.append(Segment(columns.cut(cells[at], wide), line + Style.parse(colour) if colour else line))
             segments.append(Segment(" " * columns.GAP, line))
         return Strip(segments).adjust_cell_length(width, line)
-
-    # cursor
 
     def action_move(self, by: int) -> None:
         self._cursor = min(max(self._cursor + by, 0), max(len(self._items) - 1, 0))

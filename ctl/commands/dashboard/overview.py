@@ -73,8 +73,6 @@ class Overview(ActionScreen):
     def shows_nodes(self) -> bool:
         return self._view is NODES
 
-    # refreshing
-
     def tick(self) -> None:
         super().tick()
         cache, listing, view = self.app.cache, self.query_one(Listing), self._view
@@ -128,8 +126,6 @@ class Overview(ActionScreen):
         where = f"{self.app.ctl.context.name}: {self._namespace or 'all namespaces'}" if wide else ""
         line = Content.from_markup(("  " if wide else " ").join(tabs) + "   [dim]$where[/]", where=where)
         self.query_one("#tabs", Static).update(line)
-
-    # keys
 
     def action_view(self, kind: str) -> None:
         self._view = BY_KIND[kind]

@@ -49,7 +49,7 @@ Nodes
 
 
 class Dashboard(Terminal[None]):
-    """`first` is the list to begin with; `namespace` the one to show, empty for all."""
+    """`first` is the initial list. An empty `namespace` shows all namespaces."""
 
     ENABLE_COMMAND_PALETTE = False
     TITLE = "cloudlessctl dashboard"

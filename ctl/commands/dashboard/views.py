@@ -47,7 +47,7 @@ def _used(view: Any, amount: str, write: Callable[[int], str]) -> str:
 
 
 def rollout(workload: Any) -> str:
-    """How far the newest generation is: `Complete`, `Progressing 1/3`."""
+    """The progress of the newest generation: `Complete`, `Progressing 1/3`."""
     phase = verdicts.rollout_phase(workload)
     if phase in ("", "Complete", "Degraded"):
         return phase

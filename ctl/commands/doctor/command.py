@@ -125,7 +125,7 @@ def _fabric(app: App, statuses: list[Any]) -> list[Finding]:
         if not is_expected(error)
     ]
     if (error := unread.get("nodes")) is not None and is_expected(error):
-        # A role in some namespaces only is no fault, but the report is incomplete.
+        # Having a role in only some namespaces is not an error, but the report is incomplete.
         failures.append(Finding(WARNING, "nodes", f"not checked: {error.message}", error.remedy))
     return [*findings_of(facts), *failures]
 
@@ -188,7 +188,7 @@ def _reachable(asked: list[StatusReply]) -> list[Finding]:
     for one in asked:
         if one.error is not None:
             remedy = UNREACHABLE_STEP
-            if one.error.reason == "CoordinatorCertificateInvalid":  # it runs, and a clock is wrong
+            if one.error.reason == "CoordinatorCertificateInvalid":  # the coordinator is running, but a clock is wrong
                 remedy = one.error.remedy
             cause = one.error.message
             text = cause if one.address in cause else f"{one.address}: {cause}"
@@ -288,7 +288,7 @@ def _log_rollback(app: App, asked: list[StatusReply]) -> list[Finding]:
 
 
 def _versions(statuses: list[Any], found: list[Finding]) -> list[Finding]:
-    """The version of this program, which the fabric does not know. `found` has any skew among the others."""
+    """Checks the CLI's version, which the fabric does not know. `found` covers skew within the fabric."""
     if not statuses:
         return []
     if advice := skew(build.version(), statuses[0].version):

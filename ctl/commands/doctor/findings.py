@@ -16,7 +16,7 @@ from cloudless.problems.rules.nodes import is_ready
 from cloudless.wording import counted, span
 
 FINDINGS_MAX: Final = 20  # per check of namespaced resources
-# The `check` of a finding, by the problem's reason for coordinators and by its kind otherwise; by default the kind.
+# Maps a problem's reason (coordinators) or kind (all others) to the finding's `check`. The default is the kind.
 _OF_COORDINATORS: Final = {
     "NoLeader": "leader",
     "Silent": "members",
@@ -68,7 +68,7 @@ def _findings(check: str, problems: Sequence[Problem]) -> list[Finding]:
 
 
 def _misdirected(ingresses: Sequence[Any]) -> list[str]:
-    """Only this machine can tell how it resolves the hosts."""
+    """Checked in the CLI, because the result depends on this machine's DNS resolution."""
     named = dict.fromkeys(host for ingress in ingresses for host in hosts(ingress))
     return list(dns.misdirected(named, _addresses(ingresses)).values())
 

@@ -36,7 +36,7 @@ class _PinnedImage:
 
 
 def build(app: App, parsed: Parsed) -> Parsed:
-    """`parsed` with the images as they are built now. Raises CloudlessError before anything is applied."""
+    """Builds the images and returns `parsed` pointing at them. Raises CloudlessError before anything is applied."""
     try:
         builder = builders.find(app.environment)
     except FailedPrecondition as error:
@@ -101,7 +101,7 @@ def _distribute(
 
 
 def _already_there(app: App, nodes: list[str], reference: str) -> dict[str, str]:
-    """The image's digest, by the nodes that have it."""
+    """The image's digest on each node that has it."""
     answers = gather([lister(app, node) for node in nodes], threads=NODES_AT_ONCE)
     return {
         node: image.digest

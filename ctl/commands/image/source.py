@@ -168,7 +168,7 @@ def _gzip(file: io.BufferedReader) -> Iterator[bytes]:
 
 
 def _xz(file: io.BufferedReader) -> Iterator[bytes]:
-    """Not LZMAFile: it has no memory limit, and silently ends at padding or at a damaged second stream."""
+    """Avoids LZMAFile, which has no memory limit and silently stops at padding or a damaged second stream."""
     data = b""
     while data or (data := file.read(CHUNK_BYTES)):
         if not (data := data.lstrip(b"\0")):

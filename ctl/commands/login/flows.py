@@ -1,4 +1,4 @@
-"""The client's side of the two logins. Each returns the coordinator's `LoginResult`."""
+"""The client side of the two login flows. Each returns the coordinator's `LoginResult`."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def by_browser(app: App, context: Context, *, port: int) -> Any:
         started = _call(app, context, "StartBrowserLogin", request)
         listener.state = started.state
         app.note(f"Open {started.authorization_url} in a browser on this machine")
-        # Without a display, Python would run a text browser in the foreground, and nothing would take its redirect.
+        # Without a display, Python would run a text browser in the foreground, and nothing would receive its redirect.
         if started.authorization_url.startswith("http") and has_display(app):
             webbrowser.open(started.authorization_url)
         deadline_ms = app.clock.monotonic_ms() + started.expires_in_ms
@@ -93,7 +93,7 @@ class _Redirect(BaseHTTPRequestHandler):
         self.wfile.write(b"You can close this page and return to cloudlessctl.\n")
 
     def log_message(self, format: str, *args: Any) -> None:
-        """The request line contains the code."""
+        """Logs nothing, because the request line contains the authorization code."""
 
 
 def _call(app: App, context: Context, method: str, request: Any) -> Any:

@@ -166,7 +166,7 @@ def _replicas(app: App, what: str, selector: str, *, all_replicas: bool) -> tupl
 
 
 def _containers(app: App, replica: Any, container: str, all_containers: bool) -> list[str]:
-    """Names of containers; an empty one is the first of the replica."""
+    """Container names. An empty name selects the replica's first container."""
     if not all_containers:
         return [container]
     names = [each.name for each in replica.status.containers]

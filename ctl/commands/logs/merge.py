@@ -38,7 +38,7 @@ def together(sources: Sequence[Source], write: Callable[[bytes], Any], *, follow
 
 
 def lines(source: Source, *, timestamps: bool) -> Iterator[Line]:
-    """A line without a time (a part of a long one) has that of the line before."""
+    """A line without a timestamp (the continuation of a long line) inherits the previous one."""
     rest, when = b"", b""
     for data in source.chunks(stamped=True):
         *whole, rest = (rest + data).split(b"\n")

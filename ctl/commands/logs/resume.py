@@ -58,7 +58,7 @@ class OverlapFilter:
         return b""
 
     def end(self) -> bytes:
-        """The last line, where it lacks its newline."""
+        """Returns the last line if it has no trailing newline."""
         rest, self._rest = self._rest, b""
         return self._text(rest)
 

@@ -67,7 +67,7 @@ class StepLogs:
         self._errors: list[CloudlessError] = []
 
     def show(self, step: str, *, token: int, attempt: int) -> int:
-        """Of one step, or else of all; the last attempt of each visit and item. Returns the exit status."""
+        """Shows one step or all: the last attempt of each visit and item. Returns the exit status."""
         run = calls.get(self._app, str(self._id))
         jobs = {each.id: each for each in run.steps if each.type == "job" and step in ("", each.id)}
         if token or (step and (not jobs or (jobs[step].visits <= 1 and not jobs[step].items))):

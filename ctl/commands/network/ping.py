@@ -14,7 +14,6 @@ _WORDS: Final = {"direct": "directly at", "punched": "through NAT traversal at",
 
 
 def describe_path(path: Any) -> str:
-    """Describes the path to a node."""
     return f"{_WORDS.get(path.kind, 'at')} {path.relay or path.endpoint}"
 
 

@@ -58,7 +58,7 @@ def port_forward(
 
 
 def _pair(text: str) -> tuple[int | None, str]:
-    """(local port, remote port as given); local is None where it is to be the same, 0 for a free one."""
+    """Returns (local, remote) ports. A local port of None means the remote port's number, and 0 any free port."""
     local, colon, remote = text.rpartition(":")
     if not remote or ":" in local:
         raise usage(f"{text!r} is not of the form [LOCAL:]REMOTE", "write 8080:80, :80 for a free port, or 80")

@@ -97,8 +97,6 @@ class Target:
 
 
 class Forwarder:
-    """Accepts and forwards until told to stop."""
-
     def __init__(self, app: App, target: Target) -> None:
         self._app = app
         self._target = target
@@ -112,7 +110,7 @@ class Forwarder:
         self._listeners.append((listener, port))
 
     def run(self, stop: threading.Event) -> None:
-        """Returns when `stop` is set. Raises NotFound when the only replica that was asked for is gone."""
+        """Runs until `stop` is set. Raises NotFound if the target is a single replica and it is gone."""
         for listener, port in self._listeners:
             threading.Thread(target=self._accept, args=(listener, port), daemon=True).start()
         while not stop.wait(0.2):

@@ -112,7 +112,7 @@ def rollback(
 
 
 def expiry_ms(app: App, text: str) -> int:
-    """The time that `--expires` names; 0 for never."""
+    """Parses `--expires`; 0 means never."""
     from cloudless.core.rules.secret import EXPIRY_MS_MAX
     from cloudless.resources.secret.manifest import parse_time
 

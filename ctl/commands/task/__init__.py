@@ -207,7 +207,7 @@ def complete(
         names = table.safe(", ".join(field.name for field in fields))
         raise usage("cannot prompt for the form's fields without a terminal", f"use --set or -f; it has: {names}")
     text = json_values.checked(answer, "the answer")
-    # By its key: while the user typed, a loop may have opened another task at the same step.
+    # Use the task's key: while the user typed, a loop may have opened another task at the same step.
     done = _call(app, "CompleteHumanTask", run, "", found.token, key=found.key, output_json=text, comment=comment)
     _report(app, run, done, "completed", format)
 

@@ -28,8 +28,7 @@ class Field:
 
 
 def fields(schema: Any, path: tuple[str, ...] = (), *, required: bool = True) -> list[Field]:
-    """The fields of nested objects too. A stored schema has its names sorted, so the order is that of `required`, and
-    then the others."""
+    """Includes nested fields. A stored schema sorts its names, so the order follows `required`, then the rest."""
     properties = schema.get("properties") if isinstance(schema, dict) else None
     if not isinstance(schema, dict) or (not isinstance(properties, dict) and "required" not in schema):
         return []
@@ -75,7 +74,7 @@ def ask(app: App, asked: list[Field]) -> dict[str, Any]:
 
 
 def _answer(app: App, field: Field) -> list[Any]:
-    """Its value, or none if it is left out."""
+    """A list with the field's value, or an empty list if the field is omitted."""
     type, default = field.schema.get("type"), [field.schema["default"]] if "default" in field.schema else []
     expected = "y/n" if type == "boolean" else f"{type}, as JSON" if type in ("array", "object") else _expected(field)
     suffix = f" [{_shown(default[0])}]" if default else "" if field.required else " [optional]"

@@ -1,4 +1,4 @@
-"""`volume`: creates, grows and deletes persistent volumes; `snapshots` and `transfers` have the other commands."""
+"""`volume`: creates, grows and deletes persistent volumes."""
 
 from __future__ import annotations
 

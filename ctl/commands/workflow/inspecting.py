@@ -179,7 +179,7 @@ def versions(
 
 
 def _manifest(app: App, name: str, generation: int) -> dict[str, Any]:
-    """With the workflow's present labels, which belong to no version."""
+    """Includes the workflow's current labels, which are not versioned."""
     from cloudless.api.v1 import workflow_pb2
     from cloudless.ctl import resources
 

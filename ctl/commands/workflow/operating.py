@@ -1,4 +1,4 @@
-"""`workflow cancel`, `rerun`, `resolve`, `set` and `move`: what operators do to a run."""
+"""`workflow cancel`, `rerun`, `resolve`, `set` and `move`: operator actions on a run."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""`workflow build`: `command` reads a `base` image, writes a `layer` of code and packages, and saves an `archive`."""
+"""`workflow build`: adds a layer of code and packages to a base image, and saves it as an archive."""

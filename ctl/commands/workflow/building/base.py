@@ -1,4 +1,4 @@
-"""Reads the base image from an OCI archive or the output of `docker save`. Nothing of it is unpacked or run."""
+"""Reads the base image from an OCI archive or the output of `docker save`. Nothing is unpacked or run."""
 
 from __future__ import annotations
 

@@ -60,10 +60,10 @@ def _strip_local_paths(target: Path) -> None:
 
 
 def write_layer(layer: Path, code: Path, packages: Path | None, *, left_out: frozenset[Path]) -> int:
-    """Returns the number of the code's files. Raises InvalidArgument for a file that an image cannot have."""
+    """Returns the number of code files. Raises InvalidArgument for a file that cannot go into an image."""
 
     def is_code(path: Path) -> bool:
-        # Hidden files are where credentials are kept: .env, .git, .aws.
+        # Hidden files often hold credentials: .env, .git, .aws.
         hidden = path.name.startswith(".") or path.name == "__pycache__" or (path / "pyvenv.cfg").exists()
         return not hidden and path not in left_out
 
@@ -82,7 +82,7 @@ def _walk(path: Path, wanted: Callable[[Path], bool]) -> Iterator[Path]:
 
 
 def _add(archive: tarfile.TarFile, root: Path, path: Path, inside: str) -> bool:
-    """Without times, owners and the umask. Returns whether it is a file."""
+    """Adds an entry without its times, owners or umask. Returns whether it is a file."""
     found, entry = path.lstat(), tarfile.TarInfo((Path(inside[1:]) / path.relative_to(root)).as_posix())
     entry.mode = 0o644 if stat.S_ISREG(found.st_mode) and not found.st_mode & stat.S_IXUSR else 0o755
     if stat.S_ISREG(found.st_mode):
