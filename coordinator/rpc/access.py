@@ -20,8 +20,6 @@ Namespaces: TypeAlias = Callable[[Any], Iterable[str] | None]
 
 
 class Named(Protocol):
-    """A request for one resource."""
-
     namespace: str
     name: str
 
@@ -29,7 +27,7 @@ class Named(Protocol):
 class Scope(enum.Enum):
     """Where the role has to be held."""
 
-    NONE = "none"  # the kind of caller is enough
+    NONE = "none"  # the caller's kind is sufficient
     CLUSTER = "cluster"  # a binding of "*"
     NAMED = "named"  # in each namespace that the request names
     VISIBLE = "visible"  # anywhere: the handler shows only what lies within the caller's namespaces
@@ -53,17 +51,14 @@ def namespace_or_default(namespace: str) -> str:
 
 
 def in_namespace(request: Any) -> Iterable[str]:
-    """For a request with a `namespace` field."""
     return (request.namespace or DEFAULT_NAMESPACE,)
 
 
 def in_metadata(request: Any) -> Iterable[str]:
-    """For a request with a `metadata` field."""
     return (request.metadata.namespace or DEFAULT_NAMESPACE,)
 
 
 def in_workloads(request: Any) -> Iterable[str]:
-    """For a request with a list of `workloads`."""
     return {workload.metadata.namespace or DEFAULT_NAMESPACE for workload in request.workloads}
 
 
@@ -113,7 +108,7 @@ def view_visible(namespaces: Namespaces) -> Rule:
 
 
 def answer_tasks(namespaces: Namespaces, scope: Scope = Scope.NAMED) -> Rule:
-    """Admits every role. The handler must show a caller who is no viewer only the tasks that name them."""
+    """Admits every role. The handler must show a caller who is not a viewer only the tasks that name them."""
     return Rule(_USERS, Role.TASKS, scope, namespaces)
 
 
@@ -130,6 +125,5 @@ def administer(namespaces: Namespaces) -> Rule:
 
 
 def described(rule: Rule, namespace: str) -> str:
-    """The required role, for an error message."""
     where = "in every namespace (*)" if namespace == EVERYWHERE else f"in namespace {namespace}"
     return f"role {rule.role} or higher {where}"

@@ -62,7 +62,7 @@ class Backend:
 
     @property
     def enroll_addresses(self) -> tuple[str, ...]:
-        """host:port of the enrolment listeners of all coordinators, as of now, this one's first."""
+        """host:port of the enrollment listeners of all coordinators, as of now, this one's first."""
         return self.directory.enroll_addresses()
 
     @property
@@ -116,8 +116,6 @@ class Backend:
 
 
 class BaseHandlers:
-    """The base of the classes that implement RPCs."""
-
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
 

@@ -68,8 +68,8 @@ class Signature(NamedTuple):
 
 
 class Call(msgspec.Struct, weakref=True):  # takes half as long to construct as a dataclass
-    """What the pipeline knows of a call. `principal` is None until authentication has run, and stays None on
-    the enrolment listener."""
+    """The pipeline's state for a call. `principal` is None until authentication has run, and stays None on the
+    enrollment listener."""
 
     method: str
     context: Any  # grpc.aio.ServicerContext
@@ -92,7 +92,7 @@ class Call(msgspec.Struct, weakref=True):  # takes half as long to construct as 
 
     @property
     def caller(self) -> Principal:
-        """The authenticated caller. Raises Internal where the pipeline ran without authentication."""
+        """The authenticated caller. Raises Internal if the pipeline ran without authentication."""
         if self.principal is None:
             raise Internal(f"{self.method} ran without an authenticated caller")
         return self.principal
@@ -118,7 +118,7 @@ enter: Final[Callable[[Call], object]] = SERVED.set
 
 
 def current_or_none() -> Call | None:
-    """As `current`; None where no call is served."""
+    """Like `current`, but None outside a call."""
     call: Call | None = SERVED.get(None)
     return call
 
@@ -126,7 +126,7 @@ def current_or_none() -> Call | None:
 def note_for_audit(
     *, actor: str = "", token_id: str = "", namespace: str = "", resource: str = "", detail: str = ""
 ) -> None:
-    """Adds what the request does not show to the current call's audit records; call it before a write. Pass only
+    """Adds details that the request lacks to the current call's audit records; call it before a write. Pass only
     verified identities, and never a secret. `resource` has the form `kind/name`. Does nothing outside a call."""
     if (call := current_or_none()) is not None:
         given = {"actor": actor, "token_id": token_id, "namespace": namespace, "resource": resource, "detail": detail}

@@ -108,6 +108,6 @@ async def _request(context: Any) -> Any:
 
 
 def _refuse(context: Any, code: grpc.StatusCode, details: str) -> Any:
-    """Not `context.abort`: see `failures.refuse`."""
+    """Avoids `context.abort`: see `failures.refuse`."""
     context.set_code(code)
     context.set_details(details)

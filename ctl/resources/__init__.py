@@ -30,7 +30,6 @@ _SUGGESTED: Final = {
 
 
 def load(kind: Kind) -> Resource:
-    """Imports the `Resource` of a kind."""
     resource: Resource = getattr(kind.load(__name__, "resource"), kind.name.upper())
     return resource
 

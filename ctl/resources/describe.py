@@ -14,7 +14,7 @@ _COMMAND_WIDTH: Final = 100
 
 
 def pair(label: str, value: object, indent: int = 0) -> str:
-    """`Label: value`; without a label, a further line of the value above."""
+    """`Label: value`. An empty label continues the previous value."""
     text = table.safe(value)
     return f"{' ' * indent}{label and label + ':':<{_LABEL_WIDTH - indent}} {text or '-'}".rstrip()
 
@@ -34,7 +34,7 @@ def rows(header: Sequence[str], cells: Sequence[Sequence[object]]) -> list[str]:
 
 
 def amounts(message: Any) -> str:
-    """`cpu 250m, memory 128Mi`; what is zero is left out."""
+    """`cpu 250m, memory 128Mi`, omitting zeros."""
     parts = []
     for key, write in (
         ("cpu_millis", rough_cpu),
@@ -50,7 +50,7 @@ def amounts(message: Any) -> str:
 
 
 def command(words: Iterable[str]) -> str:
-    """A command in one line, shortened where it is a whole program."""
+    """A command on one line, shortened if it is a whole script."""
     text = " ".join(" ".join(words).split())
     return text if len(text) <= _COMMAND_WIDTH else text[: _COMMAND_WIDTH - 3] + "..."
 
@@ -60,7 +60,7 @@ def labels(values: Any) -> str:
 
 
 def metadata_lines(item: Any) -> Iterator[str]:
-    """The lines with which the description of a namespaced resource begins."""
+    """The first lines of a namespaced resource's description."""
     yield pair("Name", item.metadata.name)
     yield pair("Namespace", item.metadata.namespace)
     yield pair("Labels", labels(item.metadata.labels))

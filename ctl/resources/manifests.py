@@ -127,7 +127,7 @@ def _sources(app: App, files: Sequence[str], recursive: bool) -> Iterator[Source
 
 
 def _note_processes(app: App, entries: Sequence[Path]) -> None:
-    """They are not read: a directory may hold diagrams that an application beside them uses."""
+    """Process files are not read: they may be diagrams that an application in the directory uses."""
     if names := [str(each) for each in entries if each.suffix == ".bpmn"]:
         listed = ", ".join(names[:_NAMED_MAX]) + (" and more" if names[_NAMED_MAX:] else "")
         app.note(f"note: BPMN files in a directory are not read; name each with -f: {listed}")

@@ -87,7 +87,6 @@ class Resource:
     def table(
         self, items: Sequence[Any], at: TableContext, *, wide: bool, with_namespace: bool
     ) -> tuple[list[str], list[list[str]]]:
-        """Header and rows."""
         columns = [column for column in self.columns if wide or not column.wide]
         if with_namespace and self.namespaced:
             columns.insert(0, Column("NAMESPACE", lambda item, _: self.namespace(item)))
@@ -102,7 +101,7 @@ def default_namespace(app: App, kind: Kind) -> str:
 
 
 def by_prefix(items: Sequence[Any], key: Callable[[Any], str], text: str, kind: str) -> Any:
-    """The item of this name, or the only one whose name starts so. Raises NotFound, InvalidArgument."""
+    """The item with this name, or the only one with this prefix. Raises NotFound, InvalidArgument."""
     exact = [item for item in items if key(item) == text]
     found = exact or [item for item in items if text and key(item).startswith(text)]
     if len(found) == 1:

@@ -59,7 +59,6 @@ def standard(
 
 
 def to_manifest(kind: Kind, item: Any) -> dict[str, Any]:
-    """The manifest that would create this record."""
     from cloudless.api.v1.convert import from_proto
     from cloudless.manifest import documents, encode
     from cloudless.resources.document import field_types

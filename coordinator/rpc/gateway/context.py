@@ -24,7 +24,7 @@ class HttpContext:
     """One call. `certificate` is the caller's (PEM), which TLS has verified; `begin` and `write` send a stream's head
     and its messages."""
 
-    over_http = True  # gRPC's contexts lack it
+    over_http = True  # absent on gRPC's contexts
 
     def __init__(
         self,
@@ -46,7 +46,7 @@ class HttpContext:
         self._trailers: dict[str, str | bytes] = {}
 
     def another(self, metadata: Mapping[str, str]) -> HttpContext:
-        """A further call of the same caller, whose responses do not go to the client."""
+        """A context for another call by the same caller, whose responses do not go to the client."""
         return HttpContext(certificate=self._certificate, metadata=metadata, peer=self._peer)
 
     async def read(self) -> Any:
@@ -81,7 +81,6 @@ class HttpContext:
 
     @property
     def status(self) -> int:
-        """The HTTP status for the call's result."""
         if self._trailers.get(REASON_TRAILER) == TOO_LARGE:
             return HTTPStatus.REQUEST_ENTITY_TOO_LARGE
         return HTTP_STATUS.get(self._code, 200 if self._code is grpc.StatusCode.OK else 500)

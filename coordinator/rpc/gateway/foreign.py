@@ -39,7 +39,7 @@ from cloudless.transcoding.statuses import REFUSAL_HEADERS, status_of
 
 log = structlog.get_logger(__name__)
 
-# The module that serves the paths below /NAME/, by that name.
+# Maps NAME to the module that serves the paths below /NAME/.
 PACKAGES: Final = {module.split(".")[-2]: module for module in subsystems.module_names("routes")}
 JSON: Final = "application/json"
 _ANONYMOUS_BYTES_MAX: Final = 8192
@@ -49,7 +49,7 @@ _NOT_ADMITTED: Final = (401, 403, 429, 503)
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """`body` is sent as it is if it is bytes, and else as JSON. None: no body."""
+    """`body` is sent unchanged if it is bytes, else as JSON. None means no body."""
 
     body: Any = None
     status: int = 200
@@ -130,7 +130,7 @@ class Exchange:
         metadata = dict(self._context.invocation_metadata())
         if token is not None:
             metadata[AUTHORIZATION_METADATA] = f"Bearer {token}"
-        if (request_id := metadata.get(REQUEST_ID_METADATA)) is not None:  # each write needs one of its own
+        if (request_id := metadata.get(REQUEST_ID_METADATA)) is not None:  # each write needs its own id
             self._calls[rpc] += 1
             metadata[REQUEST_ID_METADATA] = hashlib.sha256(
                 ascii((request_id, rpc, self._calls[rpc])).encode()

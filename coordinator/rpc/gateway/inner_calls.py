@@ -1,4 +1,4 @@
-"""Makes a call of the pipeline from within the coordinator, for a route that needs the response as a message."""
+"""Calls the pipeline from within the coordinator, for a route that needs the response as a message."""
 
 from __future__ import annotations
 

@@ -264,7 +264,6 @@ def _certificate(request: web.BaseRequest) -> bytes:
 
 
 def _metadata(request: web.BaseRequest) -> dict[str, str]:
-    """The request's headers that map to gRPC metadata."""
     metadata = {}
     for name, text in request.headers.items():
         key = name.lower()

@@ -27,7 +27,7 @@ _FIELD: Final = "workloads"
 def fill_manifests(
     message: Message, body: bytes, parameters: Sequence[tuple[str, str]], warnings: list[str]
 ) -> list[tuple[str, str]]:
-    """As `fill_workloads`, also for the request that takes one workflow."""
+    """Like `fill_workloads`, but also handles the request that takes one workflow."""
     if message.DESCRIPTOR.name != "PutWorkflowRequest":
         return fill_workloads(message, body, parameters, warnings)
     parsed = _parsed(body, parameters)
@@ -88,7 +88,7 @@ def fill_workloads(
 
 
 def _only_names_a_workload(document: Document) -> bool:
-    """The service that a Compose service without ports gets for its name. Such a file has always been accepted here."""
+    """Whether this is the name-only service of a Compose service without ports. Accepted for compatibility."""
     is_compose = COMPOSE_SERVICE in document.metadata.labels
     return is_compose and isinstance(document, ServiceManifest) and not document.spec.ports
 

@@ -111,8 +111,6 @@ class ServerCall(msgspec.Struct, eq=False):
         request = Unread(lambda: request_timeout.read_request(self))
         self.task = asyncio.Task(self._serve(request), loop=self._link.loop, name=self._head.method)
 
-    # ServicerContext interface
-
     def peer(self) -> str:
         return self._link.peer
 
@@ -154,7 +152,7 @@ class ServerCall(msgspec.Struct, eq=False):
         raise grpc.aio.AbortError("the call was aborted")
 
     async def write(self, message: Any) -> None:
-        """Raises asyncio.InvalidStateError where the call has ended."""
+        """Raises asyncio.InvalidStateError if the call has ended."""
         data = self._serialized(message)
         waiting = self._link.answer(self._stream, data)
         if waiting < 0:
@@ -163,7 +161,7 @@ class ServerCall(msgspec.Struct, eq=False):
             await self._link.drained(self._stream)
 
     async def read(self) -> Any:
-        """The next message, or grpc.aio.EOF. Raises asyncio.InvalidStateError where the call has ended before that."""
+        """The next message, or grpc.aio.EOF. Raises asyncio.InvalidStateError if the call has ended first."""
         while not self._messages:
             if self._ended:
                 return grpc.aio.EOF
@@ -187,8 +185,6 @@ class ServerCall(msgspec.Struct, eq=False):
         deserialize = self._method.deserialize
         return deserialize(data) if deserialize else data
 
-    # Events from the peer
-
     def received(self, data: bytes, compressed: bool, last: bool) -> None:
         """Handles a message. `last`: the peer has also closed its side of the stream."""
         if compressed and self._link.anonymous and self._messages is not _NONE:
@@ -211,7 +207,6 @@ class ServerCall(msgspec.Struct, eq=False):
         self._wake_reader()
 
     def half_closed(self) -> None:
-        """Called when the peer closes its side of the stream."""
         self._ended = True
         self._wake_reader()
         if self.task is None:
@@ -238,8 +233,6 @@ class ServerCall(msgspec.Struct, eq=False):
         self._wake_reader()
         if not self._running:  # a task that is cancelled before it starts never runs
             self._end()
-
-    # Running the handler
 
     async def _serve(self, request: Any) -> None:
         self._running = True

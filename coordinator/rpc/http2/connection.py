@@ -78,8 +78,6 @@ class Connection(asyncio.Protocol):
         self.peer = ""
         self.identity: Mapping[str, list[bytes]] = {}
 
-    # The socket's side
-
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
         tls = transport.get_extra_info("ssl_object")
@@ -195,8 +193,6 @@ class Connection(asyncio.Protocol):
         if not self._scheduled:
             self._flush()  # HTTP/2 control frames; usually there are none
 
-    # Calls
-
     def _begin(self, stream: int, headers: bytes, message: bytes | None = None) -> None:
         """Starts a call. `message`: its only message, if that came with the headers. An unknown method is refused at
         once."""
@@ -245,8 +241,6 @@ class Connection(asyncio.Protocol):
         finally:
             del self._draining[waiting]
 
-    # Sending
-
     def _wake(self) -> None:
         """Schedules a flush for the next loop iteration, so that responses to concurrent calls are sent together."""
         if not self._scheduled:
@@ -272,8 +266,6 @@ class Connection(asyncio.Protocol):
         for waiting, stream in self._draining.items():
             if self._session.waiting(stream) <= _UNSENT_BYTES_LOW and not waiting.done():
                 waiting.set_result(None)
-
-    # Lifecycle
 
     def _close(self) -> None:
         if not self.done.done():

@@ -44,7 +44,6 @@ class PartialMessages:
         self._skipped_bytes = _PREFACE_BYTES  # after the payload: padding, or a frame of another type
 
     def feed(self, data: bytes) -> None:
-        """Takes the next bytes of the connection."""
         if self._rest:
             data, self._rest = self._rest + data, b""
         at, end = 0, len(data)

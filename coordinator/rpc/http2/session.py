@@ -53,7 +53,7 @@ class Session(Protocol):
         ...
 
     def waiting(self, stream: int, /) -> int:
-        """How many bytes wait to be sent on a stream; less than 0: it has ended."""
+        """The stream's unsent bytes; negative if it has ended."""
         ...
 
     def hold(self, stream: int, held: bool, /) -> None:

@@ -166,7 +166,7 @@ def _objects(client: Any, origin: Location, *, recursive: bool) -> Iterator[tupl
 def _download(transfers: Transfers, place: Location, target: str, relative: str | None, job: Job) -> Any:
     """If `relative` is None, `target` is the file. Otherwise the file is at `relative` below `target`."""
     file: Any
-    if relative is not None and relative.endswith("/") and not job.size_bytes:  # how consoles mark an empty folder
+    if relative is not None and relative.endswith("/") and not job.size_bytes:  # a directory marker
         local_files.make_directory(target, relative[:-1])
         return None
     if target == STREAM:

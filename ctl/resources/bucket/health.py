@@ -21,7 +21,6 @@ def condition(health: Any) -> str:
 
 
 def describe_health(app: App, namespace: str, name: str) -> Iterator[str]:
-    """Lines for `describe bucket`."""
     request = repair_pb2.GetBucketHealthRequest(namespace=namespace, name=name)
     answer = app.client.call("Repair", "GetBucketHealth", request)
     health, too_few = answer.health, answer.holders < answer.replication_factor

@@ -20,7 +20,7 @@ def ready(app: App, namespace: str, name: str, *, timeout_ms: int) -> None:
 
 
 def settled(app: App, keys: Iterable[tuple[str, str]], *, timeout_ms: int) -> Iterator[Any]:
-    """Each ingress, once it has no problem that resolves automatically. The others are only reported, because manifests
+    """Yields each ingress once its transient problems have cleared. Other problems are only reported, because manifests
     with an Ingress are also applied to fabrics without an ingress node. Raises DeadlineExceeded, NotFound."""
     end_ms = app.clock.monotonic_ms() + timeout_ms
 

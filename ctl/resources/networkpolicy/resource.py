@@ -35,7 +35,7 @@ def _port(port: Any) -> str:
 
 
 def _enforced(policy: Any) -> str:
-    """`3/4`: on three of the four replicas that it selects."""
+    """`3/4`: enforced on three of the four selected replicas."""
     return f"{policy.selected - policy.unenforced_count}/{policy.selected}"
 
 

@@ -26,7 +26,7 @@ def storage_status(app: App) -> Any:
 
 
 def held_chunks(app: App, node: Any, *, current: bool = False) -> Any:
-    """The node's `HolderHealth`; None if it is no holder. `current` waits a little for a survey of recent changes."""
+    """The node's `HolderHealth`; None if it is not a holder. `current` waits briefly for a survey of recent changes."""
     if not any(feature.name == STORAGE_FEATURE for feature in node.device.features):
         return None
     end_ms = app.clock.monotonic_ms() + _SURVEY_WAIT_MS
@@ -41,7 +41,7 @@ def held_chunks(app: App, node: Any, *, current: bool = False) -> Any:
 
 
 def wait_until_moved(app: App, node: Any, *, timeout_ms: int) -> Any:
-    """Until repair has moved all chunks that can go elsewhere. Returns as `held_chunks`. Raises DeadlineExceeded."""
+    """Waits until repair has moved all movable chunks. Returns as `held_chunks`. Raises DeadlineExceeded."""
     end_ms = app.clock.monotonic_ms() + timeout_ms
     with Progress(app) as progress:
         while (health := held_chunks(app, node)) is not None and (health.moving or not health.leaving):
@@ -58,7 +58,7 @@ def wait_until_moved(app: App, node: Any, *, timeout_ms: int) -> Any:
 
 
 def describe_chunks(health: Any) -> str:
-    """What the object store loses with the node."""
+    """Describes the effect of losing the node on the object store."""
     sole = f", of which {health.sole:,} cannot be read without it" if health.sole else ""
     return f"copies of {health.chunks:,} chunks of the object store{sole}"
 

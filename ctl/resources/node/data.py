@@ -87,8 +87,8 @@ def budget_holds(app: App, node: Any) -> list[str]:
 
 
 def erased_with_replicas(app: App, node: str) -> list[Any]:
-    """The ephemeral and image volumes that go when the node's replicas move, as `DataAtStake`. Only advice: empty if
-    the coordinator cannot predict it."""
+    """The ephemeral and image volumes that are erased when the node's replicas move, as `DataAtStake`. Advisory: empty
+    if the coordinator cannot predict it."""
     try:
         data = app.client.call("Planning", "Simulate", control_pb2.SimulateRequest(drop_nodes=[node])).data
     except CloudlessError:
@@ -97,5 +97,5 @@ def erased_with_replicas(app: App, node: str) -> list[Any]:
 
 
 def _all(app: App, resource: Resource, node: Any) -> list[Any]:
-    """Nothing for a node that is not recorded with the newer schema: the coordinators may not know the kind yet."""
+    """Empty unless the node was recorded with the newer schema: the coordinators may not know the kind yet."""
     return resource.items(app, Query(all_namespaces=True))[0] if node.device.spec_schema else []

@@ -74,7 +74,6 @@ def describe(app: App, view: Any) -> Iterator[str]:
 
 
 def network(place: Any) -> Iterator[str]:
-    """Describes a node's overlay subnets and endpoints."""
     yield pair("subnets", ", ".join(place.subnets) or "none")
     if place.relays:
         yield pair("relays", "between nodes that have no direct path")

@@ -23,7 +23,7 @@ def accepts(device: Any) -> bool:
 
 
 def node_status(node: Any) -> str:
-    """`Ready`, `Ready,Cordoned`, `Unreachable,Draining`, `Ready,NotAccepting` where its owner admits no work now."""
+    """`Ready`, `Ready,Cordoned`, `Unreachable,Draining`, or `Ready,NotAccepting` if its owner refuses work now."""
     words = [field_word(node, "state")]
     if node.draining:
         words.append("Draining")
@@ -35,7 +35,7 @@ def node_status(node: Any) -> str:
 
 
 def owner(device: Any) -> Pairs:
-    """The owner's terms, each a label and its words."""
+    """The owner's terms as (label, text) pairs."""
     if not device.HasField("owner"):
         yield "accepting", "yes; its agent reports no terms"
         return
@@ -95,7 +95,7 @@ def presence(node: Any) -> str:
 
 
 def _spans(hours: Sequence[int]) -> str:
-    """Of one day: `08-12 14-23`, `all day`; empty: none."""
+    """One day's hours: `08-12 14-23`, `all day`, or empty."""
     online = [permille >= USUALLY_PERMILLE for permille in hours]
     if all(online):
         return "all day"

@@ -29,7 +29,7 @@ class Drain:
         self._quiet = quiet
         self._volumes = volumes_on(app, node)
         self._moves = VolumeMoves(app, node, self._volumes)
-        self._chunks = chunks.held_chunks(app, node)  # None: it is no holder
+        self._chunks = chunks.held_chunks(app, node)  # None: not a chunk holder
         self._moved: int | None = None  # None: not drained yet
         self._stopped: dict[waiting.Key, int] = {}
 

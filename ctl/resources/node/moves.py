@@ -50,8 +50,8 @@ class VolumeMoves:
         return {"moved": self.has_moved(volume), **transfer}
 
     def wait(self, end_ms: int, *, report: Callable[[str], None]) -> dict[str, Key]:
-        """Until each volume has moved or cannot. Returns the replicas that were on the node, each with its workload.
-        Raises DeadlineExceeded."""
+        """Waits until each volume has moved or cannot. Returns the replicas that were on the node, each with its
+        workload. Raises DeadlineExceeded."""
         app, waiting = self._app, list(self._leaving)
         replicas = list_replicas(app, node=self._node.id) if waiting else []
         left = {r.id: (r.namespace, r.workload) for r in replicas if field_word(r.status, "phase") not in ENDED}

@@ -12,7 +12,6 @@ from cloudless.errors import CloudlessError
 
 
 def list_replicas(app: App, *, namespace: str = "", workload: str = "", node: str = "") -> list[Any]:
-    """The replicas that match every given filter."""
     query = control_pb2.ListOptions(namespace=namespace, all_namespaces=not namespace)
     request = control_pb2.ListReplicasRequest(options=query, workload=workload, node_id=node)
     return app.client.pages("Workload", "ListReplicas", request, "replicas")[0]

@@ -68,7 +68,7 @@ def one(app: App, word: str, *, verb: str) -> Any:
 
 
 def _runs(status: Any) -> bool:
-    """A replica that is starting counts while one of its containers runs, such as an init container."""
+    """A starting replica counts as running while one of its containers runs, such as an init container."""
     phase = field_word(status, "phase")
     return phase in ("Ready", "Running") or (
         phase == "Starting" and any(c.state == "running" for c in status.containers)

@@ -17,7 +17,7 @@ NODES_SHOWN: Final = 8
 
 
 def placement(decision: Any) -> Iterator[str]:
-    """The decision in one line, each candidate's score by its terms, and what ruled the other nodes out."""
+    """The decision in one line, each candidate's score breakdown, and why the other nodes were filtered out."""
     yield pair("decision", decision.summary or (f"on {decision.node_id}" if decision.node_id else "none yet"))
     if decision.decided_at_ms:
         yield pair(
@@ -46,7 +46,7 @@ def placement(decision: Any) -> Iterator[str]:
 
 
 def _rough(text: str) -> str:
-    """With quantities as the tables write them: `23.5Gi` for `24684092Ki`, `1.9` for `1900m`."""
+    """Rounds quantities as in tables: `23.5Gi` for `24684092Ki`, `1.9` for `1900m`."""
     return re.sub(r"\b\d{4,12}(?:m|[KMG]i)\b", lambda found: _rough_quantity(found[0]), text, flags=re.ASCII)
 
 

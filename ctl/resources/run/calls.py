@@ -24,7 +24,7 @@ _ID_DIGITS_MAX: Final = 18
 
 
 def id_of(text: str) -> int:
-    """Of `12` or `run/12`."""
+    """Accepts `12` or `run/12`."""
     kind, slash, name = text.rpartition("/")
     named = not slash or kind.lower() in kinds.RUN.names
     if not (named and name.isascii() and name.isdigit() and len(name) <= _ID_DIGITS_MAX):
@@ -101,7 +101,7 @@ def data(message: Any) -> dict[str, Any]:
 
 
 def command(app: App, namespace: str, *words: object) -> str:
-    """A command line for a hint, which works when it is pasted as it is."""
+    """A command line for a hint, ready to paste."""
     flags = [f"--{flag}={value}" for flag, value in _fabric_flags(app) if value]
     if namespace != (app.environment.get("CLOUDLESS_NAMESPACE") or app.context.namespace):
         flags += ["-n", namespace]

@@ -39,7 +39,7 @@ RUN_HEADER: Final = ("STEP", "TYPE", "STATE", "TOOK", "NOTES")
 
 
 def of_run(drawn: Sequence[Line], run: Any, now_ms: int) -> list[list[str]]:
-    """The cells under `RUN_HEADER`. A step's own state comes before what the graph says of it."""
+    """The cells under `RUN_HEADER`. A step's own state takes precedence over the graph's."""
     steps, tokens = {step.id: step for step in run.steps}, status.tokens_by_step(run)
     rows = []
     for line in drawn:

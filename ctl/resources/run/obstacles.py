@@ -1,4 +1,4 @@
-"""Finds what holds up the jobs and the called runs of a run. To the run itself, their steps are simply running."""
+"""Finds what blocks a run's jobs and called runs. The run itself shows their steps only as running."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from cloudless.ctl.resources.run import calls, status
 from cloudless.errors import CloudlessError
 
 _SHOWN: Final = 5
-_CALLED_RUNS_MAX: Final = 10  # that are read
+_CALLED_RUNS_MAX: Final = 10  # limit on runs read
 _CAUSE_CHARS: Final = 300
 
 

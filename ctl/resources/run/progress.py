@@ -20,7 +20,7 @@ _STATE_COLUMN: Final = 2
 
 
 class ProgressView:
-    """A thread draws it again every second: times advance, and jobs get stuck, without a change of the run."""
+    """A thread redraws it every second, because times advance and jobs get stuck while the run is unchanged."""
 
     def __init__(self, app: App) -> None:
         self._app = app
@@ -114,14 +114,14 @@ class LiveView(ProgressView):
 def frame(
     app: App, drawn: Sequence[Any], run: Any, hints: list[str], *, columns: int, rows: int
 ) -> tuple[list[str], int]:
-    """The lines, and the rows that they take. They fit the screen, or the cursor could not go back to the first."""
+    """Returns the lines and their height. They must fit the screen, or the cursor cannot return to the first."""
     from cloudless.ctl.resources.run import drawing
 
     def height(lines: Sequence[str]) -> int:
         return sum(max(table.width(line) - 1, 0) // columns + 1 for line in lines)
 
     now_ms = app.clock.now_ms()
-    hints = [table.safe(f"hint: {each}") for each in hints]  # never cut: they are copied
+    hints = [table.safe(f"hint: {each}") for each in hints]  # not truncated: users copy them
     while hints and height(hints) > rows // 2:
         hints.pop()
     cells, room = drawing.of_run(drawn, run, now_ms), max(rows - height(hints) - 2, 0)

@@ -33,7 +33,7 @@ def _items(app: App, query: Query) -> tuple[list[Any], int]:
 
 
 def changed(app: App, query: Query, shown: Sequence[Any]) -> Iterator[Any]:
-    """Each of the newest runs that is new or has changed, without end. It polls: the API watches only single runs."""
+    """Polls forever for new and changed runs among the newest, because the API watches only single runs."""
     known = {run.id: run for run in shown}
     while True:
         time.sleep(_POLL_S)
@@ -52,7 +52,7 @@ def _delete(app: App, namespace: str, name: str, _force: bool) -> None:
 def _describe(app: App, run: Any) -> Iterator[str]:
     from cloudless.ctl.resources.run import drawing, obstacles
 
-    run = run if run.uid else calls.get(app, str(run.id))  # an item of a list has no steps
+    run = run if run.uid else calls.get(app, str(run.id))  # list items have no steps
     now_ms = app.clock.now_ms()
     yield pair("Run", run.id)
     yield pair("Namespace", run.namespace)

@@ -47,7 +47,6 @@ def error(failure: Any) -> str:
 
 
 def error_cell(run: Any) -> str:
-    """For the column ERROR."""
     return str(run.error.code) if run.phase == "Failed" else "NotDelivered" if run.undelivered else ""
 
 
@@ -67,7 +66,7 @@ def tokens_by_step(run: Any) -> dict[str, Any]:
 
 
 def detail(step: Any, token: Any | None, now_ms: int | None) -> str:
-    """Without `now_ms`, it has nothing that changes with time."""
+    """Without `now_ms`, the text omits anything that changes with time."""
     left = f" in {span(step.due_ms - now_ms + 999)}" if now_ms is not None and step.due_ms > now_ms else ""
     parts = []
     if step.items:

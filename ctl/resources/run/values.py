@@ -15,7 +15,7 @@ FILE_BYTES_MAX: Final = 16 * VALUE_BYTES_MAX  # room for indentation, comments a
 
 
 def build(what: str, *, text: str = "", file: str = "", sets: Sequence[str] = (), schema: Callable[[], Any]) -> Any:
-    """`--set` changes what the text or the file holds. `schema` is asked only for it, and may give None."""
+    """Applies `--set` on top of the text or file. `schema` is called only for `--set`, and may return None."""
     if text and file:
         raise usage("give either a value or a file, not both", "--set changes single fields of either")
     value = _parse(text, "--input") if text else _read(file) if file else None
@@ -29,7 +29,7 @@ def build(what: str, *, text: str = "", file: str = "", sets: Sequence[str] = ()
 
 
 def typed(text: str, schema: Any) -> Any:
-    """Text where the schema asks for it. Otherwise the JSON value that it spells, or else the text."""
+    """A string if the schema requires one. Otherwise the text parsed as JSON, falling back to a string."""
     if isinstance(schema, dict):
         types, choices = schema.get("type"), schema.get("enum")
         if types == "string" or (isinstance(choices, list) and text in choices):
@@ -75,7 +75,7 @@ def _read(file: str) -> Any:
 
 
 def _parse(text: str, name: str) -> Any:
-    """What looks like JSON must be JSON: as YAML, its mistakes would be read as other values."""
+    """Text that looks like JSON must be valid JSON, because YAML would silently misread its mistakes."""
     if not text.strip():
         raise usage(f"{name} is empty", "write a JSON or YAML value, such as {}")
     try:

@@ -60,7 +60,7 @@ def outcome(app: App, id: int, timeout_ms: int | None, format: str = "table") ->
 
 
 def report(app: App, run: Any, what: str, format: str, *, wait: bool = False, timeout_ms: int | None = None) -> None:
-    """Prints what a command did to a run, or with `wait` its outcome."""
+    """Prints the result of a command on a run or, with `wait`, the run's outcome."""
     if wait:
         app.note(f"run/{run.id} {what}")
         outcome(app, run.id, timeout_ms, format)
@@ -79,7 +79,7 @@ def condition(app: App, id: int, name: str, timeout_ms: int, format: str) -> Non
 
 
 def show(app: App, run: Any, format: str) -> None:
-    """As `get` shows it in a format for programs."""
+    """Prints the run in a machine-readable format, as `get` does."""
     formats.show_data(app, format, [run], single=True, data=calls.data, name=lambda each: f"run/{each.id}")
 
 

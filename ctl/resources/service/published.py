@@ -23,7 +23,7 @@ _POLL_S: Final = 0.05
 
 @dataclass(frozen=True, slots=True)
 class PublishedPort:
-    """A node port on one node. Without a known node, `node` is empty, and so is `address` unless the port has one."""
+    """A node port on one node. If no node is known, `node` is empty, as is `address` unless the port sets one."""
 
     namespace: str
     service: str
@@ -40,7 +40,7 @@ def host_port(address: str, port: int) -> str:
 
 
 def reported(app: App, services: Sequence[Any]) -> list[Any]:
-    """The services that were just written, read again until their nodes have reported or a few seconds have passed."""
+    """Rereads just-written services until their nodes have reported or a few seconds have passed."""
     deadline_ms = app.clock.monotonic_ms() + _REPORT_WAIT_MS
     found = []
     for service in services:
@@ -110,7 +110,7 @@ def _where(place: PublishedPort) -> str:
 
 
 def _nodes(app: App) -> dict[str, Any]:
-    """By id; none for a user who may not list nodes."""
+    """Nodes by id; empty if the user may not list nodes."""
     try:
         views, _ = app.client.pages("Node", "ListNodes", control_pb2.ListNodesRequest(), "nodes")
     except PermissionDenied:

@@ -56,7 +56,7 @@ def name(service: Any) -> str:
 
 
 def port(port: Any, node_port: int) -> str:
-    """`80/TCP`; `80:8080/TCP` with a port of the nodes; `80:127.0.0.1:8080/TCP` with one address of theirs."""
+    """`80/TCP`; `80:8080/TCP` with a node port; `80:127.0.0.1:8080/TCP` with a node port on one address."""
     outer = f":{host_port(port.node_address, node_port) if port.node_address else node_port}" if node_port else ""
     return f"{port.port}{outer}/{field_word(port, 'protocol').upper()}"
 
@@ -78,7 +78,7 @@ def selects(service: Any) -> str:
 
 
 def _selected(spec: Any) -> str:
-    """Of a service's spec, or of one of its backends."""
+    """`spec` is a service's spec or one of its backends."""
     if spec.workload:
         return f"workload/{spec.workload}"
     if not spec.selector:

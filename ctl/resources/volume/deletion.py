@@ -27,7 +27,6 @@ class Deletion:
     records: dict[Target, Any] = field(default_factory=dict)
 
     def destroyed(self, target: Target) -> Iterator[str]:
-        """What to tell the user about a volume that was deleted."""
         if (volume := self.records.get(target)) is not None and holds_data(volume):
             yield f"volume/{target[2]}: node {volume.status.node_id} destroys its data ({_used(volume)})"
 
@@ -62,7 +61,7 @@ def plan(
             deletion.records[target] = volume
             if target in deletion.volumes:
                 continue
-            # A volume that the files use but do not declare belongs to someone else, as an external one in Compose.
+            # A volume that the files use but do not declare belongs to someone else, like a Compose external volume.
             if with_volumes and any(uses(each, name, per_replica_only=from_files) for each in going):
                 deletion.volumes.append(target)
             elif target in named or any(uses(each, name) for each in going):

@@ -21,7 +21,7 @@ _SNAPSHOTS_SHOWN: Final = 5
 
 
 def origin(volume: Any) -> str:
-    """Where a volume that no user created comes from, or why a clone is not ready."""
+    """The origin of an automatically created volume, or why a clone is not ready."""
     status = volume.status
     if status.copy_of:
         return f"a temporary copy of volume {status.copy_of}"

@@ -24,7 +24,6 @@ def loss(transfer: Any, now_ms: int) -> str:
 
 
 def activity(transfer: Any, now_ms: int) -> str:
-    """What a running transfer is doing."""
     phase, kind = field_word(transfer, "phase"), kind_of(transfer)
     if phase == "Waiting":
         left = span(max(0, transfer.started_at_ms + transfer.wait_ms - now_ms))
@@ -35,7 +34,7 @@ def activity(transfer: Any, now_ms: int) -> str:
 
 
 def outcome(transfer: Any) -> str:
-    """Of a transfer that has ended."""
+    """The transfer must have ended."""
     kind = kind_of(transfer)
     if field_word(transfer, "phase") == "Failed":
         return f"{kind} {'failed' if transfer.to_node else 'did not start'}: {transfer.message}"

@@ -14,8 +14,7 @@ _POLL_S: Final = 0.2
 
 
 def created(app: App, namespace: str, name: str, *, timeout_ms: int, bound: bool = False) -> Any:
-    """The volume, once it is no longer being created. `bound`: also waits for it to get a node. Raises
-    DeadlineExceeded, NotFound."""
+    """Waits until the volume is created and, with `bound`, has a node. Raises DeadlineExceeded, NotFound."""
     end_ms = app.clock.monotonic_ms() + timeout_ms
     while phase(volume := STUB.get(app, namespace, name)) in ("Creating", "Restoring", "Pending" if bound else ""):
         if app.clock.monotonic_ms() >= end_ms:
@@ -28,7 +27,7 @@ def created(app: App, namespace: str, name: str, *, timeout_ms: int, bound: bool
 
 
 def gone(app: App, namespace: str, name: str, *, timeout_ms: int) -> None:
-    """Until its node has removed a deleted volume, whose name is then free. Raises DeadlineExceeded."""
+    """Waits until the node has removed a deleted volume, which frees its name. Raises DeadlineExceeded."""
     end_ms = app.clock.monotonic_ms() + timeout_ms
     with contextlib.suppress(NotFound):
         while (volume := STUB.get(app, namespace, name)).deleting:

@@ -29,13 +29,13 @@ def taken_at_ms(snapshot: Any) -> int:
 
 
 def snapshots_of(app: App, query: Query, volume: str = "") -> list[Any]:
-    """From the oldest. Without a `volume`, those of all volumes."""
+    """Oldest first. Without `volume`, the snapshots of all volumes."""
     found = (each for each in STUB.items(app, query)[0] if volume in ("", each.spec.volume))
     return sorted(found, key=lambda each: (not each.status.id, each.status.id, each.metadata.name))
 
 
 def progress(value: Any) -> str:
-    """Of a `TaskProgress`: `uploading, 12Mi of 40Mi`."""
+    """Formats a `TaskProgress`: `uploading, 12Mi of 40Mi`."""
     amounts = f"{rough_bytes(value.done_bytes)} of {rough_bytes(value.total_bytes)}" if value.total_bytes else ""
     return ", ".join(filter(None, (value.step, amounts, value.message)))
 

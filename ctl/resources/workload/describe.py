@@ -50,7 +50,6 @@ def events_of(app: App, namespace: str, name: str) -> list[Any]:
 
 
 def spec_and_status(item: Any, now_ms: int) -> Iterator[str]:
-    """Describes the workload's spec and status, without its replicas."""
     spec, status = item.spec, item.status
     yield from metadata_lines(item)
     if item.metadata.annotations:
@@ -96,13 +95,11 @@ def _dependency(each: Any) -> str:
 
 
 def workload_events(events: Sequence[Any], now_ms: int) -> Iterator[str]:
-    """Lists the events, each with its subject: the workload or a replica."""
     cells = [[age(e.time_ms, now_ms), e.type, e.resource.rpartition("/")[2], e.description] for e in events]
     yield from block("Events", rows(["AGE", "TYPE", "OF", "DESCRIPTION"], cells))
 
 
 def _rollout(item: Any, now_ms: int) -> Iterator[str]:
-    """How far the newest generation has come."""
     progress = item.rollout
     phase = verdicts.rollout_phase(item)
     if not phase:
@@ -122,7 +119,7 @@ def _rollout(item: Any, now_ms: int) -> Iterator[str]:
 
 
 def _runs(item: Any, now_ms: int) -> Iterator[str]:
-    """What a job or cron did and will do, newest first."""
+    """The past and upcoming runs of a job or cron, newest first."""
     if item.next_run_at_ms:
         yield pair("Next run", f"{instant(item.next_run_at_ms)} (in {span(max(0, item.next_run_at_ms - now_ms))})")
     cells = [
@@ -141,7 +138,7 @@ def _runs(item: Any, now_ms: int) -> Iterator[str]:
 
 
 def _when(spec: Any) -> Iterator[str]:
-    """When a job or cron runs, and what a run is."""
+    """The schedule and run settings of a job or cron."""
     schedule, completion = spec.schedule, spec.completion
     if schedule.cron:
         zone = f" in {schedule.time_zone}" if schedule.time_zone else ""

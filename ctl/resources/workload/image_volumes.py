@@ -10,7 +10,7 @@ from cloudless.ctl.app import App
 
 
 def warn_of_ephemeral(app: App, keys: Collection[tuple[str, str]]) -> None:
-    """The coordinator states the outcome in an event, which counts until the workload changes again."""
+    """Reads the coordinator's event about them, which is valid until the workload changes again."""
     for namespace in sorted({namespace for namespace, _ in keys}):
         request = control_pb2.ListEventsRequest(namespace=namespace, type_prefix="workload.")
         events = app.client.call("Event", "ListEvents", request).events

@@ -19,7 +19,7 @@ _STUB: Final = Stub(kinds.WORKLOAD, "Workload", control_pb2, put_verb="Update")
 
 
 def source(container: Any) -> str:
-    """What a container's program is, in one word or an argv."""
+    """The container's image, module or command line."""
     return str(container.image or container.module or " ".join(container.process))
 
 
@@ -49,7 +49,6 @@ _ALL: Final = replace(standard(_STUB, _COLUMNS, describe=describe), data=_data, 
 
 
 def _of_type(type: str) -> Resource:
-    """A list of only the workloads with this `spec.type`."""
 
     def items(app: App, query: Query) -> tuple[list[Any], int]:
         every, revision = _STUB.items(app, query)

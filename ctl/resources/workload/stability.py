@@ -27,7 +27,7 @@ class StabilityWindow:
 def hold(
     before: StabilityWindow | None, replicas: Sequence[Any], *, stable_ms: int, now_ms: int, wall_ms: int
 ) -> StabilityWindow:
-    """Until when to keep watching. `before` is the last answer for this workload; `now_ms` is monotonic."""
+    """Computes how long to keep watching. `before` is the workload's previous result; `now_ms` is monotonic."""
     present = [replica for replica in replicas if not replica.stopping]
     runs = frozenset((replica.id, replica.status.restart_count) for replica in present)
     if any(replica.status.phase not in _UP for replica in present):

@@ -39,7 +39,7 @@ def rollout_phase(workload: Any) -> str:
 
 
 def status(workload: Any) -> str:
-    """One word, or a few: the phase, in the words that fit a job or a cron."""
+    """The phase in a word or a few, adapted for jobs and crons."""
     phase = field_word(workload.status, "phase")
     kind = field_word(workload.spec, "type")
     if kind not in RUN_TYPES:

@@ -46,7 +46,7 @@ def rolled_out(app: App, key: Key, *, timeout_ms: int) -> None:
 
 
 def complete(app: App, key: Key, *, timeout_ms: int) -> None:
-    """Until `verdicts.is_complete`. Raises as `available`."""
+    """Waits until `verdicts.is_complete` holds. Raises as `available`."""
     _until(app, [key], verdicts.is_complete, timeout_ms=timeout_ms, done=lambda workload: None, of_runs=True)
 
 
@@ -97,7 +97,7 @@ def _until(
     since: dict[Key, int] | None = None,
     left_ms: int = 0,
 ) -> None:
-    """`since`: their generations when the waiting began. `left_ms`: what is left of the timeout; 0: all of it."""
+    """`since`: the generations at the start of the wait. `left_ms`: the remaining timeout; 0 means all of it."""
     left = set(keys)
     latest: dict[Key, Any] = {}
     since = {} if since is None else since
@@ -213,7 +213,7 @@ def _timeout_error(app: App, left: Collection[Key], latest: dict[Key, Any], time
 
 
 def gone(app: App, key: Key, *, timeout_ms: int) -> None:
-    """Until a workload and its last replica are gone. Raises DeadlineExceeded."""
+    """Waits until a workload and its last replica are gone. Raises DeadlineExceeded."""
     namespace, name = key
     options = control_pb2.ListOptions(namespace=namespace)
 
