@@ -102,8 +102,6 @@ class KindHandlers(BaseHandlers, Generic[R, S]):
         record = self._responses["Get"].DESCRIPTOR.fields_by_name[self.kind.singular]
         self._message_type = GetMessageClass(record.message_type)
 
-    # The handlers.
-
     async def put(self, request: PutRequest, context: Any) -> Message:
         metadata, spec = await read(request, self.parse)
         result, state = await self.write(request, metadata, spec)

@@ -42,7 +42,7 @@ class Audit(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class Method:
-    """One RPC: who may call it, its consistency, and its HTTP route. None of these has a default."""
+    """One RPC: its access rule, consistency and HTTP route, all of which must be declared."""
 
     name: str  # as in the .proto file
     access: Rule
@@ -51,7 +51,7 @@ class Method:
     _: KW_ONLY
     handler: str = ""  # the name of the handler; by default that of the RPC
     audit: Audit | None = None  # by default CALLS for a WRITE, and DENIALS for other methods
-    own_barrier: bool = False  # a READ whose handler waits for the leader itself, also if stale reads are asked for
+    own_barrier: bool = False  # a READ whose handler itself waits for the leader, even for a stale read
     # If set, HTTP sends the `data` of each streamed message with this content type, instead of JSON.
     http_content_type: str = ""
     # Query parameters that HTTP assumes where the request has none.

@@ -70,7 +70,7 @@ class GrpcPeers:
         self._certificate = certificate
         self._clock = clock
         self._connections: dict[str, _Connection] = {}
-        self._turn: dict[str, int] = {}  # which of its addresses is tried, by coordinator
+        self._turn: dict[str, int] = {}  # index of the address to try, by coordinator
         self._retiring = TaskSet()
 
     def ids(self) -> Sequence[str]:
@@ -161,8 +161,6 @@ class GrpcPeers:
 
 
 class _Relay:
-    """One RelayChannel call as a MessageStream."""
-
     def __init__(self, peers: GrpcPeers, coordinator_id: str, connection: _Connection, call: Any) -> None:
         self._peers = peers
         self._coordinator_id = coordinator_id

@@ -217,7 +217,7 @@ class RpcServer:
 
 
 class _NeedsCertificate(grpc.GenericRpcHandler):  # type: ignore[misc]
-    """Answers every other call on the enrolment listener, whatever its name and kind."""
+    """Answers every other call on the enrollment listener, whatever its name and kind."""
 
     def __init__(self, directory: Directory) -> None:
         self._directory = directory

@@ -73,7 +73,6 @@ def user_violations(user: User, *, ttl_ms: int) -> Iterator[Violation]:
 
 
 def node_violations(update: UpdateNode) -> Iterator[Violation]:
-    """Validates an administrator's changes to a node."""
     yield from validate_labels(update.set_labels, "set_labels")
     for number, taint in enumerate(update.set_taints):
         yield from taint_violations(taint, f"set_taints[{number}]")

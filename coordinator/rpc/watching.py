@@ -88,7 +88,7 @@ async def watch(
                 last = message
             if last is not None:
                 yield replace(last, revision=batch.index)
-            before = batch.kept  # a later one would hide what changed in between
+            before = batch.kept  # a later state would hide the changes in between
 
 
 def _changes(

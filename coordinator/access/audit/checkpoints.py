@@ -55,7 +55,7 @@ class Checkpoints(LeaderLoop):
         log.warning("audit.checkpoint_failed", reason=error.reason, cause=error.message)
 
     async def sign(self, *, prune: bool = False) -> int:
-        """Commits a checkpoint of all records so far, unless the newest one is the same and has this signer. Returns
+        """Commits a checkpoint of all records so far, unless this signer's identical one is already the newest. Returns
         the number of pruned records. Raises Corrupt (AuditLogAltered), and what `Store.propose` raises."""
         async with self._signing:
             state = self._store.snapshot.state

@@ -46,7 +46,7 @@ class Recorder:
         self._queue: list[AuditRecord] = []  # a batch stays here until it is committed
         self._batch: tuple[str, RecordAudit] | None = None  # retried under its request id, so it is applied once
         self._waiting_since_ms = 0  # monotonic; when the queue last advanced, or stopped being empty
-        self._dropped = 0  # calls, since the last record that reported some
+        self._dropped = 0  # calls dropped since the last record that reported drops
         self._reads = RepeatCounter()
         self._failures = {True: FailureLimiter(), False: FailureLimiter()}  # by whether the client is authenticated
         self._writing = asyncio.Lock()

@@ -1,1 +1,1 @@
-"""The steps of `pipeline` that every call passes before its handler. `server` sets their order."""
+"""The interceptors that every call passes through before its handler. `server` sets their order."""

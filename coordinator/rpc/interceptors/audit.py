@@ -198,8 +198,8 @@ class _CallAudit:
 
 
 def carried(command: Any, request_id: str, actor: str) -> AuditRecord | None:
-    """The record for the entry of a command that the current call proposes; None outside an audited call. A stream has
-    its record already."""
+    """The record for the entry of a command that the current call proposes; None outside an audited call. A stream is
+    already recorded."""
     call = current_or_none()
     if call is None or call.audit is None or call.streaming or type(command) in _NOT_WRITES:
         return None

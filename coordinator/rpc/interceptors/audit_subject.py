@@ -14,7 +14,7 @@ from cloudless.resources import KINDS
 INVALID: Final = "(invalid)"
 NAMES_MAX: Final = 32
 
-# No token of the fabric matches: they have underscores or capital letters, and users paste them in place of ids.
+# No fabric token matches (they have underscores or capitals), so a token pasted in place of an id is not recorded.
 _is_name = re.compile(r"[a-z0-9][a-z0-9.-]{0,252}").fullmatch
 _is_coordinator_id = re.compile(r"(?!cl[st]_)[A-Za-z0-9][\w.-]{0,62}", re.ASCII).fullmatch
 _is_key = re.compile(r"(?!cl[st]_)[\w.-]{1,64}", re.ASCII).fullmatch
@@ -35,7 +35,7 @@ _NAME_FIELDS: Final = {
     "node_id": "Node",
     "coordinator_id": "Coordinator",
 }
-# The requests of workflows name a run by its number. Their `key` is the user's own, and may be personal data.
+# Workflow requests name a run by its number. Their `key` is user-defined and may be personal data.
 _OF_WORKFLOWS: Final = re.compile(r".*/(run|task|trigger|step_job)\.proto").fullmatch
 _RUN_FIELDS: Final = ("id", "run_id", "run")
 _DETAIL_FIELDS: Final = ("key", "token_id", "container", "port", "upload", "replicas", "version", "audience")
@@ -48,8 +48,6 @@ class Subject(NamedTuple):
 
 
 class Subjects:
-    """Extracts the subject from one method's requests."""
-
     def __init__(self, rpc: MethodDescriptor, rule: Rule) -> None:
         field = rpc.input_type.fields_by_name.get("start")
         start = None if field is None else field.message_type  # a `start` that is a number opens no stream
@@ -58,7 +56,7 @@ class Subjects:
         candidates = ("Replica" if rpc.name.endswith("Replica") else "", service, rpc.name)
         noun = next((noun for text in candidates for noun in _NOUNS if noun in text), "")
         self.kind = noun.lower()
-        self.bulk = "workloads" in fields  # each of its commands has a subject of its own
+        self.bulk = "workloads" in fields  # each command has its own subject
         self._rule = rule
         self._in_start = start is not None
         self._names = [(field, (kind or noun).lower()) for field, kind in _NAME_FIELDS.items() if field in fields]

@@ -125,7 +125,7 @@ class Authentication:
         return (self._known.get(pems[0]) or self._read(pems[0])).root_sha256 if pems else ""
 
     def forget(self) -> None:
-        """Makes it check each certificate again, after a step of a CA rotation."""
+        """Clears the certificate cache, after a step of a CA rotation."""
         self._known.clear()
 
     def bearer_now(self, context: Any) -> Principal:
@@ -133,7 +133,7 @@ class Authentication:
         return bearer.verify(bearer.presented(context) or "", self._verifiers)
 
     def principal(self, certificate: CertificateInfo, root_sha256: str = "") -> Principal:
-        """The caller that a verified certificate stands for, at this moment."""
+        """The caller that a verified certificate currently identifies."""
         try:
             return self._principal(certificate, root_sha256)
         except CloudlessError as error:
@@ -156,7 +156,7 @@ class Authentication:
         return principal.certificate_expires_at_ms
 
     def refreshed(self, principal: Principal) -> Principal:
-        """The principal with the bindings that it has now. Raises Unauthenticated for a revoked user."""
+        """The principal with its current bindings. Raises Unauthenticated for a revoked user."""
         if principal.kind != USER:
             return principal
         return dataclasses.replace(principal, bindings=self._user_bindings(self._state(), principal.name))
@@ -251,13 +251,13 @@ def _removed(name: str) -> Unauthenticated:
 def is_superseded(principal: Principal, node: Node) -> bool:
     """Whether the certificate belongs to an earlier device, after another one was enrolled under the node's name."""
     # The earlier device's certificate may not have expired yet. A key rotated by renewal differs too, but its
-    # certificate is newer than the enrolment.
+    # certificate is newer than the enrollment.
     earlier = principal.issued_at_ms + _ROUNDING_MS < node.enrolled_at_ms
     return earlier and principal.public_key_sha256 != node.public_key_sha256
 
 
 def _node(state: State, principal: Principal) -> Node:
-    """The node that the principal is. Raises Unauthenticated (NodeRemoved, CertificateSuperseded)."""
+    """The principal's node. Raises Unauthenticated (NodeRemoved, CertificateSuperseded)."""
     node = state.nodes.get(principal.name)
     if node is None:
         raise _removed(principal.name)
@@ -272,7 +272,7 @@ def _node(state: State, principal: Principal) -> Node:
 
 def _check_coordinator(state: State, name: str) -> None:
     """Rejects a removed coordinator. An unknown one passes: it has a certificate of the fabric, and this coordinator
-    may not have applied its enrolment yet."""
+    may not have applied its enrollment yet."""
     record = state.coordinators.get(name)
     if record is not None and record.removed:
         raise Unauthenticated(

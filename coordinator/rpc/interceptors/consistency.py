@@ -47,8 +47,6 @@ REPEATED = Counter("cloudless_calls_looked_at_again_total", "Calls refused by a 
 
 
 class ReplicatedStore(Protocol):
-    """What this needs of the store."""
-
     @property
     def leading(self) -> bool: ...
 

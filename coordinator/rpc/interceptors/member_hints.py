@@ -29,7 +29,7 @@ class MemberHints:
     ) -> None:
         self._authority = authority
         self._root_of = root_of
-        self._bundle = (b"", "")  # and its digest
+        self._bundle = (b"", "")  # the bundle and its digest
         self._addresses = addresses
         self._cached_addresses: tuple[str, ...] | None = None
         self._digest = ""

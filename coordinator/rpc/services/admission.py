@@ -117,7 +117,6 @@ class Admissions:
 
 
 def violation(what: str, namespace: str, findings: Sequence[PolicyFinding], text: str) -> RecordEvent:
-    """The event of a refusal."""
     first = findings[0]
     return RecordEvent(
         type="security.policy_violation",

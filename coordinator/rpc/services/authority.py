@@ -187,8 +187,8 @@ def _check_in_current_phase(backend: Backend) -> None:
 
 
 async def reissue(backend: Backend, csr_der: bytes) -> IssuedCertificate | None:
-    """A certificate for a member whose own was valid when its root was replaced, or for a copy of a user's context;
-    None for anyone else. The request's signature proves possession of the recorded key."""
+    """Issues a certificate to a member whose certificate was valid when its root was replaced, or to a copy of a user's
+    context; returns None for anyone else. The request's signature proves possession of the recorded key."""
     request = read_csr(csr_der)
     who = request.spiffe_id
     member = f"{who.kind}/{who.name}"

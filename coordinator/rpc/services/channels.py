@@ -1,4 +1,4 @@
-"""What the handlers that use a channel to a node share: reading its frames, and relaying bytes in both directions."""
+"""Helpers for handlers that use a channel to a node: reading its frames, and relaying bytes in both directions."""
 
 from __future__ import annotations
 
@@ -21,8 +21,7 @@ async def start_message(stream: Any, method: str) -> Any:
 
 
 async def received(channel: Channel) -> session_pb2.ChannelRequest:
-    """The next frame of a channel that has not ended. Raises Unavailable (ChannelBroken) for one that ended without
-    its last frame."""
+    """The next frame of an open channel. Raises Unavailable (ChannelBroken) if it ended without its last frame."""
     frame = await channel.receive()
     if frame is None:
         raise Unavailable(f"node {channel.node_id} ended the channel too early", reason="ChannelBroken")
@@ -44,8 +43,8 @@ async def frames(channel: Channel) -> AsyncIterator[session_pb2.ChannelRequest]:
 
 @contextlib.asynccontextmanager
 async def uploading(upload: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
-    """Runs the client's side of a channel while the block runs the node's, and ends it with the block. Where the
-    channel broke because the client's side failed, that failure is raised as the root cause."""
+    """Runs the client's side of a channel while the block runs the node's, and ends it with the block. If the channel
+    broke because the client's side failed, that failure is raised as the root cause."""
     task = asyncio.create_task(upload)
     try:
         yield

@@ -189,7 +189,7 @@ class Cluster:
             )
         await self._transfer_leadership_from(name)
         if name == backend.config.id:
-            # Reverse the order, because a removed member cannot write. The engine's checks therefore run first.
+            # Reversed order: a removed member cannot write. The engine's checks must therefore run first.
             _check_not_last(backend.state, backend.store.status(), name)
             await self._change_members(backend.store.membership.check_removal(name))
             if record is not None:

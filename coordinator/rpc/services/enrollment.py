@@ -180,7 +180,7 @@ class Enrollment:
         state = self._backend.state
         token = state.tokens.get(command.token_id)
         if token is None or enrolled(state, command) is not None:
-            return  # a token that another coordinator just created, on which apply decides, or a retry
+            return  # a retry, or a token just created elsewhere, which apply checks
         known = state.coordinators.get(command.coordinator_id)
         if command.coordinator_id in token.used_by and known is not None and not known.removed:
             raise FailedPrecondition(
@@ -207,7 +207,7 @@ class Enrollment:
         return claims
 
     def _is_retry(self, request_id: str, name: str, key: str) -> bool:
-        """Whether the device was admitted by this very enrolment, and is still the node of this name."""
+        """Whether this same enrollment admitted the device, and it is still the node with this name."""
         state = self._backend.state
         node = state.nodes.get(name)
         return request_id in state.results and node is not None and node.public_key_sha256 == key
@@ -231,7 +231,7 @@ class Enrollment:
         await backend.store.propose(command, actor=actor, request_id=request_id)
         after = backend.state.nodes.get(name)
         if after is None:
-            # That was the cached result of an earlier enrolment, and the node has been removed since. Enrol it again.
+            # That was the cached result of an earlier enrollment, and the node has been removed since. Enroll it again.
             await backend.store.propose(command, actor=actor, request_id=_unique_id())
         elif after.certificate_serial != issued.serial:
             await backend.store.propose(RenewCertificate(**certificate), actor=actor, request_id=_unique_id())
@@ -254,7 +254,7 @@ def _observed(span: str, results: Counter, success: str, kind: str, **who: str) 
 
 
 def _request_id(token_id: str, name: str, public_key_sha256: str) -> str:
-    """The entry's id follows from token, name and key, so that a repeated enrolment is recognised."""
+    """Derived from the token, name and key, so that a repeated enrollment is recognized."""
     same = hashlib.sha256(f"{token_id}\0{name}\0{public_key_sha256}".encode()).hexdigest()[:32]
     return f"enroll/{same}"
 

@@ -37,8 +37,6 @@ def find_node(state: State, text: str) -> Node:
 
 
 class NetworkProbes(BaseHandlers):
-    """Handlers of NodeService that query a node about its paths to other nodes."""
-
     async def GetPath(self, request: pb.GetPathRequest, context: Any) -> pb.GetPathResponse:
         source, target = self._pair(request.source, request.target)
         opening = session_pb2.OpenChannel(path=session_pb2.PathOpen(node_id=target))

@@ -44,8 +44,6 @@ log = structlog.get_logger(__name__)
 
 
 class ReplicaAccess(LogsAndExec):
-    """Handlers of WorkloadService for access to replicas, other than logs and exec."""
-
     async def PortForward(self, stream: PortStream, context: Any) -> None:
         start = await start_message(stream, "PortForward")
         if not 0 < start.port <= PORT_MAX:

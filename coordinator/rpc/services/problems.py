@@ -30,7 +30,7 @@ class Problems:
         self._backend = backend
         self._servicers = {method.name: (servicer, method) for servicer in servicers for method in servicer.methods}
         self._handlers: dict[str, Any] = {}
-        # Each call walks through the state. One lock for all would let a share that waits for the pool stall the rest.
+        # Each call scans the state. With a single lock, a share that waits for the pool would stall the others.
         self._gathering = work_pool.Turns()
 
     async def ListProblems(self, request: pb.ListProblemsRequest, context: Any) -> pb.ListProblemsResponse:
@@ -80,7 +80,7 @@ class Problems:
 
 
 def servicer(servicers: Callable[[], Sequence[Servicer]]) -> Servicer:
-    """`servicers` returns all of them, of which this is itself one."""
+    """`servicers` returns all servicers, including this one."""
     return Servicer(
         pb.DESCRIPTOR.services_by_name["ProblemService"],
         lambda backend: Problems(backend, servicers()),

@@ -19,8 +19,6 @@ from cloudless.core.model import Replica
 
 
 class Replicas(BaseHandlers):
-    """Handlers of WorkloadService that concern replicas."""
-
     async def GetReplica(self, request: pb.GetReplicaRequest, context: Any) -> pb.GetReplicaResponse:
         return pb.GetReplicaResponse(replica=_to_proto(self._replica(request.namespace, request.id)))
 

@@ -24,8 +24,6 @@ class _RolloutRequest:
 
 
 class Rollouts(BaseHandlers):
-    """Handlers of WorkloadService for rollouts, revisions and runs."""
-
     _admissions: Admissions
 
     async def ControlRollout(self, request: pb.ControlRolloutRequest, context: Any) -> pb.ControlRolloutResponse:

@@ -35,8 +35,8 @@ async def forecast_stakes(
 
 
 async def stakes_of(backend: Backend, command: Any) -> list[Stake]:
-    """What the command puts at stake. Empty if none of it is protected, which is found out without a forecast, or if
-    the log will refuse the command anyway. Raises ResourceExhausted (ForecastTooLarge)."""
+    """The data that the command would erase. Empty if none of it is protected (decided without a forecast), or if the
+    log will refuse the command anyway. Raises ResourceExhausted (ForecastTooLarge)."""
     snapshot = backend.store.snapshot
     state, away = snapshot.state, (command.node_id,) if isinstance(command, commands.RemoveNode) else ()
     exposed = [replica for replica in _exposed(state, command) if at_stake.has_started(replica)]

@@ -1,4 +1,4 @@
-"""Asks nodes, over channels, what their replicas' containers use now."""
+"""Queries nodes, over channels, for the current resource usage of their replicas' containers."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from cloudless.core.model import Replica
 from cloudless.errors import CloudlessError, ResourceExhausted
 
 USAGE_INTERVAL_MS: Final = 500
-USAGE_TIMEOUT_S: Final = 5.0  # of a measurement over USAGE_INTERVAL_MS; a longer one gets that much more
+USAGE_TIMEOUT_S: Final = 5.0  # for a measurement over USAGE_INTERVAL_MS; a longer interval extends it
 NODES_AT_ONCE: Final = 256
 CONTAINERS_MAX: Final = 20_000
 

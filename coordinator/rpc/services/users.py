@@ -39,7 +39,7 @@ class Users(BaseHandlers):
         refuse_violations(user_violations(user, ttl_ms=request.ttl_ms))
         issued, root_sha256 = None, backend.authority.root_sha256
         if request.csr_der:
-            # Signed before it is proposed, so that a bad request changes nothing; given out only afterwards.
+            # Sign before proposing, so that a bad request changes nothing. Return the certificate only afterwards.
             issued = self._sign(request.csr_der, request.name, request.ttl_ms)
         await backend.write(PutUser(user=user))
         response = pb.PutUserResponse(

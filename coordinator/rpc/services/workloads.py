@@ -74,8 +74,6 @@ class ChangeResponse:
 
 
 class Workloads(BaseHandlers):
-    """Handlers of WorkloadService that concern workloads."""
-
     _admissions: Admissions
 
     async def CreateWorkload(self, request: pb.CreateWorkloadRequest, context: Any) -> pb.CreateWorkloadResponse:

@@ -59,8 +59,6 @@ def compiled(expression: str) -> Expression:
 
 
 class Expression:
-    """A validated and compiled expression."""
-
     __slots__ = ("_expression", "uses_actor")
 
     def __init__(self, expression: Any, *, uses_actor: bool) -> None:
@@ -81,7 +79,6 @@ class Expression:
 
 
 def scope_of(variables: Mapping[str, Any]) -> Any:
-    """Returns the evaluation context for the variables of one workload."""
     return _environment().Activation(variables)
 
 

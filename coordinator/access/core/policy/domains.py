@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 
 class Domains:
-    """`example.org` is that name and all below it, `*.example.org` only those below, and `*` every name.
+    """`example.org` matches that name and its subdomains, `*.example.org` only subdomains, and `*` every name.
 
     A host is a name, a wildcard for one label, or empty for every name that no other ingress has.
     """

@@ -215,7 +215,6 @@ class PolicySet:
         return self._of_spec.get(namespace, self._of_spec[""])(spec)
 
     def _plans_for(self, namespace: str) -> list[_Plan]:
-        """The fabric-wide plan and the namespace's plan, where they exist."""
         return [plan for scope in dict.fromkeys(("", namespace)) if (plan := self._plans.get(scope)) is not None]
 
 
@@ -235,8 +234,6 @@ def _decided_by_spec(plans: Iterable[_Plan], spec: WorkloadSpec) -> Decision:
 
 
 class _Evaluation:
-    """The state of one workload's evaluation."""
-
     def __init__(self, facts: Facts) -> None:
         self.facts = facts
         self._denials: list[tuple[Any, PolicyFinding]] = []
@@ -315,7 +312,7 @@ class _Evaluation:
                     continue
                 if found is not None and not found:
                     accepted = True
-                    if check.kind != "cel":  # only expressions can fail, and one that does denies
+                    if check.kind != "cel":  # only expressions can fail, and a failure denies
                         break
                 faults += found or ()
             if accepted:

@@ -32,7 +32,6 @@ class Denied(PermissionDenied):
 def denied(
     namespace: str, name: str, denials: Sequence[PolicyFinding], *, kind: str = "workload", remedy: str = _REMEDY
 ) -> Denied:
-    """Builds the error for a resource that policies deny, listing the violations."""
     what = f"{kind} {namespace}/{name}"
     if len(denials) == 1:
         text = f"{what} is denied by {format_finding(denials[0])}"
