@@ -16,7 +16,7 @@ _ENTRY_BYTES: Final = 32  # counted for each value, so that many empty ones reac
 
 
 class ConfigInliner:
-    """`unused` holds the config maps that no workload has taken, and `incomplete` those that one still refers to."""
+    """`unused`: config maps that no workload uses. `incomplete`: those that a workload still refers to."""
 
     def __init__(self, config_maps: Iterable[ConfigMapManifest]) -> None:
         self._maps = {each.key: each for each in config_maps}

@@ -80,7 +80,7 @@ def child(path: str, key: str) -> str:
 
 
 class Decoder:
-    """Reads the documents of one file. `problems` and `empty_values` grow; paths are spelled as in the manifest."""
+    """Decodes one file's documents, collecting `problems` and `empty_values`. Paths use the manifest's spelling."""
 
     def __init__(self, file: str) -> None:
         self.file = file
@@ -100,7 +100,7 @@ class Decoder:
         return self.positions.get(path, (0, 0))
 
     def object(self, cls: type[D], node: Node, path: str, attributes: Attributes = (), base: D | None = None) -> D:
-        """An instance of the dataclass `cls`: `base`, or its defaults, with what the node states."""
+        """Decodes the dataclass `cls`: the node's fields on top of `base`, or of the defaults."""
         if not self._is(node, MappingNode, path):
             return base if base is not None else cls()
         by_key = _keys(cls)
@@ -128,7 +128,7 @@ class Decoder:
         return dataclasses.replace(base, **values)  # type: ignore[type-var]
 
     def value(self, kind: Type, node: Node, path: str, attributes: Attributes) -> Any:
-        """The value of a field, or MISSING where none is stated or it cannot be read."""
+        """The value of a field, or MISSING if it is absent or invalid."""
         if isinstance(node, Scalar) and node.kind == "null":
             return MISSING
         if kind.kind == "object":
@@ -313,7 +313,7 @@ def _keys(cls: type) -> dict[str, Field]:
 
 
 def suggest(word: str, words: list[str], otherwise: str) -> str:
-    """The remedy for a word that is none of `words`: the one that was probably meant, or all of them."""
+    """The remedy for a word that is not in `words`: the closest match, or the full list."""
     if not words:
         return "leave it out"
     by_lower = {candidate.lower(): candidate for candidate in words}

@@ -1,7 +1,7 @@
-"""Reports the empty values of a manifest (0, 0s, "" and []) that do not get the meaning that they seem to have.
+"""Reports empty values in a manifest (0, 0s, "" and []) that do not mean what they appear to.
 
-Stored specs cannot tell such a value from a field that was left out. Where leaving the field out selects a default,
-only the parser can tell the user. Fields are named `Class.key`, so that this module imports no kind.
+Stored specs cannot distinguish such a value from an omitted field. If omitting the field selects a default, only the
+parser can warn the user. Fields are named `Class.key`, so that this module imports no kind.
 """
 
 from __future__ import annotations
@@ -164,7 +164,7 @@ def _outcome(empty: EmptyValue, spec: Any, filled: dict[Attributes, WorkloadSpec
 
 
 def _default(spec: Any, attributes: Attributes, filled: dict[Attributes, WorkloadSpec]) -> Any:
-    """What `core.rules.defaults` gives a field of a workload, or of a step's job. `filled` keeps the specs."""
+    """The default that `core.rules.defaults` gives a field of a workload or a step's job. `filled` is a cache."""
     for depth in range(len(attributes)):
         if isinstance(workload := _at(spec, above := attributes[:depth]), WorkloadSpec):
             if above not in filled:

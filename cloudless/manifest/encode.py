@@ -44,12 +44,10 @@ def _manifest(kind: str, metadata: Metadata, /, **body: Any) -> dict[str, Any]:
 
 
 def manifest(metadata: Metadata, spec: WorkloadSpec) -> dict[str, Any]:
-    """The manifest of a workload."""
     return _manifest("Workload", metadata, spec=spec)
 
 
 def node_manifest(metadata: Metadata, spec: NodeSpec) -> dict[str, Any]:
-    """The manifest of a node."""
     return _manifest("Node", metadata, spec=spec)
 
 
@@ -112,7 +110,7 @@ def _value(field: Field, item: Any) -> Any:
 
 
 class _Dumper(yaml.SafeDumper):
-    """Quotes each text that either YAML 1.1 or 1.2 would read as something else; indents lists."""
+    """Quotes strings that YAML 1.1 or 1.2 would read as another type, and indents lists."""
 
     def increase_indent(self, flow: bool = False, indentless: bool = False) -> None:
         super().increase_indent(flow, False)

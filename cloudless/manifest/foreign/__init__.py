@@ -130,5 +130,5 @@ def is_translated(document: Node) -> bool:
 
 
 def as_written(document: Node, problems: Iterable[Problem]) -> list[Problem]:
-    """The problems of a native document, in terms of what it was translated from."""
+    """The problems of a native document, in terms of its source document."""
     return [located(problem) for problem in in_source_terms(document, problems)]

@@ -1,7 +1,7 @@
-"""The types of the tables that say what becomes of each field of a Compose file or a Kubernetes manifest.
+"""Types for the tables that define how each Compose or Kubernetes field is treated.
 
-`Reader.close` applies a table to the fields that a translator did not take, and the reference pages are generated
-from the same tables.
+`Reader.close` applies a table to the fields that a translator did not take, and the reference pages are generated from
+the same tables.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ class Treatment(StrEnum):
 @dataclass(frozen=True, slots=True)
 class Field:
     """`text` is a note, the consequence of ignoring the field, or the reason for refusing it. It is a clause without a
-    capital or a full stop, as messages have it."""
+    capital or a full stop, as in messages."""
 
     treatment: Treatment
     text: str = ""

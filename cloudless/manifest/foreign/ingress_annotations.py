@@ -108,7 +108,7 @@ def _unknown(source: Reader, key: str, domain: str) -> None:
 
 
 def _honour(source: Reader, key: str, value: str, found: Annotations) -> bool:
-    """Whether the annotation is one of those that have a counterpart."""
+    """Converts the annotation if it has a native counterpart. Returns whether it does."""
     match key.rpartition("/")[2]:
         case "allowlist-source-range" | "whitelist-source-range" | "inbound-cidrs":
             networks = [each.strip() for each in value.split(",")]

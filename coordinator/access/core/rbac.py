@@ -21,7 +21,6 @@ def grants(bindings: Iterable[RoleBinding], role: Role, namespace: str) -> bool:
 
 
 def grants_somewhere(bindings: Iterable[RoleBinding], role: Role) -> bool:
-    """Whether a binding grants `role` or more in some namespace."""
     return any(binding.role is not None and _RANK[binding.role] >= _RANK[role] for binding in bindings)
 
 

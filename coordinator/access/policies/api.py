@@ -157,7 +157,6 @@ def _policy(message: Any, path: str = "") -> tuple[Metadata, PolicySpec]:
 
 
 def _has_unknown_fields(message: Any) -> bool:
-    """Whether the message, or one in it, has a field that this version does not know."""
     if len(UnknownFieldSet(message)):
         return True
     for field, value in message.ListFields():

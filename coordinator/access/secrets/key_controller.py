@@ -31,13 +31,13 @@ log = structlog.get_logger(__name__)
 
 
 class KeyController(LeaderLoop):
-    """The leader rotates. Every coordinator answers for its own keys and purges its own files."""
+    """The leader rotates. Every coordinator reports on its own keys and purges its own files."""
 
     def __init__(self, backend: Backend, backups: ScheduledBackups, *, ready: Callable[[], Awaitable[None]]) -> None:
         backoff = Backoff(first_s=2 * LOOK_INTERVAL_S, max_s=_RETRY_S_MAX)
         super().__init__(backend.store, "master-key", period_s=LOOK_INTERVAL_S, backoff=backoff)
         self._ready = ready
-        self._causes: dict[str, str] = {}  # of the last failure, by step
+        self._causes: dict[str, str] = {}  # cause of the last failure, by step
         self._backend = backend
         self._backups = backups
         self._envelope = Envelope.of(backend.keyring)
@@ -45,7 +45,7 @@ class KeyController(LeaderLoop):
         self._seen = (0, 0)  # the record's revision, and since when (monotonic)
 
     async def run(self) -> None:
-        """Starts after `ready`, because a replayed log passes through migrations that are over."""
+        """Starts after `ready`, because a replayed log passes through finished migrations."""
         await self._ready()
         for name, step in (("answer", self._answer), ("purge", self._purge)):
             self.spawn(self._repeat(name, step), ends_with_term=False)

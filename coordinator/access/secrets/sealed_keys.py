@@ -42,6 +42,5 @@ def remove(t: Transition, name: str) -> None:
 
 
 def stale_keys(state: State) -> Iterator[SealedKey]:
-    """The sealed keys that are under an earlier master key."""
     current = master_key_of(state)
     return (key for key in state.table(SealedKey).values() if key.master_key != current)

@@ -119,7 +119,7 @@ class AccessTokens:
         claims: Claims = caller.claims
         key, now_ms = (claims.namespace, claims.secret), self._backend.clock.now_ms()
         token, record = access_tokens.check(self._backend.state, key, caller.token_id, now_ms=now_ms)
-        # Ids derive from request ids, so a later token may have the id of one that is gone.
+        # Ids derive from request ids, so a later token may reuse the id of a deleted one.
         if (token.audience, token.expires_at_ms) != (claims.audience, claims.expires_at_ms):
             raise access_tokens.unknown()
         return token, record

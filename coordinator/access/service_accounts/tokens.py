@@ -108,7 +108,7 @@ def _account_name(state: State, replica: Replica) -> str:
 
 
 def _is_builtin_worker(state: State, replica: Replica) -> bool:
-    """Its account is no resource, and has no role: it can only work on the built-in tasks of its namespace."""
+    """Its account is not a resource and has no role: it can only work on its namespace's built-in tasks."""
     spec = state.spec_of(replica)
     return spec is not None and bool(_account_name(state, replica)) and builtin.is_worker(replica.workload, spec)
 

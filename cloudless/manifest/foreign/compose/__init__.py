@@ -238,7 +238,7 @@ def _workload(project: Project, service: _Service) -> None:
 
 
 def _names(service: _Service) -> None:
-    """In Docker a container's own names give its own address, to which programs can bind."""
+    """In Docker, a container's names resolve to its own address, to which programs can bind."""
     source = service.source
     own = {service.name: source.at, **strings(source, "container_name"), **service.attachment.aliases}
     own = {name: at for name, at in own.items() if name and (name != service.name or _DNS_NAME.fullmatch(name))}

@@ -77,7 +77,7 @@ def _on_node(mounter: Mounter, mount: Mount) -> None:
 
 
 def _time_zone(mounter: Mounter, mount: Mount, project: Project) -> None:
-    """The user means their own time zone, and needs no node's permission for a copy of it."""
+    """Copies the user's own time zone, which needs no permission from a node."""
     path, workstation = Path(clean(mount.source)), project.workstation
     if workstation is None or not workstation.is_file(path):
         mounter.warn(mount.at, f"ignored: {path} is not available here, so the image's time zone applies", "set TZ")
@@ -136,7 +136,7 @@ def _local(mounter: Mounter, mount: Mount, project: Project, path: Path) -> None
         root, is_data = path, path in project.written and bool(not status.st_size or _DATA_FILE.search(path.name))
         mount = replace(mount, sub_path=path.name)
     else:
-        # A directory inside another one that is written is the same data. The project's own is only its source code.
+        # A directory inside a writable one is the same data. The project's own directory is only source code.
         above = [
             each for each in path.parents if each in project.written and not project.directory.is_relative_to(each)
         ]

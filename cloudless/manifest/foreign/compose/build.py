@@ -1,4 +1,4 @@
-"""Converts `build` into a description of the build, which `apply` runs. Nothing of the context is read here."""
+"""Converts `build` into a description of the build, which `apply` runs. The context is not read here."""
 
 from __future__ import annotations
 

@@ -38,7 +38,7 @@ _PULL: Final = {
 
 
 def program(source: Reader, target: Writer, container: Writer, project: Project) -> None:
-    """Takes all of this from a service. `container` already has its image if that is built."""
+    """Converts these keys of a service. `container` already has its image if the image is built."""
     put(container, "image", source.word("image"), source.place("image"))
     if written(container, "image") is None:
         source.translation.report(source.at, source.path, "the service has no image and no build", "add one of them")
@@ -131,7 +131,7 @@ def from_files(source: Reader, key: str, project: Project) -> Values:
 
 
 def _environment(source: Reader, container: Writer, variables: Values) -> None:
-    """A name without a value takes that of the user's environment or .env, and is otherwise unset."""
+    """A name without a value gets it from the user's environment or .env, and is otherwise unset."""
     for name, value, at in pairs(source, "environment"):
         stated = scope_of(at).variables.get(name) if value is None else value
         if stated is None:

@@ -29,7 +29,7 @@ from cloudless.manifest.foreign.reading import Reader, Writer
 
 Networks = Mapping[str, bool]  # by name: whether it is internal, and has no route outside
 _DEFAULT: Final = "default"
-_MEMBER: Final = "network.compose.cloudless.dev/"  # and a policy's name: the label of the replicas that it selects
+_MEMBER: Final = "network.compose.cloudless.dev/"  # + a policy's name: the label of the replicas that it selects
 _ICC: Final = "com.docker.network.bridge.enable_icc"
 _COMPARED_MAX: Final = 200  # distinct sets of networks; with more, policies are made without comparing them all
 

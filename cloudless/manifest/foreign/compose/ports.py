@@ -21,7 +21,7 @@ _EVERY_ADDRESS: Final = ("", "0.0.0.0", "::")  # noqa: S104 (as the file asks)
 
 @dataclass(frozen=True, slots=True)
 class Published:
-    """`node_port` is 0 for any. With `automatic`, another is taken if it is not free."""
+    """`node_port` is 0 for any. With `automatic`, another port is used if it is taken."""
 
     target: int
     protocol: str

@@ -68,7 +68,7 @@ class Project:
             set_entry(target, "metadata.annotations", COMPOSE_DIRECTORY, text, at)
 
     def definition(self, section: str, name: str, table: Table, at: At) -> Reader | None:
-        """An entry of a top-level section. None, and a problem at `at`, if it is missing."""
+        """An entry of a top-level section. If it is missing, reports a problem at `at` and returns None."""
         entries = self.sections.get(section)
         if not isinstance(entries, Mapping) or name not in entries.items:
             what = f"{name[:60]!r} is not defined"
@@ -77,7 +77,7 @@ class Project:
         return Reader(self.translation, entries, section).inner(name, table)
 
     def path(self, name: str, at: At) -> Path | None:
-        """A path that was written at `at`. None, and a problem, if there is no workstation."""
+        """Resolves a path written at `at`. Without a workstation, reports a problem and returns None."""
         if self.workstation is None:
             what = "this needs a local file, and no files are read here"
             self.translation.report(at, "", what, "apply the project with `cloudlessctl apply`")
@@ -88,7 +88,7 @@ class Project:
         return (self.workstation.shown(path) if self.workstation is not None else str(path))[:300]
 
     def read(self, path: Path, at: At) -> bytes | None:
-        """None, and a problem, if the file cannot be read."""
+        """Reports a problem and returns None if the file cannot be read."""
         assert self.workstation is not None
         try:
             return self.workstation.read(path)

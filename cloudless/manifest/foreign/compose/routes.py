@@ -67,7 +67,7 @@ def _stripped(router: Router) -> Iterator[tuple[Match, str]]:
 
 
 def _merged(translation: Translation, routers: list[Router]) -> list[_Route]:
-    """Routers for HTTP and HTTPS often share a rule. Here they are one route, so they must agree."""
+    """Routers for HTTP and HTTPS often share a rule. They become one route, so they must agree."""
     routes: dict[Match, _Route] = {}
     for router in routers:
         plain = router.plain and not router.effects.redirects
@@ -101,7 +101,7 @@ def _redirect(translation: Translation, router: Router, routes: list[_Route]) ->
 
 
 def _skip(translation: Translation, router: Router, routes: list[_Route]) -> None:
-    """The rest of the project can run without the router, unless its requests would get through elsewhere."""
+    """The rest of the project can run without the router, unless another route would serve its requests."""
     what = f"the router {router.name[:60]!r} is not served: {router.obstacle}"
     fallback = next((route for route in routes if any(_overlap(route.match, each) for each in router.matches)), None)
     if fallback is None:

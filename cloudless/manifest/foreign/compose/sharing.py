@@ -24,8 +24,8 @@ _OF_THE_REPLICA: Final = {
 
 
 def service_named(reference: str, containers: Mapping[str, str], translation: Translation, at: At) -> str:
-    """The service of NAME, service:NAME or container:NAME. Empty, and a problem, for a container that is not among
-    `containers`, which has the service of each container name."""
+    """The service of NAME, service:NAME or container:NAME. `containers` maps container names to services. For an
+    unknown container, reports a problem and returns ""."""
     kind, _, name = reference.rpartition(":")
     if kind == "container" and name not in containers:
         what = f"the container {name[:60]!r} is not part of this project"

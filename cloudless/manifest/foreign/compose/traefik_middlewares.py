@@ -1,4 +1,4 @@
-"""Reads the middlewares of a Traefik router. Whatever is not known to be harmless is refused."""
+"""Reads the middlewares of a Traefik router. Anything not known to be harmless is refused."""
 
 from __future__ import annotations
 

@@ -103,7 +103,7 @@ def duration(source: Reader, key: str) -> str:
 
 
 def size_bytes(source: Reader, key: str, text: str) -> int | None:
-    """A size as Docker reads it, in powers of 1024. None, and a problem with the key, if it is not one."""
+    """A size as Docker reads it, in powers of 1024. If it is invalid, reports a problem and returns None."""
     if (match := _SIZE.fullmatch(text)) is None:
         source.refuse(key, f"{text[:60]!r} is not a size", "write a size such as 512M")
         return None
@@ -117,7 +117,7 @@ def size(source: Reader, key: str) -> int:
 
 
 def file_mode(source: Reader, key: str) -> int:
-    """A number is taken as it is, and text as octal. 0 if there is none."""
+    """A number is used as is, and text is read as octal. 0 if unset."""
     source.warn_of_zero(key, outcome="the default mode applies")
     node = source.take(key)
     if isinstance(node, Scalar) and node.kind == "int" and re.fullmatch("[0-9]{1,4}", node.text):
@@ -194,7 +194,7 @@ def external_name(definition: Reader, key: str) -> str:
 
 
 def annotate(target: Writer, labels: dict[str, tuple[str, At]]) -> None:
-    """Docker's labels as annotations. Those whose keys an annotation cannot have are kept together, as JSON."""
+    """Converts Docker labels to annotations. Those with invalid keys are stored together as JSON."""
     others = {}
     for key, (value, at) in labels.items():
         if is_label_key(key):

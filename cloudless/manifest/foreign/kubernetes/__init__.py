@@ -1,4 +1,4 @@
-"""Converts Kubernetes objects by kind. `fields.KINDS` says what becomes of each kind."""
+"""Converts Kubernetes objects by kind. `fields.KINDS` defines how each kind is treated."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def is_one(root: Node) -> bool:
 
 
 def documents(roots: Iterable[Node]) -> Iterator[Node]:
-    """The documents, with the items of a List, or of a typed list such as PodList, in its place."""
+    """The documents, with each List or typed list (such as PodList) replaced by its items."""
     for root in roots:
         kind, items = word(root, "kind"), below(root, "items")
         is_list = is_one(root) and kind.endswith("List") and (kind == "List" or kind.removesuffix("List") in KINDS)

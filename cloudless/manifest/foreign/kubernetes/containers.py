@@ -147,7 +147,7 @@ def hook(source: Reader) -> Writer | None:
 
 
 def action(source: Reader) -> Writer:
-    """What probes and hooks may both do: `exec` and `httpGet`."""
+    """Converts the actions that probes and hooks share: `exec` and `httpGet`."""
     written = Writer(source.at)
     if program := source.inner("exec"):
         command = Writer(program.at)

@@ -94,7 +94,7 @@ def persistent_volume(source: Reader, _target: Writer, _configs: ObjectIndex, _n
 
 
 def service_account(source: Reader, _target: Writer, _configs: ObjectIndex, _namespace: str) -> bool:
-    """The Pods that name it take its pull secrets."""
+    """Pods that name the account inherit its pull secrets."""
     for each in source.items("imagePullSecrets"):
         each.word("name")
     message = "there is no Kubernetes API, so a ServiceAccount has no token; only its imagePullSecrets apply"

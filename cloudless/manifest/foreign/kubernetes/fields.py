@@ -1,4 +1,4 @@
-"""What becomes of each Kubernetes kind and of its fields; those of a Pod are in `pod_fields`.
+"""How each Kubernetes kind and its fields are treated; a Pod's fields are in `pod_fields`.
 
 docs/kubernetes-fields.md is generated from these tables.
 """

@@ -160,7 +160,7 @@ def _tls(spec: Reader, hosts: list[str], notes: Annotations) -> list[dict[str, A
         wants_issued = notes.https_only if found is None else notes.issued or not found
         if not (can_issue and wants_issued):
             by_secret.setdefault(found or None, []).append(host)
-    # The empty host cannot be listed, so its entry is the one without hosts, and the issued ones must then be named.
+    # The empty host cannot be listed, so it takes the entry without hosts, and issued hosts must be named.
     sources = {key: {"secret": key} if key else {"issuer": NONE} for key in by_secret}
     entries = [{"hosts": None if "" in names else names, **sources[key]} for key, names in by_secret.items()]
     listed = {host for names in by_secret.values() for host in names}

@@ -1,4 +1,4 @@
-"""What becomes of the fields of a Kubernetes Ingress."""
+"""How each field of a Kubernetes Ingress is treated."""
 
 from __future__ import annotations
 

@@ -58,11 +58,10 @@ class ObjectIndex:
         return found
 
 
-ConfigMaps = ObjectIndex  # its released name
+ConfigMaps = ObjectIndex  # kept for compatibility
 
 
 def service_of(endpoints: Node) -> str:
-    """The name of the Service that an Endpoints or EndpointSlice object belongs to."""
     if text_below(endpoints, "kind") == "Endpoints":
         return text_below(endpoints, "metadata", "name")
     return text_below(endpoints, "metadata", "labels", SERVICE_NAME_LABEL)

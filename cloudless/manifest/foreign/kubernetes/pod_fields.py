@@ -1,4 +1,4 @@
-"""What becomes of each field of a Kubernetes Pod. docs/kubernetes-fields.md is generated from these tables."""
+"""How each field of a Kubernetes Pod is treated. docs/kubernetes-fields.md is generated from these tables."""
 
 from __future__ import annotations
 

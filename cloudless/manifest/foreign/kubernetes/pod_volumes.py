@@ -66,7 +66,7 @@ def _volume(source: Reader, configs: ObjectIndex, namespace: str, read_only: set
         template = generic.inner("volumeClaimTemplate")
         written.text("ephemeral.mode", "0777", generic.at)
         put_bytes(written, "ephemeral.sizeLimit", claim_size(template.inner("spec")), template.at)
-    # A volume without a source is an emptyDir. One whose source is refused gets no second message this way.
+    # A volume without a source is an emptyDir. This also avoids a second message for a refused source.
     directory = source.inner("emptyDir")
     if directory or written.node.items.keys() <= {"name"}:
         written.put("ephemeral", _empty_dir(directory).node, directory.at)
@@ -104,7 +104,6 @@ def _with_mode(source: Reader, written: Writer) -> Node:
 
 
 def _files(source: Reader, name_key: str) -> Writer:
-    """A ConfigMap or Secret as files."""
     written = Writer(source.at)
     put_word(written, "name", source, name_key)
     put_switch(written, "optional", source, "optional")

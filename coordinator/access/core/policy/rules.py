@@ -13,7 +13,6 @@ from cloudless.core.violations import Violation
 
 
 def policy_violations(metadata: Metadata, spec: PolicySpec) -> tuple[Violation, ...]:
-    """Returns all violations in the policy."""
     found = list(validate_policy(metadata, spec))
     for index, rule in enumerate(spec.rules):
         if rule.cel:

@@ -32,7 +32,6 @@ def security_context(condition: SecurityContextCondition) -> Callable[[Item], Se
 
 
 def _parts(condition: SecurityContextCondition) -> list[_Part]:
-    """Returns one check for each field that the condition sets."""
     parts: list[_Part] = []
     if condition.run_as_non_root is not None:
         parts.append(_non_root(condition.run_as_non_root))

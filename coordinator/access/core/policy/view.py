@@ -22,7 +22,6 @@ _ENTRY_UNITS: Final = 5  # an expression may try a regular expression on each en
 
 
 def view_of(value: Any) -> dict[str, Any]:
-    """The view of a dataclass."""
     written: dict[str, Any] = {}
     cls: Any = type(value)
     for name, key, is_optional in _rows(cls):
@@ -36,7 +35,6 @@ def view_of(value: Any) -> dict[str, Any]:
 
 
 def key_of(field: dataclasses.Field[Any]) -> str:
-    """The manifest's key of a field."""
     stated: str = field.metadata.get(KEY, "")
     if stated:
         return stated

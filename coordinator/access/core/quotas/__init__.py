@@ -1,7 +1,7 @@
 """Namespace quotas.
 
 `usage` measures what a namespace uses, and `limits` compares a request with its quotas. `writes` refuses a log entry
-that would exceed one. `placement` keeps replicas pending whose number no write states: those of jobs and system
+that would exceed one. `placement` keeps replicas pending whose number no write specifies: those of jobs and system
 workloads, and a rollout's surge. The reconciler consults it, and `apply` does again, so no race exceeds a quota.
 `pools` divides the fabric's own limits among namespaces.
 

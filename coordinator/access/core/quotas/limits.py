@@ -23,7 +23,7 @@ from cloudless.resources.quota.model import (
     parse_amount,
 )
 
-KIND: Final = "quota"  # of changes and of placement rejections
+KIND: Final = "quota"  # the kind in changes and placement rejections
 
 
 class Limit(NamedTuple):
@@ -64,7 +64,7 @@ def excess(limits: Mapping[str, Limit], *, used: Mapping[str, int], request: Map
 
 
 def _excess_of(state: State, namespace: str, request: Mapping[str, int]) -> str:
-    """As `excess`, on top of the namespace's present use."""
+    """As `excess`, on top of the namespace's current use."""
     limits = {name: limit for name, limit in limits_of(state, namespace).items() if request.get(name, 0) > 0}
     return excess(limits, used=namespace_use(state, namespace, limits), request=request) if limits else ""
 

@@ -18,7 +18,7 @@ _NUMBER_LENGTH_MAX: Final = 100
 
 
 class Interpolation:
-    """Copies documents. Without `has_environment` an unset variable is an error, since nobody could have set it."""
+    """Copies documents. Without `has_environment` an unset variable is an error, because it cannot be set."""
 
     def __init__(self, translation: Translation, *, has_environment: bool) -> None:
         self._translation = translation

@@ -62,7 +62,7 @@ def load_project(
 def dotenv_entries(
     project: Project, path: Path, data: bytes, lookup: Lookup, *, raw: bool = False
 ) -> dict[str, tuple[str, int]] | None:
-    """The values and lines in the content of an env file. None, and a problem, if it is malformed."""
+    """Parses an env file into values and lines. If it is malformed, reports a problem and returns None."""
     scope, unset = Scope(project.shown(path)), list[str]()
     try:
         entries = parse_dotenv(data, lookup, raw=raw, unset=unset.append)
@@ -182,7 +182,7 @@ class _Loader:
                 into.keys.setdefault(key, included.keys[key])
 
     def _extended(self, services: Mapping, name: str, chain: tuple[tuple[int, str], ...]) -> Node:
-        """Replaces a service by the result of its `extends`, and returns that."""
+        """Replaces a service with the result of its `extends`, and returns that result."""
         service = services.items[name]
         if not isinstance(service, Mapping) or "extends" not in service.items:
             return service
