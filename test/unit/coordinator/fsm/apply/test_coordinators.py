@@ -18,7 +18,7 @@ from cloudless.coordinator.fsm.machine import Applied
 from cloudless.coordinator.fsm.registry import schema_of
 from cloudless.coordinator.store.store import Store
 from cloudless.coordinator.wal.machine import FabricMachine
-from cloudless.core.model import Coordinator, JoinToken, Severity
+from cloudless.core.model import Coordinator, JoinToken, Severity, User
 from cloudless.errors import FailedPrecondition
 from cloudless.testing.fakes.fabric_model import Fabric, refusal
 
@@ -425,3 +425,17 @@ async def test_the_store_asks_before_it_proposes(tmp_path: Path) -> None:
         assert (await store.propose(EVENT, actor=ALICE)).accepted
     finally:
         await store.close()
+
+
+def test_stored_texts_are_reworded_only_when_every_member_does_so() -> None:
+    fabric = Fabric()
+    fabric.apply(announce("c1", schema=16))
+    fabric.apply(announce("c2", schema=17))
+
+    def revocation(name: str) -> str:
+        fabric.apply(c.PutUser(User(name)))
+        return fabric.apply(c.RevokeUser(name)).events[0].description
+
+    assert revocation("before") == "may do nothing any more"
+    fabric.apply(announce("c1", schema=17))
+    assert revocation("after") == "access revoked"
