@@ -49,7 +49,7 @@ async def execute(task: Task, outside: OutboundClient) -> Any:
 
 
 def _require_whole(task: Task, ending: str) -> None:
-    """The beginning of an answer can look like one, and even meet the schema."""
+    """A truncated answer can look complete, and even match the schema."""
     if ending == "refusal":
         raise Failed("ProviderRefused", "the model refused to answer", permanent=True)
     if ending == "content_filter":
@@ -82,7 +82,7 @@ async def _ask(
             return _completion(task, answer, who)
         if not _adapt(request, answer):
             code = inference.UNAVAILABLE if answer.transient else "ProviderRefused"
-            # A refusal of the key quotes a part of it.
+            # An authentication error may quote part of the key.
             detail = "" if answer.status in (401, 403) else task.redacted(_error_of(answer))[:_DETAIL_CHARS_MAX]
             raise answer.failure(who, code=code, detail=detail)
 

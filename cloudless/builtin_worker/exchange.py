@@ -29,7 +29,7 @@ RETRY_AFTER_MS_MAX: Final = 3_600_000
 JSON: Final = "application/json"
 
 _REDIRECTS: Final = frozenset({301, 302, 303, 307, 308})
-# Any other header of the author may be a credential.
+# Any other header that the author sets may be a credential.
 _FOR_ANY_ORIGIN: Final = frozenset({"accept", "accept-encoding", "content-type", "idempotency-key", "user-agent"})
 _FRAMING: Final = frozenset({"connection", "content-length", "host", "te", "trailer", "transfer-encoding", "upgrade"})
 _NAME: Final = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
@@ -41,7 +41,7 @@ class Response:
     status: int
     headers: httpx.Headers
     body: bytes
-    complete: bool  # else the body exceeds the limit, and this is its beginning
+    complete: bool  # False: the body exceeded the limit and is truncated
     charset: str
 
     @property
@@ -155,8 +155,8 @@ class OutboundClient:
         return Response(response.status_code, response.headers, data, complete, response.charset_encoding or "utf-8")
 
 
-Answer = Response  # its released name
-Outside = OutboundClient  # its released name
+Answer = Response  # kept for compatibility
+Outside = OutboundClient  # kept for compatibility
 
 
 def parse_url(text: Any, *, base: httpx.URL | None = None) -> httpx.URL:
@@ -170,7 +170,7 @@ def parse_url(text: Any, *, base: httpx.URL | None = None) -> httpx.URL:
 
 
 def cause_of(error: BaseException) -> str:
-    """Never what the peer sent, which the libraries quote."""
+    """Omits the peer's data, which the libraries' messages quote."""
     deepest = error
     while (below := deepest.__cause__ or deepest.__context__) is not None and not isinstance(deepest, ssl.SSLError):
         deepest = below.exceptions[0] if isinstance(below, ExceptionGroup) else below

@@ -11,7 +11,7 @@ from cloudless.errors import InvalidArgument
 from cloudless.workflow.engine.limits import VALUE_BYTES_MAX
 from cloudless.workflow.engine.values import json_values
 
-_SHOWN_CHARS_MAX: Final = 1000  # of the body of a refusal, in the history
+_SHOWN_CHARS_MAX: Final = 1000  # of an error response's body, in the history
 
 
 async def execute(task: Task, outside: OutboundClient) -> Any:

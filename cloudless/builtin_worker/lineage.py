@@ -38,7 +38,7 @@ async def execute(task: Task, outside: OutboundClient) -> None:
 
 
 def run_event(run: Mapping[str, Any], event: Mapping[str, Any], *, namespace: str) -> dict[str, Any]:
-    """From the facts `run` and `event`, and the same for each attempt to send it."""
+    """Built from the facts `run` and `event`, and identical for each delivery attempt."""
     workflow = {"namespace": namespace, "name": run["workflow"]}
     run_id, job = run["uid"], workflow
     facets = {"nominalTime": _facet("NominalTimeRunFacet", nominalStartTime=run["time"])}

@@ -65,7 +65,7 @@ async def _mail(task: Task, subject: str, text: str, tls: ssl.SSLContext) -> Non
     delivery = _Delivery(settings, password, tls)
     try:
         refused = await asyncio.to_thread(delivery.send, mail, recipients)
-    except OSError as error:  # which smtplib's errors are too
+    except OSError as error:  # includes smtplib's errors
         raise _failure(error, f"the mail server {settings['host']}") from None
     finally:
         delivery.abort()
@@ -84,7 +84,7 @@ class _Delivery:
     def send(self, mail: EmailMessage, recipients: list[str]) -> list[int]:
         """Blocks. Returns the status of each recipient that was refused, unless all were."""
         settings = self._settings
-        # Without a name of its own, smtplib would ask the resolver for one.
+        # Without a local host name, smtplib would query the resolver for one.
         where = {"host": settings["host"], "port": settings["port"], "local_hostname": socket.gethostname()}
         if settings["tls"] == "TLS":
             server: smtplib.SMTP = smtplib.SMTP_SSL(**where, timeout=_SMTP_TIMEOUT_S, context=self._tls)

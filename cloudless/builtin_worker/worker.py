@@ -1,4 +1,4 @@
-"""Leases built-in tasks and does several at once."""
+"""Leases built-in tasks and runs them concurrently."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ class Worker:
                 self._running.spawn(self._serve(leased))
 
     async def _call(self, method: str, request: Any, *, wait_s: float = 0) -> Any:
-        """Repeats until a coordinator decides. A token is renewed by the agent, so its refusal may pass too."""
+        """Retries until a coordinator decides. A refused token is retried too, because the agent renews it."""
         backoff = Backoff(first_s=0.2, max_s=3.0)
         while True:
             try:
@@ -120,7 +120,7 @@ class Worker:
     async def _secrets(self, leased: Any) -> dict[str, str]:
         try:
             answer = await self._call("GetBuiltinTaskSecrets", pb.GetBuiltinTaskSecretsRequest(task=leased.task))
-            # A value that came from a file mostly ends with a line break.
+            # A value that came from a file usually ends with a newline.
             return {purpose: value.decode().rstrip("\r\n") for purpose, value in answer.values.items()}
         except UnicodeDecodeError:
             raise Failed("SecretNotText", "a secret of this step is not UTF-8 text", incident=True) from None
@@ -131,7 +131,7 @@ class Worker:
 
 
 async def outcome(task_type: str, task: Task, outside: OutboundClient, timeout_s: float = 0) -> str | Failed:
-    """Does the task. Returns its output as JSON, or its failure; neither has a secret, and nor has `task.info`."""
+    """Runs the task. Returns its JSON output or its failure. These and `task.info` are free of secrets."""
     if task_type not in EXECUTORS:
         return Failed("WorkerOutdated", f"the agent of the built-in worker is too old for {task_type}", incident=True)
     execute, default_s = EXECUTORS[task_type]

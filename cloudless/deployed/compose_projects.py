@@ -29,7 +29,7 @@ AreTwoDirectories = Callable[[str, str], bool]
 @dataclass(frozen=True, slots=True)
 class _NameConflict:
     document: Document
-    owner: str  # whose the stored resource is, as the rest of a sentence
+    owner: str  # the stored resource's owner, as the end of a sentence
     remedy: str
 
     @property
@@ -134,7 +134,7 @@ class _OwnershipCheck:
         return is_service and (there is workload or is_first_translation(from_proto(workload.spec, WorkloadSpec)))
 
     def _namesake(self, mine: Document, there: Any) -> str:
-        """Whose the resource is, if it is of another project that has the same name by chance; else empty."""
+        """The resource's owner if that is another project with the same name; else empty."""
         project = _project(mine)
         here, recorded = self._directories[project], self._origin(mine, there)
         if recorded and self._are_two(here, recorded):
@@ -166,7 +166,7 @@ class _OwnershipCheck:
 
 
 def _note_shared_volumes(deployed: Deployed, documents: Sequence[Document], stored: _Stored) -> None:
-    """As in Compose, a volume with `name:` is no project's own, and two projects may have chosen the same name."""
+    """As in Compose, a volume with `name:` belongs to no project, so two projects may use the same name."""
     projects = {_project(each) for each in documents} - {""}
     shared = {each.key for each in documents if each.kind.name == "Volume" and not _project(each)}
     ours = {each.key for each in documents if each.kind.name == "Workload"}

@@ -1,4 +1,4 @@
-"""Finds the routes that a Compose project's labels no longer state. Unless they are deleted, they stay public."""
+"""Finds the routes that a Compose project's labels no longer declare. They stay public until deleted."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from cloudless.core.spec import WorkloadSpec
     from cloudless.manifest import Manifest, Parsed
 
-# By how a deployed volume's name begins: the volumes that the same line of a Compose file can turn into.
+# By the prefix of a deployed volume's name: the volumes that the same Compose line can turn into.
 _SAME_SOURCE: Final = {
     BIND_DIRECTORY: (BIND_DIRECTORY, "directory-", "host-"),
     BIND_FILE: (BIND_FILE, "file-", "host-"),

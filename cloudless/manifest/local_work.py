@@ -20,7 +20,7 @@ class ImageBuild:
     args: Mapping[str, str] = field(default_factory=dict)  # may hold credentials
     options: tuple[str, ...] = ()  # further flags that docker, podman and buildah share, such as --target=web
     tags: tuple[str, ...] = ()
-    may_pull: bool = False  # the service names an image too, which nodes can pull if there is nothing to build with
+    may_pull: bool = False  # the service also names an image, which nodes can pull if there is no builder
 
 
 @dataclass(frozen=True, slots=True)

@@ -37,8 +37,8 @@ Kind = Literal[
 
 @dataclass(frozen=True)
 class Type:
-    """How a value is written. `cls` is the enum of a choice or the dataclass of an object; `item` a list's, or that
-    of a map whose values may be numbers."""
+    """How a value is written. `cls` is the enum of a choice or the dataclass of an object. `item` is the item type of a
+    list, or of a map whose values may be numbers."""
 
     kind: Kind
     cls: Any = None
@@ -47,7 +47,7 @@ class Type:
 
 @dataclass(frozen=True)
 class Field:
-    """`key` as the manifest spells it, `snake` as it may be spelled too, `attribute` of the dataclass."""
+    """`key` is the manifest's spelling, `snake` an accepted alternative, and `attribute` the dataclass's name."""
 
     key: str
     snake: str
@@ -130,7 +130,6 @@ def snake(key: str) -> str:
 
 @cache
 def fields(cls: Any) -> tuple[Field, ...]:
-    """The manifest's fields of a dataclass, in its order."""
     hints = typing.get_type_hints(cls)
     rows = []
     for field in dataclasses.fields(cls):

@@ -105,13 +105,11 @@ class Document:
 
 
 def field_types(cls: type[Document]) -> Mapping[str, Any]:
-    """The type of each attribute of a document class."""
     if cls not in _FIELD_TYPES:  # evaluating annotations takes longer than decoding a document
         _FIELD_TYPES[cls] = typing.get_type_hints(cls)
     return _FIELD_TYPES[cls]
 
 
 def document_class(kind: Kind) -> type[Document]:
-    """Imports the document class of a registered kind."""
     found: type[Document] = getattr(kind.load("cloudless.resources", "manifest"), f"{kind.name}Manifest")
     return found

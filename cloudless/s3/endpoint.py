@@ -152,7 +152,7 @@ class S3Directory:
                 yield from body.iter_chunks(_READ_BYTES)
 
     def delete(self, name: str) -> None:
-        """Repeatable."""
+        """Idempotent."""
         with contextlib.suppress(NotFound), self._translated("delete", name):
             self._client.delete_object(**self._key(name))
 
@@ -168,7 +168,7 @@ class S3Directory:
         return found
 
     def _send(self, request: Any, **_: Any) -> Any:
-        """Sends in botocore's place, which would read an answer of any size and give it to ElementTree."""
+        """Replaces botocore's sender, which would read a response of any size and pass it to ElementTree."""
         from botocore import awsrequest, exceptions, parsers
         from urllib3.exceptions import HTTPError
 
@@ -199,7 +199,7 @@ class S3Directory:
     def _ca_file(self, ca_pem: str) -> str | None:
         if not ca_pem:
             return ssl.get_default_verify_paths().cafile
-        # botocore takes only a path. Where it can be, the file has no name, so that a killed process leaves nothing.
+        # botocore takes only a path. Where possible the file is unnamed, so a killed process leaves nothing behind.
         unnamed = os.path.isdir("/proc/self/fd")
         file = self._resources.enter_context((tempfile.TemporaryFile if unnamed else tempfile.NamedTemporaryFile)())
         file.write(ca_pem.encode())
@@ -223,7 +223,7 @@ class S3Directory:
                 f"{failed}: {cause}", reason="EndpointUntrusted", remedy="provide the CA certificate of the endpoint"
             ) from None
         except (exceptions.ParamValidationError, exceptions.InvalidRegionError, ValueError):
-            # Not their text, which may quote a header with the access key.
+            # Omit their text, which may quote a header with the access key.
             raise FailedPrecondition(
                 f"{failed}: the bucket name, region or access key is malformed", reason="BadDestination"
             ) from None

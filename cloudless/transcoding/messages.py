@@ -110,12 +110,12 @@ def _put(message: Message, from_body: Message, name: str, text: str) -> None:
             getattr(message, field.name).append(value)
         else:
             setattr(message, field.name, value)
-    except (ValueError, TypeError) as error:  # a number that is too large, text that is no UTF-8
+    except (ValueError, TypeError) as error:  # a number that is too large, or invalid UTF-8
         raise InvalidArgument(f"{name}: {error}", reason="BadValue") from None
 
 
 def found(message: Message, name: str) -> list[FieldDescriptor]:
-    """The field of this name and those that lead to it."""
+    """The field with this name, and the fields on the path to it."""
     for prefix in ("", *(f"{short}." for short in _SHORT_FORMS)):
         path: list[FieldDescriptor] = []
         kind: Any = message.DESCRIPTOR

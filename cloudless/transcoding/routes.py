@@ -1,4 +1,4 @@
-"""HTTP routes of RPCs, and the search for those of a path."""
+"""HTTP routes of RPCs, and route lookup by path."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Route:
         return tuple(re.findall(r"\{(\w+)\}", self.path))
 
     def parameters(self, variables: Mapping[str, str], query: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
-        """Of a request, in the order in which they are set."""
+        """A request's parameters, in the order in which they are set."""
         return [*self.defaults.items(), *variables.items(), *query, *self.fixed]
 
 

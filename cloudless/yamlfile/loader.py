@@ -88,7 +88,6 @@ def plain_kind(text: str) -> str:
 
 
 def utf8_length(text: str) -> int:
-    """The length of `text` in bytes."""
     return len(text) if text.isascii() else len(text.encode("utf-8", "surrogatepass"))
 
 

@@ -1,4 +1,4 @@
-"""Recognises what pasting from a web page or a chat does to YAML: Markdown fences, and spaces that count as text."""
+"""Detects damage from pasting YAML from a web page or chat: Markdown fences, and spaces that YAML reads as text."""
 
 from __future__ import annotations
 

@@ -39,7 +39,6 @@ def fill(value: Any, message: Message) -> None:
 
 
 def from_proto(message: Message, cls: type) -> Any:
-    """The domain object for a message."""
     return _reader(cast(Any, cls), message.DESCRIPTOR)(message)
 
 

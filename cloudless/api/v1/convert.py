@@ -62,7 +62,6 @@ def fill(value: Any, message: Message) -> None:
 
 
 def from_proto(message: Message, cls: type[D]) -> D:
-    """The domain object for a message."""
     codec = codec_of(cls, type(message))
     value: D | None = codec.decode(message.SerializeToString()) if codec is not None else None
     return value if value is not None else by_field.from_proto(message, cls)

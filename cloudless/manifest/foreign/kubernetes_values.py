@@ -36,7 +36,7 @@ _SUFFIX_LENGTH: Final = 5
 
 
 def below(node: Node | None, *keys: str) -> Node | None:
-    """The node at a path, without reporting anything. For looking at another object than the one being translated."""
+    """The node at a path, without reporting problems. For inspecting objects other than the one being translated."""
     for key in keys:
         node = node.items.get(key) if isinstance(node, MappingNode) else None
     return node
@@ -124,7 +124,7 @@ def put_seconds(target: Writer, path: str, source: Reader, key: str) -> None:
 
 
 def put_word(target: Writer, path: str, source: Reader, key: str) -> None:
-    """For a field in which an empty text means that it is not set."""
+    """For a field in which an empty string means unset."""
     target.text(path, source.word(key), source.place(key))
 
 

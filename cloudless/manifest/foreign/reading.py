@@ -159,7 +159,6 @@ class Reader:
         return field.of if field is not None else None
 
     def items(self, key: str) -> Iterator[Reader]:
-        """The mappings of a list."""
         for number, node in enumerate(self.nodes(key)):
             self._children.append(self.item(key, number, node))
             yield self._children[-1]
@@ -177,7 +176,7 @@ class Reader:
         return []
 
     def entries(self, key: str) -> Iterator[tuple[str, str, tuple[int, int]]]:
-        """Keys, texts and places of a mapping of texts."""
+        """The key, text and position of each entry of a string mapping."""
         inner = self.inner(key)
         for name in list(inner._left):
             yield name, inner.word(name), inner.place(name)
@@ -258,7 +257,7 @@ class Reader:
 
 
 class Writer:
-    """Builds a native mapping. Paths have dots, and the mappings between are created.
+    """Builds a native mapping. Paths are dotted, and intermediate mappings are created.
 
     Pass positions that come from a Reader (`at`, `place`, `item_place`): they carry the user's field path, which
     `origins.in_source_terms` puts into the messages of native decoding and validation.

@@ -57,7 +57,7 @@ def parse_rule(text: str) -> list[Match]:
 
 
 def both(one: Match, other: Match) -> Match | None:
-    """What two alternatives have in common."""
+    """The intersection of two alternatives."""
     if None not in (one.name, other.name) and one.name != other.name:
         return None
     for wide, narrow in ((one, other), (other, one)):

@@ -81,7 +81,7 @@ def remote_backup(statuses: Sequence[Any]) -> GoodBackup | None:
 
 
 def metadata_survives(statuses: Sequence[Any]) -> int | None:
-    """How many machines can be lost before the replicated state is. None: unknown, as with etcd, which holds it."""
+    """How many machines can fail without losing the replicated state. None if unknown, as with etcd."""
     if not statuses or statuses[0].store_engine == "etcd":
         return None
     return len({status.machine_id or status.coordinator_id for status in statuses}) - 1
@@ -93,7 +93,7 @@ def _survivor(copies: Sequence[Copy]) -> GoodBackup | None:
     for copy in copies:
         if copy.place == DISK:
             by_machine[copy.machine] = min(copy.age_ms, by_machine.get(copy.machine, copy.age_ms))
-    if len(by_machine) > 1:  # the second newest is what the loss of the worst machine leaves
+    if len(by_machine) > 1:  # the second newest survives the loss of any one machine
         found.append(GoodBackup(sorted(by_machine.values())[1], f"on {len(by_machine)} machines"))
     return min(found, key=lambda each: each.age_ms, default=None)
 

@@ -1,4 +1,4 @@
-"""Problems of workflows: runs that wait at an open incident, or for people who were not notified."""
+"""Problems of workflows: runs that wait at an open incident, or for users who were not notified."""
 
 from __future__ import annotations
 

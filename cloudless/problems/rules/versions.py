@@ -29,7 +29,7 @@ def problems(facts: Facts) -> Iterator[Problem]:
 
 
 def _coordinator_versions(facts: Facts) -> dict[str, str]:
-    """By coordinator, as the log records them, so that those that are away count too."""
+    """By coordinator, as recorded in the log, so that offline ones count too."""
     newest = max(facts.coordinators, key=lambda status: status.applied_index, default=None)
     members = (view.coordinator for view in newest.coordinators) if newest is not None else ()
     return {member.id: member.version for member in members if member.version and not member.removed}

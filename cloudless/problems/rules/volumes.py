@@ -10,7 +10,7 @@ from cloudless.problems.model import Facts, Problem, Severity
 from cloudless.problems.rules.nodes import is_ready, state_of
 
 FULL_SHARE: Final = 0.9
-# A transfer that a user asked for has reported its failure; an automatic one is retried. Neither is shown for ever.
+# A transfer that a user asked for has reported its failure; an automatic one is retried. Neither is shown forever.
 FAILURE_SHOWN_MS: Final = 24 * 3_600_000
 
 

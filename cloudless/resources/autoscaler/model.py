@@ -62,11 +62,11 @@ class AutoscalerSpec:
 
 @quick_frozen
 class AutoscalerStatus:
-    """The leader's latest finding."""
+    """The leader's latest evaluation."""
 
     replicas: int = 0  # the workload's count after the decision
     current: tuple[int, ...] = ()  # for each metric, in the unit of its target; UNKNOWN if it was not measured
-    message: str = ""  # why the count is not what the metrics ask for; empty: it is
+    message: str = ""  # why the count differs from what the metrics ask for; empty if it does not
     observed_at_ms: int = 0
     scaled_at_ms: int = 0  # 0: never
 
@@ -86,7 +86,7 @@ def metrics_of(spec: AutoscalerSpec) -> tuple[AutoscalerMetric, ...]:
 
 
 def target_of(metric: AutoscalerMetric) -> int:
-    """Percent of the request, milli-CPUs or bytes. Raises QuantityError for an `average` that is no quantity."""
+    """Percent of the request, milli-CPUs or bytes. Raises QuantityError for an `average` that is not a quantity."""
     if metric.utilization:
         return metric.utilization
     return parse_cpu(metric.average) if metric.resource == "cpu" else parse_bytes(metric.average)

@@ -19,8 +19,6 @@ SUSPENDED: Final = "suspended"
 
 @quick_frozen
 class BucketTag:
-    """A tag of an object or a bucket."""
-
     key: str = ""
     value: str = ""
 
@@ -93,7 +91,7 @@ class BucketKey:
     read_only: bool = False
     name: str = ""  # tells the keys of one owner apart
     owner: str = ""
-    token_id: str = ""  # of the API token that asked for it; empty: a certificate did
+    token_id: str = ""  # of the API token that requested it; empty for a certificate
     created_at_ms: int = 0
     expires_at_ms: int = 0  # 0: never
     revision: int = 0

@@ -1,4 +1,4 @@
-"""What a bucket holds."""
+"""The usage counters of a bucket."""
 
 from __future__ import annotations
 

@@ -19,8 +19,6 @@ _PRIVATE_SUFFIXES: Final = tuple(
 
 @quick_frozen
 class HostTls:
-    """The source of one host's certificate."""
-
     issuer: str  # ACME, FABRIC, SECRET or NONE
     secret: str = ""
     explicit: bool = False  # an entry of `spec.tls` chose it

@@ -1,4 +1,4 @@
-"""Which route takes a request. These are Kubernetes' rules, and the proxy is tested against the same cases."""
+"""Matches requests to routes by Kubernetes' rules. The proxy is tested against the same cases."""
 
 from __future__ import annotations
 

@@ -57,8 +57,6 @@ class IngressTls:
 
 @quick_frozen
 class IngressBasicAuth:
-    """HTTP basic authentication."""
-
     secret: str = ""
     realm: str = ""
 
@@ -79,8 +77,6 @@ class IngressSpec:
 
 @quick_frozen
 class IngressProblem:
-    """A reason why a route does not work."""
-
     reason: str = ""
     message: str = ""
     remedy: str = ""
@@ -90,8 +86,6 @@ class IngressProblem:
 
 @quick_frozen
 class IngressNodeStatus:
-    """What one ingress node does with an ingress."""
-
     node: str = ""
     serving: bool = False
     message: str = ""
@@ -121,7 +115,7 @@ class Ingress:
 
 @quick_frozen
 class IngressNodeReport:
-    """What an ingress node says of its proxy."""
+    """An ingress node's report on its proxy."""
 
     table_revision: int = 0
     addresses: tuple[str, ...] = ()

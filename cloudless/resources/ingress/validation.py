@@ -24,7 +24,7 @@ TIMEOUT_MS_MAX: Final = 24 * 3_600_000
 BODY_BYTES_MAX: Final = 1 << 50
 
 _LABEL: Final = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
-# RFC 3986's path characters. Escapes of those that need none are left out, so that a path has one spelling.
+# RFC 3986's path characters. Unnecessary escapes are rejected, so that a path has only one spelling.
 _PATH: Final = re.compile(r"/([A-Za-z0-9/._~!$&'()*+,;=:@-]|%(?:[89A-F][0-9A-F]|2[02-35]|3[CEF]|5[BDE]|7[BCD]))*")
 _REALM: Final = re.compile(r"[ !#-\[\]-~]{0,128}")
 _SECRET_NAME: Final = re.compile(r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?")

@@ -64,7 +64,7 @@ def admits_anyone(policies: Iterable[NetworkPolicy], replica: CatalogueReplica, 
 
 
 def denied_by_policy(namespace: str, target: str, port: int) -> PermissionDenied:
-    """The refusal for a process that `admits_anyone` does not let in."""
+    """The error for a client that `admits_anyone` does not admit."""
     return PermissionDenied(
         f"a network policy closes port {port} of {target} to clients without an address of their own",
         reason="NetworkPolicyDenied",

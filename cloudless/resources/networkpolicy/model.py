@@ -33,8 +33,6 @@ class NetworkPolicyPeer:
 
 @quick_frozen
 class NetworkPolicyPort:
-    """Destination ports."""
-
     protocol: Protocol | None = None
     port: str = quantity("port", key="port", default="")
     end_port: int = 0

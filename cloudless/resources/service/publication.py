@@ -21,8 +21,8 @@ def ports_of(service: Any) -> list[tuple[Any, int]]:
 
 
 def states_of(service: Any, at: int) -> list[tuple[str, str]]:
-    """For the port at this index: each node, and why the port is not known to be open there. A single entry without
-    a node says why there is none."""
+    """For the port at this index: each node, and why the port is not known to be open there. A single entry without a
+    node explains why there are no nodes."""
     if not service.HasField("publication"):
         return [("", UNKNOWN)]
     nodes = (node for node in service.publication.nodes if at not in node.absent)

@@ -23,8 +23,6 @@ STAY: Final = "stay"
 
 @quick_frozen
 class VolumeSpec:
-    """What is asked of a persistent volume."""
-
     size_bytes: int = quantity("bytes", key="size")
     node: str = ""
     snapshots: SnapshotPolicy | None = None
@@ -58,8 +56,8 @@ class VolumeStatus:
     history: str = ""  # the uid of the copy that began its contents, which a move keeps; empty: `uid`
     copy_of: str = ""  # not empty: a transfer of that volume fills or discards this copy
     kept_from: str = ""  # not empty: a copy of that volume that was kept aside, as by a failover
-    scheduled_until_ms: int = 0  # up to when scheduled snapshots were asked for
-    found_epoch: Annotated[int, Since(17)] = 0  # that of its copy when a node reported it without a record
+    scheduled_until_ms: int = 0  # scheduled snapshots are requested up to this time
+    found_epoch: Annotated[int, Since(17)] = 0  # its copy's epoch when a node reported it without a record
 
 
 @quick_frozen

@@ -12,9 +12,9 @@ from cloudless.core.storage.volume_tasks import SnapshotHook
 from cloudless.core.syntax.labels import is_dns_label, is_dns_name
 from cloudless.core.violations import Violation
 
-KEEP: Final = 7  # scheduled snapshots, where none is stated
+KEEP: Final = 7  # default number of scheduled snapshots to keep
 KEEP_MAX: Final = 200
-HOOK_TIMEOUT_MS: Final = 30_000  # where none is stated
+HOOK_TIMEOUT_MS: Final = 30_000  # the default
 FAILOVER_AFTER_MS_MIN: Final = 60_000
 _FAILOVER_AFTER_MS_MAX: Final = 30 * 86_400_000
 _STEP_MS_MAX: Final = 300_000  # of a hook and of a pause; less than a task may stall
@@ -59,7 +59,7 @@ class VolumeSource:
 
 @quick_frozen
 class FailoverPolicy:
-    """Continues from the latest snapshot on another node when the volume's node is away."""
+    """Restores the latest snapshot on another node when the volume's node is offline."""
 
     after_ms: int = quantity("duration", key="after")
 

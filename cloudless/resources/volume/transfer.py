@@ -8,27 +8,27 @@ from typing import Final
 
 from cloudless.core.quick import quick_frozen
 
-FAILURES_MAX: Final = 3  # of a drain's moves in a row; then the drain stops the replicas, and tries again later
+FAILURES_MAX: Final = 3  # consecutive failed moves; then the drain stops the replicas and retries later
 
 
 @quick_frozen
 class TaskProgress:
-    """How far a node is with a capture or a restore."""
+    """A node's progress with a capture or a restore."""
 
     step: str = ""
     done_bytes: int = 0
     total_bytes: int = 0
-    message: str = ""  # trouble that the node retries
+    message: str = ""  # an error that the node is retrying
     advanced_at_ms: int = 0
     reported_at_ms: int = 0
 
 
 @quick_frozen
 class VolumeFill:
-    """The snapshot that a volume's copy is filled from, or was."""
+    """The snapshot that a volume's copy is, or was, filled from."""
 
     snapshot: str = ""
-    id: int = 0  # the log index at which it was asked for
+    id: int = 0  # the log index of the request
     started_at_ms: int = 0
     finished_at_ms: int = 0  # 0: it is neither done nor failed
     failure: str = ""
@@ -71,7 +71,7 @@ class VolumeTransfer:
     snapshot: str = ""
     snapshot_at_ms: int = 0  # a restore or failover loses what was written after this
     rounds: int = 0  # of copying ahead
-    failures: int = 0  # of automatic attempts in a row
+    failures: int = 0  # consecutive failed automatic attempts
     wait_ms: int = 0
     started_at_ms: int = 0
     phase_since_ms: int = 0  # while it copies ahead: since the round began

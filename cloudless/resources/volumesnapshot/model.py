@@ -18,8 +18,6 @@ from cloudless.resources.volume.transfer import TaskProgress
 
 @quick_frozen
 class VolumeSnapshotSpec:
-    """The volume that a snapshot is taken of."""
-
     volume: str = ""
 
 
@@ -47,7 +45,7 @@ class VolumeSnapshotStatus:
     node_id: str = ""
     volume_uid: str = ""
     history: str = ""  # as in VolumeStatus
-    volume_created_at_ms: int = 0  # tells its volume from a later one of the same name
+    volume_created_at_ms: int = 0  # distinguishes its volume from a later one of the same name
     volume_size_bytes: int = 0
     stopped: bool = False  # taken while no replica ran, as the last step of a move
     started_at_ms: int = 0  # it holds everything that was synced before this
@@ -56,7 +54,7 @@ class VolumeSnapshotStatus:
     files: int = 0
     transferred_bytes: int = 0  # that it added to the repository
     pause_ms: int = 0  # for which the replicas were frozen
-    message: str = ""  # why it failed; of a pending one, what it waits for, computed when read
+    message: str = ""  # why it failed; while pending, what it waits for (computed when read)
     progress: TaskProgress | None = None  # while it is captured
     location: str = ""  # where it is stored; computed when read
 
@@ -84,7 +82,7 @@ class VolumeRepository:
     pruner: str = ""  # the node that has the prune task; empty: none
     prune_id: int = 0  # the log index at which it got the task
     failed_at_ms: int = 0  # of the latest prune that failed
-    failures: int = 0  # of prunes in a row
+    failures: int = 0  # consecutive failed prunes
     known_at: Annotated[int, Since(17)] = 0  # a log index at which it held no wanted snapshot without a record
 
 

@@ -1,4 +1,4 @@
-"""What a step does, by its type: the fields of its node that follow from `job`, `worker`, `wait` and so on."""
+"""Compiles a step's action: the node fields that follow from `job`, `worker`, `wait` and so on."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def wait_of(c: Checker, path: str, wait: WaitStep | StepInterrupt) -> Wait:
         return Wait()
     text = getattr(wait, key)
     if key == "every":
-        with contextlib.suppress(ExpressionError):  # otherwise it is a cycle as BPMN has them
+        with contextlib.suppress(ExpressionError):  # otherwise it is a BPMN timer cycle
             text = f"R/PT{timers.duration_ms(text) / 1000:.3f}S"
     return Wait(_TIMERS[key], c.timer(f"{path}.{key}", _TIMERS[key], text))
 

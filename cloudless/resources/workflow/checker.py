@@ -104,7 +104,7 @@ class Checker:
         return self.template(path, text)
 
     def literal(self, path: str, text: str, what: str) -> str:
-        """Short text that is no template."""
+        """Short text that is not a template."""
         if not 0 < len(text) <= limits.NAME_CHARS_MAX or not text.isprintable():
             self.report(path, f"{what} is not valid", f"use 1 to {limits.NAME_CHARS_MAX} printable characters")
         elif templates.has_expression(text):

@@ -49,7 +49,7 @@ def compile_workflow(metadata: Metadata, spec: WorkflowSpec) -> Compiled:
     except TooLarge as error:
         c.report(error.path, error.message, "split it into workflows that call each other")
     except OverBudget as error:
-        if not c.violations:  # otherwise they may be what took the work
+        if not c.violations:  # otherwise the violations may have caused the work
             c.report("spec", str(error), "split it into workflows that call each other")
     violations = tuple(dict.fromkeys(c.violations))[:_VIOLATIONS_MAX]
     return Compiled(None if violations else definition, violations, tuple(c.warnings))

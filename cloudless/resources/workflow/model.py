@@ -92,8 +92,6 @@ class WorkflowLineage:
 
 @quick_frozen
 class WorkflowBpmn:
-    """A BPMN 2.0 process."""
-
     xml: str = ""
     process_id: str = ""
     forms: Mapping[str, str] = dataclasses.field(default_factory=dict)
@@ -150,7 +148,7 @@ class PublishStep:
 
 @quick_frozen
 class StepNotification:
-    """Tells people about a task. Exactly one of `webhook`, `webhook_from` and `mail` is set."""
+    """Notifies users about a task. Exactly one of `webhook`, `webhook_from` and `mail` is set."""
 
     webhook: str = ""
     webhook_from: SecretKeyReference | None = None
@@ -160,7 +158,7 @@ class StepNotification:
 
 @quick_frozen
 class FormStep:
-    """A task for a person, whose answer is the output."""
+    """A task for a user, whose answer is the output."""
 
     title: str = ""
     schema_json: str = quantity("json", key="schema", default="")
@@ -171,7 +169,7 @@ class FormStep:
 
 @quick_frozen
 class ApprovalStep:
-    """A decision by a person. Its output has approved, comment and by."""
+    """A decision by a user. Its output has approved, comment and by."""
 
     title: str = ""
     approvers: tuple[str, ...] = quantity("names", key="approvers", default=())
@@ -180,8 +178,6 @@ class ApprovalStep:
 
 @quick_frozen
 class PromptReference:
-    """An entry of the workflow's prompts."""
-
     name: str = ""
     version: int = 0
 
@@ -247,8 +243,6 @@ class StepLoop:
 
 @quick_frozen
 class StepRetry:
-    """Repeats a failed attempt."""
-
     max_retries: int = 0
     delay_ms: int = quantity("duration", key="delay")
     factor: str = quantity("scalar_string", key="factor", default="")
@@ -280,8 +274,6 @@ class StepInterrupt:
 
 @quick_frozen
 class StepCheck:
-    """A condition on the output."""
-
     name: str = ""
     cel: str = quantity("expression", key="cel", default="")
     warn: bool = False

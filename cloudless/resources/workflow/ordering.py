@@ -79,7 +79,7 @@ class Ordering:
             self._c.report(self._at(self.positions[name], "name"), what, "name it in the next of another step")
 
     def may_read(self, reader: str, name: str) -> bool:
-        """Whether the step `name` can have ended before `reader` starts, for a reason other than chance."""
+        """Whether the step `name` can have ended before `reader` starts by design, not only by chance."""
         return reader not in self._before or bool(self._before[reader] >> self.positions[name] & 1)
 
     def last_steps(self) -> list[str]:

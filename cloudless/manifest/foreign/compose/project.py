@@ -45,7 +45,7 @@ class Project:
         return f"{self.name}_{name}" if self.name else name
 
     def declare(self, kind: str, name: str, at: At, *, shared: bool = False) -> Writer:
-        """The document of this kind and name, which is created if necessary. A shared one belongs to no project."""
+        """Returns the document of this kind and name, creating it if needed. A shared one belongs to no project."""
         if (kind, name) not in self.documents:
             self.documents[kind, name] = target = document(kind, name, at)
             if not shared:

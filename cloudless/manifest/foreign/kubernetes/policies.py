@@ -75,7 +75,7 @@ def _peer(source: Reader, configs: ObjectIndex, *, incoming: bool) -> Node:
 
 
 def _namespaces(source: Reader, configs: ObjectIndex) -> Node:
-    """The fabric stores no labels of namespaces, so a selector of such labels becomes a list of names."""
+    """The fabric stores no namespace labels, so a selector on them becomes a list of names."""
     written = label_selector(source)
     selector = as_selector(written.node)
     keys = {*selector.match_labels, *(each.key for each in selector.match_expressions)}

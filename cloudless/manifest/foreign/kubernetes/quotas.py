@@ -37,7 +37,7 @@ _REMEDIES: Final = {
 
 
 def resource_quota(source: Reader, target: Writer, _configs: ObjectIndex, _namespace: str) -> bool:
-    """Where two keys name one resource, such as `cpu` and `requests.cpu`, the lower amount holds."""
+    """If two keys name the same resource, such as `cpu` and `requests.cpu`, the lower amount applies."""
     target.text("kind", "Quota", source.at)
     spec = source.inner("spec")
     hard = spec.inner("hard")

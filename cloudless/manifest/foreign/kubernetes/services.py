@@ -105,7 +105,7 @@ def _listed(spec: Reader, endpoints: list[Node]) -> tuple[list[str], dict[str, s
 
 
 def _ports(source: Reader, kind: str, target_ports: dict[str, str]) -> list[Node]:
-    """One port of a Service. That of a LoadBalancer becomes two if it has a node port as well as its own."""
+    """Converts one port of a Service. A LoadBalancer port that also has a node port becomes two."""
     name, protocol, at = source.word("name"), source.word("protocol"), source.place("nodePort")
     port, node_port, stated = integer(source, "port"), integer(source, "nodePort"), source.word("targetPort")
     first, second = Writer(source.at), Writer(source.at)

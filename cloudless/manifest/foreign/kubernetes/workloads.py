@@ -92,7 +92,7 @@ def _template(source: Reader, spec: Reader, target: Writer, configs: ObjectIndex
     template = spec.inner("template")
     metadata = template.inner("metadata")
     labels, annotations = text_map(metadata, "labels"), text_map(metadata, "annotations")
-    # Kubernetes refuses a selector that only the controller's own labels match. Here it has always been accepted.
+    # Kubernetes refuses a selector that matches only the controller's labels; accepted for compatibility.
     own, selected = _own(target, "labels"), texts_below(spec.node, "selector", "matchLabels")
     labels = {key: own[key] for key in selected if key in own} | labels
     # The workload has the Pods' labels too, so that `get -l` and policies find it by them.
@@ -141,7 +141,7 @@ def _own(target: Writer, key: str) -> dict[str, Scalar]:
 
 
 def replica_set(_source: Reader, _target: Writer) -> None:
-    """It has no fields beside those of every controller."""
+    """A ReplicaSet has only the fields common to all controllers."""
 
 
 def deployment(source: Reader, target: Writer) -> None:
@@ -152,7 +152,7 @@ def deployment(source: Reader, target: Writer) -> None:
         surge = _share(rolling, "maxSurge", target, round_up=True, default_percent=_DEFAULT_SHARE_PERCENT)
         unavailable = _share(rolling, "maxUnavailable", target, round_up=False, default_percent=_DEFAULT_SHARE_PERCENT)
         if not surge and not unavailable:
-            # A percentage was rounded to nothing. Kubernetes then lets one replica be unavailable.
+            # A percentage was rounded to zero. Kubernetes then lets one replica be unavailable.
             surge, unavailable = (0, 1) if _replicas(target) else (1, 0)
         _put_bounds(rolling, target, surge=surge, unavailable=unavailable)
     rolling.hints(dict.fromkeys(rolling.names(), "remove rollingUpdate, or use the type RollingUpdate"))

@@ -56,7 +56,7 @@ class Finding:
 
 
 class Unreadable(Exception):
-    """The file is no BPMN, or is beyond a limit."""
+    """The file is not BPMN, or exceeds a limit."""
 
     def __init__(self, line: int, message: str, remedy: str) -> None:
         self.finding = Finding(line, "", message, remedy)
@@ -69,7 +69,7 @@ class Element:
     line: int
     attributes: dict[str, str]
     children: list[Element] = field(default_factory=list)
-    text: str = ""  # without the space around it
+    text: str = ""  # without surrounding whitespace
 
     @property
     def id(self) -> str:

@@ -63,7 +63,7 @@ class Source:
         self.warnings.append(_finding(owner, message, remedy, at))
 
     def root_element(self, element_id: str) -> Element | None:
-        """A message, an error or another child of `definitions`. Each user reads it again, and pays for that."""
+        """A message, error or other child of `definitions`. Each reference rereads it, and counts toward the limit."""
         found = self._roots.get(element_id)
         if found is not None and found.tag != "process":
             if found not in self._costs:
@@ -130,7 +130,7 @@ class Source:
         return self.expression(owner, what, element.text, element)
 
     def fixed(self, owner: Element, what: str, value: Value) -> Any:
-        """The value of something that is needed before a run exists. None after a refusal."""
+        """Evaluates a value that is needed before a run exists. None after a refusal."""
         text = value.text.strip()
         if value.language is Language.JSON or re.fullmatch(r'"[^"\\\x00-\x1f]*"|0|[1-9][0-9]{0,8}', text):
             return json_values.decode(text)
