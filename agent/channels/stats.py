@@ -43,8 +43,8 @@ async def measured(
 
 
 async def image_volumes(runtime: Runtime, replica_ids: Collection[str]) -> list[pb.ContainerUsage]:
-    """The image volumes of these replicas' containers, also of those that have exited, and which of those and of their
-    ephemeral volumes hold nothing of the application. Raises as `Runtime.list`."""
+    """Lists the image volumes of these replicas' containers, including exited ones, and marks the image and ephemeral
+    volumes that hold no application data. Raises as `Runtime.list`."""
     return [
         pb.ContainerUsage(
             replica_id=view.replica_id,

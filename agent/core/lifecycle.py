@@ -34,7 +34,7 @@ class IllegalTransition(Exception):
 
 
 def move(before: P, after: P, *, context: str) -> P:
-    """`after`, when the table allows it or nothing changes; raises IllegalTransition otherwise."""
+    """Returns `after`. Raises IllegalTransition if the phase changes and `TRANSITIONS` does not allow it."""
     if before is after or after in TRANSITIONS[before]:
         return after
     allowed = ", ".join(sorted(TRANSITIONS[before])) or "nothing"

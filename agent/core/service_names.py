@@ -36,7 +36,7 @@ class NameMatch:
 
     @property
     def external_name(self) -> Labels:
-        """Empty unless the name is a CNAME."""
+        """The CNAME target; empty if the name is not a CNAME."""
         name = self.services[0].external_name
         return tuple(name.split(".")) if name and self.port is None else ()
 

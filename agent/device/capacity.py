@@ -60,7 +60,7 @@ def meminfo(system: System) -> dict[str, int]:
 
 
 def memory_limit(system: System) -> tuple[int, str]:
-    """The tightest memory limit in bytes and the cgroup that has it; that of the device when there is none."""
+    """The tightest memory limit in bytes, and its cgroup. Without a limit, the device's memory."""
     found, where = meminfo(system).get("MemTotal", 0), ""
     for group in _own_groups(system, "memory"):
         limit = system.number(f"{group}/memory.max") or system.number(f"{group}/memory.limit_in_bytes")

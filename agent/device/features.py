@@ -70,7 +70,7 @@ def _devices(system: System) -> list[Feature]:
 
 
 def consent(*, allow_privileged: bool) -> Feature:
-    """Whether the owner lets workloads reach beyond their containers here."""
+    """Whether the owner allows privileged workloads on this device."""
     if allow_privileged:
         return Feature(PRIVILEGED_FEATURE, True, "allowed by the device's owner")
     return Feature(PRIVILEGED_FEATURE, False, "not allowed by the device's owner (allow_privileged)")

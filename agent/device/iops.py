@@ -30,7 +30,7 @@ def measure(directory: Path, *, budget_s: float = _BUDGET_S) -> float:
     """Writes per second. If one write exceeds the budget, no second one is started. Raises OSError."""
     path = directory / f".iops-{os.getpid()}"
     flags = os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
-    block = mmap.mmap(-1, _BLOCK)  # page-aligned, as O_DIRECT wants it
+    block = mmap.mmap(-1, _BLOCK)  # page-aligned, as O_DIRECT requires
     block.write(os.urandom(_BLOCK))
     try:
         direct = hasattr(os, "O_DIRECT")
@@ -60,8 +60,8 @@ def measure(directory: Path, *, budget_s: float = _BUDGET_S) -> float:
 
 
 def iops_class(directory: Path, *, now_ms: int) -> str:
-    """low (< 100), medium (< 500), high (< 3000) or premium; from the last week's measurement of the same file system
-    where there is one. "" when the directory cannot be written."""
+    """low (< 100), medium (< 500), high (< 3000) or premium. Reuses a measurement of the same file system for a week.
+    "" if the directory cannot be written."""
     cache = directory / "iops.json"
     try:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)

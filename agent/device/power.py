@@ -53,7 +53,7 @@ def _percent(system: System, path: str) -> int | None:
 
 
 def read(system: System) -> Power:
-    """A device without any power supply in sysfs has no battery: it runs from the mains (boards, servers, VMs). Android
+    """A device without any power supply in sysfs has no battery: it is on mains power (boards, servers, VMs). Android
     hides its supplies from programs, so there their absence means nothing."""
     cells = batteries(system) or _supplies(system, "UPS")
     known = [percent for path in cells if (percent := _percent(system, path)) is not None]

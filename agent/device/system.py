@@ -65,7 +65,7 @@ class System:
         return os.path.exists(self.path(path))
 
     def read(self, path: str) -> str:
-        """The text without its last line end (device trees end theirs with NUL); "" where it cannot be read."""
+        """The text without its trailing newline (or NUL, in device trees); "" if it cannot be read."""
         try:
             return self.path(path).read_bytes().decode(errors="replace").rstrip("\n\0")
         except OSError:

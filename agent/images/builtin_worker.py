@@ -166,7 +166,7 @@ def _tree(root: Path, target: str, *, stdlib: bool = False) -> Iterator[tuple[st
 
 
 def _with_requirements(names: Sequence[str]) -> Iterator[metadata.Distribution]:
-    """A requirement that is not installed is one for another platform."""
+    """Skips requirements that are not installed: they are for other platforms."""
     todo, seen = list(names), set(names)
     while todo:
         try:

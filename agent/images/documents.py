@@ -120,7 +120,7 @@ _ANOTHER_VARIANT = 90
 
 
 def _variant_rank(variant: str, platform: Platform) -> int | None:
-    """How well a variant of the device's architecture fits, 0 the best; None: it cannot run. A 32-bit ARM device runs
+    """Ranks a variant of the device's architecture, 0 being the best; None: it cannot run. A 32-bit ARM device runs
     every older variant, the newest best, and no newer one."""
     if variant == platform.variant:
         return 0

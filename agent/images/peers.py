@@ -154,7 +154,6 @@ class Transfer:
 
     @property
     def senders(self) -> frozenset[str]:
-        """The nodes that the received data came from."""
         return frozenset(self._senders) - {UNKNOWN}
 
     def refuse(self) -> None:

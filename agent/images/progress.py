@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 from typing import Final
 
 PULLING: Final = "Pulling"
-# Where bytes come from.
 REGISTRY: Final = "registry"
 MIRROR: Final = "mirror"
 NEIGHBOUR: Final = "neighbour"

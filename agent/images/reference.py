@@ -48,12 +48,12 @@ class Reference:
 
     @property
     def host(self) -> str:
-        """Where the registry's API is."""
+        """The host of the registry's API."""
         return _DOCKER_HUB_HOST if self.registry == DOCKER_HUB else self.registry
 
     @property
     def wanted(self) -> str:
-        """What is asked of the registry: the digest, else the tag."""
+        """The digest, or else the tag."""
         return self.digest or self.tag
 
     def __str__(self) -> str:

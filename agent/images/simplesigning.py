@@ -48,7 +48,6 @@ class Claim:
 
 
 def tag_of(digest: str) -> str:
-    """The tag that the signatures of a digest have."""
     return digest.replace(":", "-") + ".sig"
 
 
@@ -121,7 +120,6 @@ def _other(payload: bytes, reference: Reference, digest: str) -> str:
 
 
 def encode(signatures: Sequence[Signed]) -> bytes:
-    """Encodes signatures for storage with an image."""
     listed = [
         {"payload": base64.b64encode(s.payload).decode(), "signature": base64.b64encode(s.signature).decode()}
         for s in signatures[:SIGNATURES_MAX]
@@ -130,7 +128,7 @@ def encode(signatures: Sequence[Signed]) -> bytes:
 
 
 def decode(data: bytes) -> tuple[Signed, ...]:
-    """What `encode` wrote. Raises BadDocument."""
+    """The inverse of `encode`. Raises BadDocument."""
     listed = parse_document(data).get("signatures")
     if not isinstance(listed, list) or not all(isinstance(each, dict) for each in listed):
         raise BadDocument("the cached signatures are malformed")

@@ -175,7 +175,6 @@ def quoted(address: str) -> str:
 
 
 def unreachable(host: Host, error: BaseException) -> Unavailable:
-    """Converts a network or TLS failure to an error for users."""
     text = str(error) or type(error).__name__
     remedy = ""
     if "certificate has expired" in text or "certificate is not yet valid" in text:

@@ -34,8 +34,6 @@ _PAYLOAD_BYTES_MAX: Final = 2**20  # of a response; the limit for its descriptor
 
 
 class SignatureStore(Protocol):
-    """The signatures stored with a node's images."""
-
     async def signatures(self, digest: str) -> Sequence[Signed]: ...
 
     async def keep(self, digest: str, signatures: Sequence[Signed]) -> None:

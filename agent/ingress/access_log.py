@@ -21,7 +21,7 @@ _GATHER_S: Final = 0.1
 
 
 def open_pipe(memory: Path) -> int:
-    """For reading and writing, so that each end keeps the contents without the other. Raises OSError."""
+    """Opens it read-write, so that its contents survive while either process is down. Raises OSError."""
     with contextlib.suppress(FileExistsError):
         os.mkfifo(memory / _PIPE, 0o600)
     pipe = os.open(memory / _PIPE, os.O_RDWR | os.O_NONBLOCK)

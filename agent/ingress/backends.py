@@ -21,12 +21,12 @@ _NETWORKS_PER_LINE: Final = 32
 
 
 def word(text: str) -> str:
-    """One word of HAProxy's configuration, whatever the text has: every byte is escaped."""
+    """Quotes any text as one word of HAProxy's configuration, by escaping every byte."""
     return "".join(f"\\x{byte:02x}" for byte in text.encode())
 
 
 def slots_for(endpoints: Endpoints) -> int:
-    """Servers of a backend. With the spare ones, a rollout needs no reload."""
+    """The number of servers of a backend, including spares, so that a rollout needs no reload."""
     return 2 * len(endpoints.weights) + 2
 
 

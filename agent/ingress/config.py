@@ -1,6 +1,6 @@
 """Writes the files of one HAProxy configuration. Pure.
 
-Text of users is never syntax here. Paths and user names are hexadecimal keys of maps, other free text is escaped byte
+User input is never parsed as syntax. Paths and user names are hexadecimal keys of maps, other free text is escaped byte
 by byte (`backends.word`), and `routes` has limited the rest to letters, digits and a few harmless signs.
 """
 
@@ -28,8 +28,8 @@ _RESET_FILTER: Final = "filter lua.reset_cut"
 
 @dataclass(frozen=True, slots=True)
 class Setup:
-    """What a configuration needs to know of the node. `listeners`: by scheme. `jail`: a directory for sockets, which is
-    the proxy's root if it has a `user` of its own."""
+    """Node settings for a configuration. `listeners`: by scheme. `jail`: a directory for sockets, which is the proxy's
+    chroot if it has a `user` of its own."""
 
     listeners: Mapping[str, Listener]
     jail: Path
@@ -49,7 +49,7 @@ class Setup:
 
 
 def files(routing: Routing, endpoints: Mapping[str, Endpoints], setup: Setup) -> dict[str, str]:
-    """By name, for the directory in which HAProxy starts. `endpoints`: by id of route."""
+    """File contents by name, for HAProxy's working directory. `endpoints`: by route id."""
     routes = routing.routes
     lists = {users.digest(): users for users in {route.users for route in routes} if users is not None}
     filters = setup.has_filters

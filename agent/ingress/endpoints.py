@@ -32,7 +32,7 @@ def endpoints_of(
     distance: Distance,
     obstacle: Callable[[ServiceEndpoint, int], str],
 ) -> dict[str, Endpoints]:
-    """By id of route. `obstacle` says why this node cannot use a port of an endpoint; empty: it can."""
+    """Keyed by route id. `obstacle` returns why this node cannot use an endpoint's port; empty if it can."""
     shared: dict[tuple[str, str, str], Endpoints] = {}
     found = {}
     for route in routes:

@@ -19,7 +19,7 @@ IS_IPV6: Final = "{ var(txn.client) -m sub : }"  # as an address, ::1 and 6to4 a
 _CHALLENGES: Final = "/.well-known/acme-challenge/"
 _SLASHES: Final = "regsub('[/\\\\]+',/,g)"
 _PARAMETERS: Final = "regsub(';[^/]*',,g)"
-# How else a server may read a path: %2F and \ as separators, and ;parameters dropped before or after decoding.
+# Other ways a server may parse a path: %2F and \ as separators, and ;parameters dropped before or after decoding.
 _READINGS: Final = (
     f"url_dec,{_SLASHES}",
     f"{_PARAMETERS},url_dec,{_SLASHES}",
@@ -87,8 +87,8 @@ def rules(scheme: str, *, port: int, challenges: bool, detour: bool) -> Iterator
 
 
 def _no_tunnels() -> Iterator[str]:
-    """The proxy would not see the requests in one, which may be for protected paths. A client that offers h2c goes on
-    with HTTP/1.1."""
+    """Blocks tunnels: the proxy cannot see their requests, which may be for protected paths. A client that offers h2c
+    continues with HTTP/1.1."""
     yield "http-request deny deny_status 405 if METH_CONNECT"
     yield "http-request del-header upgrade if { req.hdr(upgrade) -i -m beg h2 }"
 
@@ -118,7 +118,7 @@ def _path() -> Iterator[str]:
     yield "http-request set-pathq %[path]?%[var(txn.query)] if { var(txn.query) -m found }"
     yield "http-request set-var(txn.path) path,regsub(%2F,%252F,gi),url_dec,hex"
     yield f"http-request set-var(txn.route) {lookup}"
-    # No other reading may climb out of its directory, or belong to another route that is protected.
+    # No alternative parsing may escape its directory, or match another route that is protected.
     for reading in _READINGS:
         yield rf"""http-request deny deny_status 400 if {{ "path,{_quoted(reading)}" -m reg '/\.\.?(/|$)' }}"""
         yield f'http-request set-var(txn.path) "path,{_quoted(reading)},hex"'
@@ -131,7 +131,7 @@ def _quoted(expression: str) -> str:
 
 
 def _forwarded(scheme: str, port: int) -> Iterator[str]:
-    """This proxy is the first: a client's own headers are removed, also in the spelling of CGI."""
+    """This is the edge proxy, so a client's own forwarding headers are removed, also in their CGI spelling."""
     yield "http-request set-var(txn.client) src,lower"  # as text, which is costly to make
     yield "http-request del-header x-forwarded -m beg"
     yield "http-request del-header x_forwarded -m beg"

@@ -25,10 +25,10 @@ class Listener:
 
 
 def listener(address: str, advertise: tuple[str, ...], *, last_port: int) -> Listener:
-    """Of the settings. Port 0 becomes `last_port`, or else a free one. Blocks. Raises FailedPrecondition."""
+    """Resolves the settings. Port 0 becomes `last_port`, or else a free one. Blocks. Raises FailedPrecondition."""
     host, port = split(address)
     try:
-        if host in ("", "::"):  # apart, so that an IPv4 client has an IPv4 address
+        if host in ("", "::"):  # separate sockets, so that an IPv4 client has an IPv4 address
             hosts = ("0.0.0.0", "::") if socket.has_dualstack_ipv6() else ("0.0.0.0",)  # noqa: S104 (as configured)
         else:
             hosts = (str(socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)[0][4][0]),)

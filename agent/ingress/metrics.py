@@ -41,7 +41,7 @@ class RouteMetrics:
         self._current: dict[tuple[str, ...], Tally[str]] = {}
 
     def read(self, answer: str) -> None:
-        """The running process's answer to `QUESTION`."""
+        """Records the running process's answer to `QUESTION`."""
         found: defaultdict[tuple[str, ...], Tally[str]] = defaultdict(Tally)
         for row in rows(answer, ("pxname", *_COUNTERS, *_GAUGES)):
             if labels := self._labels.get(row.pop("pxname")):
@@ -53,7 +53,7 @@ class RouteMetrics:
         self._current = dict(found) or self._current
 
     def replaced(self, routes: Iterable[Route]) -> None:
-        """Another process runs now, with these routes."""
+        """Call when a new process has taken over with these routes."""
         labels = {route.backend: (route.namespace, route.ingress, route.host, route.path) for route in routes}
         self._labels = {UNROUTED: _NO_ROUTE, **labels}
         self._earlier = {key: self._totals(key) for key in self._labels.values()}

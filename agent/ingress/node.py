@@ -60,7 +60,7 @@ class IngressNode:
         self._table: IngressTable | None = None
         self._served_revision = 0
         self._failure: tuple[str, str] = ("", "")  # reason and message
-        self._obstacles: dict[str, str] = {}  # by id of route
+        self._obstacles: dict[str, str] = {}  # by route id
         self._reported: IngressReport | None = None
         self._needs_load, self._needs_steering = asyncio.Event(), asyncio.Event()
         self._force_reload = False
@@ -166,7 +166,7 @@ class IngressNode:
                 self._report()
 
     def _catalogue_is_current(self) -> bool:
-        """The one on disk is written with a delay: after a crash of the agent, the proxy may have later endpoints."""
+        """The saved catalogue is written with a delay, so after an agent crash the proxy may have newer endpoints."""
         catalogue, root = self._context.catalogue, memory.find(self._directory)
         if root is not None:
             with contextlib.suppress(OSError, ValueError):

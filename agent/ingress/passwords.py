@@ -60,7 +60,7 @@ def users_of(entries: Iterable[tuple[str, str]]) -> Users:
 
 
 def within_budget(lists: Mapping[str, Users]) -> dict[str, Users]:
-    """By id, which is NAMESPACE/SECRET. A list beyond its namespace's share has no users. Equal ones count once."""
+    """Keyed by NAMESPACE/SECRET. A list that exceeds its namespace's budget gets no users. Equal lists count once."""
     found: dict[str, Users] = {}
     spent: Counter[str] = Counter()
     paid: set[tuple[str, Users]] = set()

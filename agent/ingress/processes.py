@@ -69,7 +69,7 @@ def write(directory: Path, files: Mapping[str, str]) -> None:
 
 
 def check(haproxy: Program, directory: Path) -> str:
-    """Why HAProxy refuses the configuration in a directory; empty: it does not. Blocks."""
+    """Why HAProxy rejects the configuration in a directory; empty if it is valid. Blocks."""
     return _run([haproxy.path, "-c", "-f", MAIN_FILE], directory, log=2)
 
 
@@ -108,7 +108,7 @@ def _run(argv: Sequence[str], directory: Path, *, log: int) -> str:
 
 
 def generations(root: Path) -> list[Path]:
-    """Their directories, the newest first."""
+    """The generations' directories, newest first."""
     return sorted((each for each in root.iterdir() if each.name.isdigit()), key=lambda each: -int(each.name))
 
 
@@ -177,7 +177,7 @@ class Predecessor:
         return made
 
     async def last_answer(self, command: str) -> str:
-        """Waits until it has left all new requests to its successor. Raises OSError."""
+        """Waits until the process has handed all new requests to its successor. Raises OSError."""
         async with asyncio.timeout(_TIMEOUT_S):
             while "Stopping: 1" not in await self._ask("show info"):  # noqa: ASYNC110 (it has no other way to tell)
                 await asyncio.sleep(_POLL_S)
@@ -196,7 +196,7 @@ class Predecessor:
 
 
 def rows(answer: str, columns: Sequence[str]) -> list[dict[str, str]]:
-    """These columns of answers to `show stat`."""
+    """Parses these columns from the output of `show stat`."""
     found, places = [], []
     for line in answer.splitlines():
         if line.startswith("# "):

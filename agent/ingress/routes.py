@@ -17,7 +17,7 @@ from cloudless.agent.ingress.passwords import Users, users_of, within_budget
 from cloudless.api.v1 import ingress_table_pb2 as pb
 from cloudless.resources.ingress import model
 
-GUARDED: Final = ":guarded"  # ends the backend name of a route that not everybody may use
+GUARDED: Final = ":guarded"  # suffix of a protected route's backend name
 
 _HOST: Final = re.compile(r"(?=.{0,253}\Z)((\*\.)?[a-z0-9-]+(\.[a-z0-9-]+)*)?")
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9.-]{0,252}")

@@ -1,4 +1,4 @@
-"""Lua for what HAProxy lacks. A script is loaded only if it is needed, and contains no text of users."""
+"""Lua for what HAProxy lacks. A script is loaded only if it is needed, and contains no user input."""
 
 from __future__ import annotations
 

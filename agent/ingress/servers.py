@@ -1,4 +1,4 @@
-"""The commands that bring the servers of a running backend to a set of endpoints. Pure."""
+"""Builds the runtime commands that update a backend's servers to a set of endpoints. Pure."""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ def save(table: IngressTable, directory: Path, *, fabric: str, secrets: bool) ->
 
 
 def load(*directories: Path | None, fabric: str) -> IngressTable | None:
-    """The first intact one. Blocks."""
+    """Loads the first intact copy. Blocks."""
     for directory in filter(None, directories):
         with contextlib.suppress(OSError, Corrupt, DecodeError):
             table = IngressTable()

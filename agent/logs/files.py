@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Final
 
 READ_BYTES: Final = 256 * 1024
-# A line longer than this is handed out in parts.
+# A longer line is returned in parts.
 LINE_BYTES_MAX: Final = 256 * 1024
 _SIZE_MAX: Final = 1 << 62
 INDEX_ENTRY: Final = struct.Struct("<qq")  # size of the log in bytes, wall clock ms
@@ -61,8 +61,7 @@ class LogIndex:
 
     @classmethod
     def read(cls, path: Path, *, fallback_ms: int = 0) -> LogIndex:
-        """The index beside a log; without one, or for what it does not cover, `fallback_ms`. A torn or damaged
-        tail is left out."""
+        """Reads a log's index, ignoring a torn or damaged tail. Data that it does not cover gets `fallback_ms`."""
         try:
             data = index_of(path).read_bytes()
         except OSError:

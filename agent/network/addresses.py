@@ -53,7 +53,6 @@ def gateway(network: IPv4Network) -> IPv4Interface:
 
 
 def capacity(network: IPv4Network) -> int:
-    """The number of replica addresses in the subnet."""
     return network.num_addresses - _RESERVED - 1
 
 

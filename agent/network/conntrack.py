@@ -43,7 +43,6 @@ class Flow:
     sent_from: Address | None = None  # None: it does not matter
 
     def has(self, address: Address) -> bool:
-        """Whether the address is at either end of the flow."""
         return address in (self.answered_from, self.sent_to[0], self.sent_from)
 
 

@@ -83,11 +83,10 @@ class Netlink:
         self._socket.close()
 
     def links(self) -> list[Link]:
-        """Every link of the namespace."""
         return [_parse_link(payload) for payload in self._request(_RTM_GETLINK, F_DUMP, _link())]
 
     def link(self, name: str) -> Link | None:
-        """The link of this name; None: there is none."""
+        """None if there is no such link."""
         try:
             for payload in self._request(_RTM_GETLINK, F_ACK, _link() + attribute(_IFLA_IFNAME, _name(name))):
                 return _parse_link(payload)
@@ -97,7 +96,7 @@ class Netlink:
         return None
 
     def add_bridge(self, name: str, *, address: bytes = b"") -> None:
-        """A bridge, up. `address`: its hardware address, 6 bytes."""
+        """Creates a bridge and sets it up. `address`: its hardware address, 6 bytes."""
         info = attribute(_IFLA_LINKINFO, attribute(_INFO_KIND, b"bridge\0"))
         if address:
             info += attribute(_IFLA_ADDRESS, address)
@@ -140,7 +139,6 @@ class Netlink:
         self._change(_RTM_NEWLINK, 0, _link(index) + _number(_IFLA_GROUP, group))
 
     def addresses(self, index: int, *, version: int = 4) -> list[Interface]:
-        """The addresses of a link for one IP version."""
         found = []
         header = struct.pack("=BBBBi", _FAMILIES[version], 0, 0, 0, 0)
         for payload in self._request(_RTM_GETADDR, F_DUMP, header):

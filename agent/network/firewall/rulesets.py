@@ -87,7 +87,7 @@ def of_iptables(program: str, listing: str) -> Ruleset:
 
 
 def _iptables_rule(line: str, words: list[str], chains: Mapping[str, object]) -> Rule | None:
-    """None for one that decides nothing, such as LOG."""
+    """None for a rule without a verdict, such as LOG."""
     matches: list[Match] = []
     negated, rest = False, iter(words)
     for word in rest:
